@@ -30,23 +30,33 @@ pub(crate) fn value<T: Parse>(meta: &ParseNestedMeta<'_>) -> syn::Result<T> {
 }
 
 /// Takes `#[message(opaque = "..")]` or `#[data(opaque = "..")]` off a field, and answers its label.
-pub(crate) fn take_opaque(attributes: &mut Vec<Attribute>, errors: &mut Errors) -> Option<LitStr> {
-    let mut label = None;
+pub(crate) fn take_field_options(attributes: &mut Vec<Attribute>, errors: &mut Errors) -> FieldOptions {
+    let mut options = FieldOptions::default();
     attributes.retain(|attribute| {
         if !attribute.path().is_ident("message") && !attribute.path().is_ident("data") {
             return true;
         }
         let parsed = attribute.parse_nested_meta(|meta| {
-            if !meta.path.is_ident("opaque") {
-                return Err(meta.error("on a field there is `opaque = \"v1\"` only"));
-            }
-            label = Some(value::<LitStr>(&meta)?);
+            let option = match &meta.path {
+                word if word.is_ident("opaque") => &mut options.opaque,
+                word if word.is_ident("was") => &mut options.was,
+                _ => return Err(meta.error("on a field there are `opaque = \"v1\"` and `was = \"old_name\"`")),
+            };
+            *option = Some(value::<LitStr>(&meta)?);
             Ok(())
         });
         errors.take(parsed);
         false
     });
-    label
+    options
+}
+
+/// What `#[data(..)]` says of a field.
+#[derive(Default)]
+pub(crate) struct FieldOptions {
+    pub(crate) opaque: Option<LitStr>,
+    /// Its first name, which it keeps in shapes: so earlier and later builds find it.
+    pub(crate) was: Option<LitStr>,
 }
 
 /// Reads `"10s"`: `ms`, `s`, `m` or `h`.

@@ -1,7 +1,7 @@
 //! `#[data]`: serde's derives and the fingerprint; `#[message]` builds on it.
 
 use crate::{
-    attribute::{take_opaque, value},
+    attribute::{FieldOptions, take_field_options, value},
     errors::Errors,
     serde_rules,
 };
@@ -71,7 +71,17 @@ pub(crate) fn derive(mut input: DeriveInput, opaque: Option<&LitStr>, errors: &m
     }
     let name = input.ident.clone();
     let generic = !input.generics.params.is_empty();
-    let mut shape = Shape { owner: &name, opaque: opaque.is_some(), generic, errors, bounds: Vec::new() };
+    let (has_default, is_transparent) =
+        (serde_rules::has(&input.attrs, "default"), serde_rules::has(&input.attrs, "transparent"));
+    let mut shape = Shape {
+        owner: &name,
+        has_default,
+        is_transparent,
+        opaque: opaque.is_some(),
+        generic,
+        errors,
+        bounds: Vec::new(),
+    };
     let mut described = shape.read(&mut input.data);
     let bounds = shape.bounds;
     if let Some(label) = opaque {
@@ -129,10 +139,11 @@ impl Described {
             let owes = &described.owes;
             quote! { #(#conditions)* let owes = owes | #owes; }
         });
-        let shapes = parts.iter().map(|Part { conditions, name, is_named, described }| {
+        let shapes = parts.iter().map(|Part { conditions, name, is_named, described, default }| {
             let shape = &described.shape;
+            let default = default.as_ref().map(|default| quote! { #(#conditions)* shape.default_of_next(#default); });
             match is_named {
-                true => quote! { #(#conditions)* shape.named(parts, #name, |shape| { #shape }); },
+                true => quote! { #default #(#conditions)* shape.named(parts, #name, |shape| { #shape }); },
                 false => quote! { #(#conditions)* shape.item(parts, |shape| { #shape }); },
             }
         });
@@ -162,12 +173,14 @@ struct Part {
     name: String,
     is_named: bool,
     described: Described,
+    /// Its `FieldDefault`.
+    default: Option<TokenStream>,
 }
 
 impl Part {
     fn new(attributes: &[Attribute], name: String, is_named: bool, described: Described) -> Self {
         let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect();
-        Self { conditions, name, is_named, described }
+        Self { conditions, name, is_named, described, default: None }
     }
 }
 
@@ -176,6 +189,9 @@ struct Shape<'a> {
     owner: &'a Ident,
     opaque: bool,
     generic: bool,
+    /// `#[serde(default)]` stands on the type.
+    has_default: bool,
+    is_transparent: bool,
     errors: &'a mut Errors,
     /// What the fields have to be.
     bounds: Vec<WherePredicate>,
@@ -206,27 +222,43 @@ impl Shape<'_> {
         let is_named = matches!(fields, Fields::Named(_));
         let mut parts = Vec::new();
         for (at, field) in fields.iter_mut().enumerate() {
-            let described = self.field(field);
-            let name = serde_rules::renamed(&field.attrs).unwrap_or_else(|| match &field.ident {
+            let FieldOptions { opaque, was } = take_field_options(&mut field.attrs, self.errors);
+            let described = self.field(field, opaque);
+            let name = was.map(|was| was.value()).or_else(|| serde_rules::renamed(&field.attrs));
+            let name = name.unwrap_or_else(|| match &field.ident {
                 Some(name) => name.unraw().to_string(),
                 None => at.to_string(),
             });
-            parts.push(Part::new(&field.attrs, name, is_named, described));
+            parts.push(Part { default: self.default_of(field), ..Part::new(&field.attrs, name, is_named, described) });
         }
         let begin = if is_named { quote!(shape.begin_struct()) } else { quote!(shape.begin_tuple()) };
         let described = Described::of(kind, &parts, &begin);
         match (&*fields, parts.as_slice()) {
             (Fields::Unit, _) => Described { shape: quote!(shape.unit();), ..described },
             // It is written as what it holds.
-            (Fields::Unnamed(_), [Part { described: inner, .. }]) => {
+            (_, [Part { described: inner, .. }]) if !is_named || self.is_transparent => {
                 Described { shape: inner.shape.clone(), ..described }
             }
             _ => described,
         }
     }
 
-    fn field(&mut self, field: &mut Field) -> Described {
-        let label = take_opaque(&mut field.attrs, self.errors);
+    fn default_of(&self, field: &Field) -> Option<TokenStream> {
+        let (ty, has) = (&field.ty, |word| serde_rules::has(&field.attrs, word));
+        if self.has_default || has("default") {
+            return Some(quote!(::odeon::hidden::FieldDefault::Declared));
+        }
+        // With these the field is not read as its type writes it.
+        (!has("with") && !has("deserialize_with")).then(|| {
+            quote!(::odeon::hidden::FieldDefault::OfType(|| {
+                #[allow(unused_imports, reason = "which one is used depends on the type")]
+                use ::odeon::hidden::{ViaDefault as _, WithoutDefault as _};
+                (&::odeon::hidden::DefaultProbe::<#ty>(::core::marker::PhantomData)).default_bytes()
+            }))
+        })
+    }
+
+    fn field(&mut self, field: &mut Field, label: Option<LitStr>) -> Described {
         let opaque = self.opaque || label.is_some();
         serde_rules::check(&field.attrs, opaque, self.errors);
         let sound = check_type(&field.ty, self.owner, opaque, self.errors);

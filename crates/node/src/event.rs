@@ -52,7 +52,7 @@ pub(crate) enum ControllerEvent {
     Hello {
         process: WorkerId,
         greeting: ProcessGreeting,
-        hello: Box<Hello>,
+        hello: Box<ProcessHello>,
         reply: oneshot::Sender<Result<HelloAnswer, String>>,
     },
     /// Its link is the router's: it may be sent to.
@@ -95,6 +95,14 @@ pub(crate) enum ProcessGreeting {
     Client,
     /// It lives in the agent's own process.
     Embedded,
+}
+
+/// The first frame of a process.
+#[derive(Debug)]
+pub(crate) struct ProcessHello {
+    pub(crate) hello: Hello,
+    /// Its build knows of durable actors, shapes and moves.
+    pub(crate) keeps_states: bool,
 }
 
 /// The controller's yes to a `Hello`.

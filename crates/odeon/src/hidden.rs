@@ -5,7 +5,7 @@ pub use crate::{
     key::{KeyProbe, ViaFromKey, WithoutFromKey},
     reference::RawRef,
     schema::Fingerprint,
-    shape::{ShapeParts, ShapeWriter},
+    shape::{FieldDefault, ShapeParts, ShapeWriter},
 };
 pub use odeon_protocol::hash::fnv1a;
 pub use serde;
@@ -87,3 +87,29 @@ pub enum Nothing {}
 #[crate::message(name = "odeon.NothingElse")]
 #[derive(Debug)]
 pub enum NothingElse {}
+
+/// Finds out whether a field's type has a `Default`: [`ViaDefault`] is tried before [`WithoutDefault`].
+#[derive(Debug)]
+pub struct DefaultProbe<T>(pub std::marker::PhantomData<T>);
+
+/// See [`DefaultProbe`].
+pub trait ViaDefault {
+    /// The default, as it is written.
+    fn default_bytes(&self) -> Option<Vec<u8>>;
+}
+
+impl<T: Default + serde::Serialize> ViaDefault for DefaultProbe<T> {
+    fn default_bytes(&self) -> Option<Vec<u8>> {
+        postcard::to_stdvec(&T::default()).ok()
+    }
+}
+
+/// See [`DefaultProbe`].
+pub trait WithoutDefault {
+    /// Nothing.
+    fn default_bytes(&self) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+impl<T> WithoutDefault for &DefaultProbe<T> {}

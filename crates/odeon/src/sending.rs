@@ -11,7 +11,6 @@ use crate::{
     error::{Error, TellError},
     message::Message,
     reference::{RawRef, SendRefusal},
-    schema::Schema,
     system::SystemInner,
 };
 use odeon_protocol::limits::TELL_WAIT;
@@ -207,7 +206,7 @@ impl<A, M: Message> Ask<A, M> {
         {
             return Err(Error::Cycle(system.cycle(&facts, place)));
         }
-        let slot = SlotOf::<M>::new(facts, system.restless(), M::Reply::FINGERPRINT);
+        let slot = SlotOf::<M>::new(facts, system.restless());
         let (by, mut unsent) = (&self.by, Some((message, ReplyHandle::new(slot.clone()))));
         let make = |origin| unsent.take().map(|(message, handle)| by.envelope(message, handle, origin));
         let sent = self.to.push_made(by.table(), make);
@@ -302,7 +301,7 @@ impl<A, M: Message> fmt::Debug for Ask<A, M> {
 
 impl<R> Expire for reply::LocalSlot<R>
 where
-    R: serde::Serialize + serde::de::DeserializeOwned + Send + 'static,
+    R: crate::Schema + Send + 'static,
 {
     fn expire(self: Arc<Self>) {
         self.fail(Error::Deadline { text: String::new(), may_have_run: true });

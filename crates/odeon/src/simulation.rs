@@ -58,6 +58,8 @@ impl SimulatedWorker {
         let welcome = handshake(socket, hello).await?.welcome;
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
+        process.link.exchange_shapes(true);
+        process.link.declare_types(worker.types());
         process.link.say(&ToAgent::Listening);
         Ok(process)
     }

@@ -1,7 +1,7 @@
 //! Why actors end and messages come back, and what is done about it.
 
-use crate::{core::Envelope, error::Error, message::Message};
-use odeon_protocol::{Address, ExitCause, Reason, frame::Codec};
+use crate::{core::Envelope, error::Error, message::Message, shape::WrittenAs};
+use odeon_protocol::{Address, ExitCause, Reason};
 use std::{fmt, time::Duration};
 
 pub use odeon_protocol::control::{OnStop, Restart, Troupe};
@@ -131,7 +131,7 @@ pub(crate) enum ReturnedBody {
         /// The message's type id.
         type_id: u64,
         /// How the bytes are written.
-        codec: Codec,
+        written: WrittenAs,
         /// The message.
         bytes: Vec<u8>,
     },
@@ -213,9 +213,9 @@ impl Returned {
                     None
                 }
             },
-            ReturnedBody::Wire { type_id, codec, bytes } if type_id == M::TYPE_ID => {
+            ReturnedBody::Wire { type_id, written, bytes } if type_id == M::TYPE_ID => {
                 self.body = ReturnedBody::Consumed { name: M::NAME };
-                crate::core::wire::read(codec, &bytes).ok()
+                written.read(&bytes).ok()
             }
             other => {
                 self.body = other;

@@ -260,6 +260,7 @@ impl Worker {
             system.add_listener(&name, TcpListener::from(descriptor));
         }
         let link = greeted.link.clone();
+        link.declare_types(self.types());
         greeted.begin(&system.inner);
         let served = self.serve.filter(|_| !dedicated).map(|serve| system.spawn(serve(system.clone())));
         link.say(&ToAgent::Listening);

@@ -19,6 +19,7 @@ use crate::{
     host::HostInfo,
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
     reason::{ExitCause, Reason},
+    shape::NamedShape,
     state::{StateBytes, StateSave},
     time::Time,
 };
@@ -158,6 +159,15 @@ pub enum ToAgent {
         /// The state, and whose it is.
         save: Box<StateSave>,
     },
+    /// What fingerprints of this process stand for; said before the first frame that has one of them.
+    Shapes(Vec<NamedShape>),
+    /// A frame has come with a fingerprint that this process does not know. Answered by [`FromAgent::Shape`].
+    FindShape {
+        /// Which.
+        fingerprint: u64,
+        /// The agent of the frame's sender.
+        from: NodeId,
+    },
 }
 
 /// What an agent says to a worker or client.
@@ -294,6 +304,13 @@ pub enum FromAgent {
         request: u64,
         /// Whether it is kept.
         result: Result<(), Refusal>,
+    },
+    /// The answer to [`ToAgent::FindShape`].
+    Shape {
+        /// From the question.
+        fingerprint: u64,
+        /// Nothing if no agent knows it.
+        shape: Option<Vec<u8>>,
     },
 }
 

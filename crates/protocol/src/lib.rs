@@ -43,6 +43,7 @@ pub mod peer;
 pub mod planted;
 pub mod reason;
 pub mod ring;
+pub mod shape;
 #[doc(hidden)]
 pub mod simulated;
 pub mod state;

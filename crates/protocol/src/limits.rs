@@ -20,6 +20,13 @@ pub const REQUIREMENT_BYTES_MAX: usize = 1024;
 /// The arguments of an actor that has a record (a name, a restart policy, a parent elsewhere).
 pub const ARGS_BYTES_MAX: usize = 16 << 10;
 
+/// The shape of a type; a type with a larger one is opaque.
+pub const SHAPE_BYTES_MAX: usize = 64 << 10;
+/// Shapes that one process knows of other builds.
+pub const SHAPES_MAX: usize = 16 << 10;
+/// Bytes of shapes that one agent keeps; beyond, those go that were said first.
+pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
+
 /// The state of a durable actor, as it is saved.
 pub const STATE_BYTES_MAX: usize = 1 << 20;
 /// Bytes of states that wait in one agent to be saved.

@@ -122,6 +122,8 @@ pub enum PeerRequest {
         /// Without the states themselves.
         is_list: bool,
     },
+    /// What a fingerprint stands for. Answered by [`PeerReply::Shape`].
+    Shape(u64),
 }
 
 /// The answer to a [`PeerRequest`].
@@ -173,6 +175,8 @@ pub enum PeerReply {
     States(StateAnswers),
     /// Some of what a copy has; nothing if it goes by another number, or has not all itself.
     StatePage(Option<Vec<(Arc<str>, StateRecord)>>),
+    /// The shape, if the asked agent knows it.
+    Shape(Option<Vec<u8>>),
 }
 
 /// A name to be started on the asked host.

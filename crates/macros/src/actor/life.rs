@@ -80,16 +80,19 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
 }
 
 fn durable(options: &DurableOptions, actor: &Type) -> Option<TokenStream> {
-    let DurableOptions { at: Some(_), field, calls, .. } = options else { return None };
+    let DurableOptions { at: Some(_), field, calls, upgrades, .. } = options else { return None };
     let kept = match field {
         None => quote_spanned!(located(actor.span())=> ::odeon::Durable::<#actor>::whole()),
         Some(field) => quote_spanned! {located(field.span())=>
             ::odeon::Durable::part(|actor: &#actor| &actor.#field, |actor: &mut #actor| &mut actor.#field)
         },
     };
+    let state = field.as_ref().map_or_else(|| quote!(*actor), |field| quote!(actor.#field));
     Some(quote! {
         fn durable() -> ::core::option::Option<::odeon::Durable<Self>> {
-            ::core::option::Option::Some(#kept #calls)
+            ::core::option::Option::Some(
+                #kept #calls #(.upgrade_from(|actor, old: #upgrades| #state = ::core::convert::From::from(old)))*
+            )
         }
     })
 }

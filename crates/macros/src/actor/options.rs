@@ -30,6 +30,8 @@ pub(crate) struct DurableOptions {
     pub(crate) at: Option<Span>,
     /// The one field that is kept.
     pub(crate) field: Option<Member>,
+    /// Earlier types of the state, which it is `From`.
+    pub(crate) upgrades: Vec<syn::Type>,
     /// Calls on `Durable`.
     pub(crate) calls: TokenStream,
     /// The first word that is about a state, or is nothing for one.
@@ -89,7 +91,7 @@ impl ActorOptions {
             "blocking" => quote!(.blocking()),
             "isolation" => isolation(meta)?,
             "stops" => stops(meta)?,
-            "durable" | "within" | "idle" | "state" => return self.durable.option(meta, &word),
+            "durable" | "within" | "idle" | "state" | "upgrade_from" => return self.durable.option(meta, &word),
             "requires" => {
                 let requirement: LitStr = value(meta)?;
                 quote!(.requires(#requirement))
@@ -99,7 +101,7 @@ impl ActorOptions {
                     "`#[actor]` takes, after the name: `on_stop = dormant`, `restart(max = 3, within = \"10s\")`, \
                      `troupe(max = 16, idle = 2)`, `mailbox = 256`, `blocking`, `isolation = \"process\"`, \
                      `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `durable = \"always\"`, `state = field`, \
-                     `within = \"200ms\"`, `idle = \"10m\"`",
+                     `within = \"200ms\"`, `idle = \"10m\"`, `upgrade_from = OldState`",
                 ));
             }
         };
@@ -127,6 +129,10 @@ impl DurableOptions {
             return Ok(());
         }
         self.only_with = self.only_with.take().or_else(|| meta.path.get_ident().cloned());
+        if word == "upgrade_from" {
+            self.upgrades.push(value(meta)?);
+            return Ok(());
+        }
         if word == "state" {
             self.field = Some(value(meta)?);
             return Ok(());

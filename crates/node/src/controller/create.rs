@@ -13,6 +13,7 @@ use odeon_protocol::{
     control::{FromAgent, Placed, Policy, Refusal, Spec, Start},
     limits::ARGS_BYTES_MAX,
     peer::{Intent, PeerReply, PeerRequest},
+    shape::strip_shape,
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -184,7 +185,7 @@ impl Controller {
 
     /// Has the worker start the actor.
     pub(super) fn start(&mut self, serial: Serial, record: ActorRecord) {
-        let start = Start {
+        let mut start = Start {
             serial,
             type_name: record.type_name.clone(),
             args: record.args.clone(),
@@ -195,6 +196,9 @@ impl Controller {
             policy: record.policy.clone(),
             troupe: record.troupe(),
         };
+        if self.workers.get(&record.worker).is_some_and(|worker| !worker.keeps_states) {
+            strip_shape(&mut start.args);
+        }
         self.parts.router.control(record.worker, &FromAgent::Start(start));
         if let Some(name) = &record.name {
             self.watched.news(name);

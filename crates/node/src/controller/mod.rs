@@ -26,6 +26,7 @@ mod note;
 mod peers;
 mod processes;
 mod records;
+mod shapes;
 mod states;
 mod troupes;
 mod types;
@@ -57,6 +58,7 @@ use odeon_cluster::{
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time, WorkerId,
     control::{Placed, Policy, Refusal, Spec, ToAgent, WireCodec, decode},
+    shape::strip_shape,
 };
 pub(crate) use peers::Seam;
 use records::Records;
@@ -118,6 +120,7 @@ pub(crate) struct Controller {
     clients: BTreeMap<WorkerId, processes::ClientProcess>,
     messages: processes::Messages,
     types: types::Types,
+    shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
     troupes: troupes::Troupes,
@@ -227,6 +230,7 @@ impl Controller {
             clients: BTreeMap::new(),
             messages: processes::Messages::default(),
             types: types::Types::default(),
+            shapes: shapes::KeptShapes::default(),
             records: Records::default(),
             names: names::HostNames::default(),
             troupes: troupes::Troupes::default(),
@@ -342,7 +346,10 @@ impl Controller {
 
     fn on_message(&mut self, process: WorkerId, message: ToAgent) {
         match message {
-            ToAgent::Create { request, spec } => {
+            ToAgent::Create { request, mut spec } => {
+                if !self.all_hosts_keep_states() {
+                    strip_shape(&mut spec.args);
+                }
                 if let Some(client) = self.clients.get_mut(&process) {
                     client.has_children |= !spec.parent.is_none();
                 }
@@ -371,6 +378,8 @@ impl Controller {
             ToAgent::Leaving => self.on_leaving(process),
             ToAgent::LoadState { request, name, epoch } => self.on_load_state(process, request, (name, epoch)),
             ToAgent::SaveState { request, save } => self.on_save_state(process, request, *save),
+            ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
+            ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "a message that this agent does not know"),
         }

@@ -89,6 +89,7 @@ impl Controller {
                 let answer = async move { drop(reply.send(PeerReply::Actors(listed.await.unwrap_or_default()))) };
                 self.begin(answer, |_, ()| {});
             }
+            PeerRequest::Shape(fingerprint) => drop(reply.send(PeerReply::Shape(self.shapes.get(fingerprint)))),
             PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.worker_infos()))),
             PeerRequest::Types => drop(reply.send(PeerReply::Types(self.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),

@@ -33,7 +33,7 @@ pub(super) struct Types {
 
 impl Types {
     /// Whether a worker with these types may come in; else one line: what, why, what to do.
-    pub(super) fn check(&self, types: &[TypeInfo]) -> Result<(), String> {
+    pub(super) fn check(types: &[TypeInfo]) -> Result<(), String> {
         if types.len() > TYPES_MAX {
             return Err(format!("it has {} actor types, over the limit of {TYPES_MAX}", types.len()));
         }
@@ -41,10 +41,6 @@ impl Types {
         for info in types {
             if !seen.insert(&info.name) {
                 return Err(format!("it lists the type {} twice: give each type a name of its own", info.name));
-            }
-            // What nobody runs any more may come back as another build.
-            if let Some(known) = self.known.get(&*info.name).filter(|known| !known.workers.is_empty()) {
-                same_messages(&known.info, info)?;
             }
         }
         Ok(())
@@ -112,19 +108,6 @@ impl Types {
     }
 }
 
-fn same_messages(known: &TypeInfo, new: &TypeInfo) -> Result<(), String> {
-    for message in &new.messages {
-        let other = known.messages.iter().find(|other| other.type_id == message.type_id);
-        if other.is_some_and(|other| (other.fingerprint, other.reply) != (message.fingerprint, message.reply)) {
-            return Err(format!(
-                "its type {} takes {} with other fields than another worker's of this host: run one version of it",
-                new.name, message.name
-            ));
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,12 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn two_workers_may_share_a_type_only_with_one_schema() {
-        let mut types = Types::default();
-        types.add((WorkerId(1), (1, 1)), &[info("a", 5)]);
-        assert_eq!(types.check(&[info("a", 5), info("b", 6)]), Ok(()));
-        assert!(types.check(&[info("a", 6)]).unwrap_err().contains("other fields"));
-        assert!(types.check(&[info("c", 6), info("c", 6)]).unwrap_err().contains("twice"));
+    fn a_worker_lists_each_type_once() {
+        assert_eq!(Types::check(&[info("a", 5), info("b", 6)]), Ok(()));
+        assert!(Types::check(&[info("c", 6), info("c", 6)]).unwrap_err().contains("twice"));
     }
 
     #[test]
@@ -164,8 +144,5 @@ mod tests {
         types.remove(WorkerId(1));
         assert!(types.names().is_empty() && types.are(&BTreeSet::new()));
         assert_eq!(types.workers("a").count(), 0);
-        assert_eq!(types.check(&[info("a", 6)]), Ok(()), "a new version after the old one is gone");
-        types.add((WorkerId(2), (1, 1)), &[info("a", 6)]);
-        assert!(types.check(&[info("a", 5)]).is_err(), "the old one beside it");
     }
 }

@@ -12,7 +12,7 @@ mod spawner;
 
 use crate::{
     config::WorkerCommand,
-    event::{ControllerEvent, HelloAnswer, ProcessGreeting},
+    event::{ControllerEvent, HelloAnswer, ProcessGreeting, ProcessHello},
     queue::Queue,
     router,
     task::boxed,
@@ -20,7 +20,7 @@ use crate::{
 use backoff::Backoff;
 use odeon_protocol::{
     ExitCause, PROTOCOL_VERSION, WorkerId,
-    control::{FromAgent, Hello, ToAgent, decode, encode},
+    control::{FromAgent, ToAgent, decode, encode},
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::{HELLO_WAIT, STOP_GRACE},
 };
@@ -319,7 +319,7 @@ async fn admit(
     kit: &Kit,
     id: WorkerId,
     greeting: ProcessGreeting,
-    hello: Hello,
+    hello: ProcessHello,
     mut socket: Socket,
 ) -> Result<(), String> {
     let (reply, answer) = oneshot::channel();
@@ -345,11 +345,13 @@ async fn admit(
     Ok(())
 }
 
-async fn hello(socket: &mut Socket) -> Result<Hello, String> {
+async fn hello(socket: &mut Socket) -> Result<ProcessHello, String> {
     let (bytes, _) = socket.receive_first().await.map_err(|error| format!("what it says is no hello: {error}"))?;
     let frame = Frame::read(bytes.freeze()).map_err(|error| error.to_string())?;
     match decode::<ToAgent>(&frame.body()) {
-        Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => Ok(hello),
+        Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
+            Ok(ProcessHello { hello, keeps_states: frame.header.has(flags::KEEPS_STATES) })
+        }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it speaks protocol version {} (Odeon {}), this agent {PROTOCOL_VERSION} (Odeon {}): build it with the agent's version",
             hello.protocol,

@@ -45,7 +45,7 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
         let shape = shapes.get(name).and_then(Value::as_str).and_then(unhex).ok_or_else(|| wrong("it has no shape"))?;
         let mut written = Vec::new();
         match (Shape::read(&shape), value.get(BYTES).and_then(Value::as_str)) {
-            (Some(Shape::Opaque), Some(bytes)) => {
+            (Some(Shape::Opaque(_)), Some(bytes)) => {
                 written = unhex(bytes).ok_or_else(|| wrong("its bytes are no hexadecimal"))?
             }
             (Some(shape), _) => match json::write(&shape, value, &mut written) {

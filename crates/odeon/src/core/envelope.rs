@@ -16,10 +16,11 @@ use crate::{
     actor::Handler,
     error::Result,
     message::Message,
+    shape::ShapeWriter,
     supervision::{ChildExited, Returned},
 };
 use bytes::BytesMut;
-use odeon_protocol::{Address, Serial, frame::Codec, limits::FORWARDED_MAX};
+use odeon_protocol::{Address, Serial, frame::Codec, limits::FORWARDED_MAX, shape::NamedShape};
 use std::{
     any::TypeId,
     fmt,
@@ -182,6 +183,8 @@ pub(crate) struct MessageTable {
     pub(crate) message: TypeId,
     pub(crate) type_id: u64,
     pub(crate) fingerprint: u64,
+    /// Those of the message and of its reply.
+    pub(crate) shapes: fn() -> Vec<NamedShape>,
     pub(crate) name: &'static str,
     pub(crate) idempotent: bool,
     pub(crate) is_ask: bool,
@@ -448,6 +451,7 @@ impl<M: Message> Unaddressed<M> {
         message: TypeId::of::<M>(),
         type_id: M::TYPE_ID,
         fingerprint: M::FINGERPRINT,
+        shapes: || vec![ShapeWriter::named_shape::<M>(), ShapeWriter::named_shape::<M::Reply>()],
         name: M::NAME,
         idempotent: M::IDEMPOTENT,
         is_ask: false,
@@ -488,6 +492,7 @@ static FENCE: MessageTable = MessageTable {
     message: TypeId::of::<FencePayload>(),
     type_id: 0,
     fingerprint: 0,
+    shapes: Vec::new,
     name: "fence",
     idempotent: false,
     is_ask: false,

@@ -7,6 +7,8 @@ use crate::{
     error::{Error, Result},
     message::Message,
     outside::OutgoingAnswer,
+    schema::Schema,
+    shape::WrittenAs,
     system::SystemInner,
 };
 use odeon_protocol::{Address, Direct, Reason, frame::Codec};
@@ -72,8 +74,10 @@ pub(crate) trait AnySlot: Send + Sync {
     fn reply_type(&self) -> TypeId;
     /// Answers, with an `Option<R>` that is taken; `false` if the type is another one.
     fn answer(&self, reply: &mut dyn Any) -> bool;
-    /// Answers with a reply's bytes, written so by whoever has a type of that shape; 0 if that is not known.
-    fn answer_wire(&self, form: (Codec, u64), bytes: &[u8]);
+    /// The fingerprint of the reply's type; 0 if it is not known.
+    fn fingerprint(&self) -> u64;
+    /// Answers with a reply's bytes.
+    fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]);
     /// Answers with an error.
     fn fail(&self, error: Error);
     /// Whether somebody still waits.
@@ -149,8 +153,6 @@ pub(crate) struct LocalSlot<R> {
     facts: AskFacts,
     /// Whether replies take their wire form on the way.
     restless: bool,
-    /// The shape of the reply's type; 0 if it is not known.
-    fingerprint: u64,
     state: Mutex<ReplyState<R>>,
 }
 
@@ -161,8 +163,8 @@ enum ReplyState<R> {
 }
 
 impl<R: Send + 'static> LocalSlot<R> {
-    pub(crate) fn new(facts: AskFacts, restless: bool, fingerprint: u64) -> Arc<Self> {
-        Arc::new(Self { facts, restless, fingerprint, state: Mutex::new(ReplyState::Waiting(None)) })
+    pub(crate) fn new(facts: AskFacts, restless: bool) -> Arc<Self> {
+        Arc::new(Self { facts, restless, state: Mutex::new(ReplyState::Waiting(None)) })
     }
 
     /// Takes the answer, or leaves a waker for it.
@@ -203,7 +205,7 @@ impl<R: Send + 'static> LocalSlot<R> {
 
 impl<R> AnySlot for LocalSlot<R>
 where
-    R: serde::Serialize + serde::de::DeserializeOwned + Send + 'static,
+    R: Schema + Send + 'static,
 {
     fn facts(&self) -> &AskFacts {
         &self.facts
@@ -223,16 +225,12 @@ where
         true
     }
 
-    fn answer_wire(&self, (codec, fingerprint): (Codec, u64), bytes: &[u8]) {
-        let is_other = codec != Codec::Json && fingerprint != 0 && self.fingerprint != 0;
-        let reply = if is_other && fingerprint != self.fingerprint {
-            let message = self.facts.message;
-            let text = format!("the reply to {message} has another shape than here: run workers of the same build");
-            Err(Error::new(Reason::Unsupported, text))
-        } else {
-            wire::read(codec, bytes)
-        };
-        self.complete(reply.map_err(|error| error.having_run(true)));
+    fn fingerprint(&self) -> u64 {
+        R::FINGERPRINT
+    }
+
+    fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
+        self.complete(written.read(bytes).map_err(|error| error.having_run(true)));
     }
 
     fn fail(&self, error: Error) {
@@ -303,8 +301,12 @@ where
         true
     }
 
-    fn answer_wire(&self, (_, fingerprint): (Codec, u64), bytes: &[u8]) {
-        self.send(fingerprint, Ok(bytes.to_vec()));
+    fn fingerprint(&self) -> u64 {
+        self.fingerprint
+    }
+
+    fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
+        self.send(written.fingerprint, Ok(bytes.to_vec()));
     }
 
     fn fail(&self, error: Error) {
@@ -339,16 +341,16 @@ mod tests {
 
     /// It would be read as something else.
     #[test]
-    fn a_reply_of_another_shape_is_refused() {
+    fn a_reply_of_an_unknown_shape_is_refused() {
         let answered = |fingerprint| {
             let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: "test.Count" };
-            let slot = LocalSlot::<u32>::new(facts, false, 5);
-            slot.answer_wire((Codec::Postcard, fingerprint), &[7]);
+            let slot = LocalSlot::<u32>::new(facts, false);
+            slot.answer_wire(&WrittenAs { codec: Codec::Postcard, fingerprint, shape: None }, &[7]);
             match slot.poll(&Context::from_waker(Waker::noop())) {
                 Poll::Ready(reply) => reply.map_err(|error| error.reason()),
                 Poll::Pending => panic!("it is not answered"),
             }
         };
-        assert_eq!([answered(5), answered(0), answered(6)], [Ok(7), Ok(7), Err(Reason::Unsupported)]);
+        assert_eq!([answered(u32::FINGERPRINT), answered(0), answered(6)], [Ok(7), Ok(7), Err(Reason::Unsupported)]);
     }
 }

@@ -90,6 +90,9 @@ impl<R> fmt::Debug for ReplyTo<R> {
 impl<R: Serialize + DeserializeOwned + Send + 'static> Schema for ReplyTo<R> {
     const FINGERPRINT: u64 = Fingerprint::leaf("odeon reply-to");
     const OWES: bool = true;
+    fn shape(shape: &mut crate::ShapeWriter) {
+        shape.known("odeon reply-to", Self::FINGERPRINT);
+    }
 }
 
 /// The wire form of a right to answer.
@@ -165,7 +168,7 @@ impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for
             return Err(serde::de::Error::custom("a ReplyTo is read only inside a system"));
         };
         let handle = read(&system, wire, "a ReplyTo", |facts, to, system| {
-            ReplyHandle::new(RemoteSlot::<R>::new(facts, to, 0, system))
+            ReplyHandle::new(RemoteSlot::<R>::new(facts, to, system.reply_fingerprint(TypeId::of::<R>()), system))
         });
         Ok(Self { handle, away: AtomicBool::new(false), owed: None, reply: PhantomData })
     }

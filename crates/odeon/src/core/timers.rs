@@ -353,7 +353,12 @@ pub(crate) fn ring(cell: &Arc<dyn AnyCell>, id: u64) -> Option<super::envelope::
         arm_actor(cell, (id, is_set), at);
     }
     let _here = current::enter_system(&head.system);
-    let read = head.kind.find(type_id)?.read(Codec::Postcard, &body, MessageOrigin::of(Some(head.serial), false), None);
+    let read = head.kind.find(type_id)?.read(
+        &crate::shape::WrittenAs::own(Codec::Postcard),
+        &body,
+        MessageOrigin::of(Some(head.serial), false),
+        None,
+    );
     read.inspect_err(
         |unread| tracing::error!(actor = head.kind.name, error = %unread.error, "a timer's message is lost"),
     )

@@ -13,6 +13,7 @@ use crate::{
     error::{Error, Result},
     message::Message,
     schema::Schema,
+    shape::{self, WrittenAs},
     state::{AnyDurable, Durable, StatePolicy},
     supervision::Options,
     system::SystemInner,
@@ -45,7 +46,7 @@ pub(crate) struct ActorType {
 /// Makes a cell from arguments as bytes.
 type Make = fn(&Arc<SystemInner>, &'static ActorType, WireCodec, &[u8], Birth) -> Result<Arc<dyn AnyCell>>;
 /// Reads a message.
-type Read = fn(Codec, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<Envelope, Box<Unread>>;
+type Read = fn(&WrittenAs, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<Envelope, Box<Unread>>;
 /// Makes the handle of an ask whose asker is in another process.
 type Remote = fn(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
 
@@ -89,6 +90,11 @@ impl ActorType {
     /// The handler of a message.
     pub(crate) fn find(&self, type_id: u64) -> Option<&HandlerEntry> {
         self.handlers.get(&type_id)
+    }
+
+    /// All its handlers, in no order.
+    pub(crate) fn handlers(&self) -> impl Iterator<Item = &HandlerEntry> {
+        self.handlers.values()
     }
 
     /// Makes a cell from arguments as bytes.
@@ -161,7 +167,7 @@ fn make<A: Actor>(
 ) -> Result<Arc<dyn AnyCell>> {
     let _here = current::enter_system(system);
     let args = match codec {
-        WireCodec::Postcard => wire::read(Codec::Postcard, args)?,
+        WireCodec::Postcard => shape::args::read(args)?,
         WireCodec::Json => wire::read(Codec::Json, args)?,
         WireCodec::Key => {
             let key = std::str::from_utf8(args).map_err(|_| Error::StartFailed("a key is no UTF-8 text".to_owned()))?;
@@ -175,7 +181,9 @@ fn make<A: Actor>(
 pub(crate) struct HandlerEntry {
     pub(crate) tell: &'static MessageTable,
     pub(crate) ask: &'static MessageTable,
-    reply: Option<u64>,
+    /// The fingerprint of its reply; nothing for `()`.
+    pub(crate) reply: Option<u64>,
+    pub(crate) reply_type: TypeId,
     read: Read,
     remote: Remote,
     /// Whether the message or its reply does; see [`looks_first`].
@@ -201,18 +209,26 @@ impl HandlerEntry {
         let silent = M::Reply::FINGERPRINT == <()>::FINGERPRINT;
         let reply = (!silent).then_some(M::Reply::FINGERPRINT);
         let looks_first = || looks_first::<M>() || looks_first::<M::Reply>();
-        Self { tell, ask, reply, read: read::<A, M>, remote: remote::<M>, looks_first }
+        Self {
+            tell,
+            ask,
+            reply,
+            reply_type: TypeId::of::<M::Reply>(),
+            read: read::<A, M>,
+            remote: remote::<M>,
+            looks_first,
+        }
     }
 
     /// Reads a message. Set the system first, so that references in it are bound.
     pub(crate) fn read(
         &self,
-        codec: Codec,
+        written: &WrittenAs,
         bytes: &[u8],
         origin: MessageOrigin,
         handle: Option<ReplyHandle>,
     ) -> Result<Envelope, Box<Unread>> {
-        (self.read)(codec, bytes, origin, handle)
+        (self.read)(written, bytes, origin, handle)
     }
 
     /// The handle of an ask whose asker is in another process.
@@ -236,12 +252,12 @@ impl HandlerEntry {
 }
 
 fn read<A: Handler<M>, M: Message>(
-    codec: Codec,
+    written: &WrittenAs,
     bytes: &[u8],
     origin: MessageOrigin,
     handle: Option<ReplyHandle>,
 ) -> Result<Envelope, Box<Unread>> {
-    match (wire::read::<M>(codec, bytes), handle) {
+    match (written.read::<M>(bytes), handle) {
         (Ok(message), None) => Ok(Envelope::tell::<A, M>(message, origin)),
         (Ok(message), Some(handle)) => Ok(Envelope::ask::<A, M>(message, handle, origin)),
         (Err(error), handle) => Err(Box::new(Unread { error, origin, handle })),
@@ -263,7 +279,7 @@ pub(crate) fn through_wire(head: &Head, envelope: &mut Envelope) -> Result<()> {
     let bytes = envelope.body(Codec::Postcard)?;
     let handle = envelope.handle().map(std::mem::take);
     let origin = std::mem::take(&mut envelope.origin);
-    match entry.read(Codec::Postcard, &bytes, origin, handle) {
+    match entry.read(&WrittenAs::own(Codec::Postcard), &bytes, origin, handle) {
         Ok(read) => {
             *envelope = read;
             Ok(())

@@ -14,6 +14,7 @@ use odeon_protocol::{
     frame::{self, Class, Extension, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
+    shape::strip_shape,
     state::{StateBytes, StateSave},
 };
 use std::{
@@ -53,7 +54,10 @@ impl Outside for Beyond {
         self.0.send_out(message, waker, false)
     }
 
-    fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
+    fn create(&self, mut spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
+        if !self.0.shapes.are_exchanged() {
+            strip_shape(&mut spec.args);
+        }
         let parent = spec.parent.serial;
         let answer = self.0.request_for(parent, |request| ToAgent::Create { request, spec });
         Box::pin(async move {

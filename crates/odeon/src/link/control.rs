@@ -148,6 +148,7 @@ impl Link {
                 let receipt = self.requests.saves.lock().remove(&request);
                 receipt.into_iter().for_each(|receipt| receipt.answer(result.clone()));
             }
+            FromAgent::Shape { fingerprint, shape } => self.shape_found(fingerprint, shape.as_deref()),
             FromAgent::Start(start) => self.start(start),
             FromAgent::Resolved { name, place, epoch } => {
                 let woken = self.names.write().resolved(&name, place, epoch);

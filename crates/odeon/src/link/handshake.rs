@@ -19,7 +19,7 @@ pub(crate) struct Admitted {
     pub(crate) listeners: Vec<OwnedFd>,
     /// The agent can tell the numbers of wide flows apart: see [`flags::WIDE`].
     pub(crate) is_wide: bool,
-    /// The agent keeps the states of durable actors.
+    /// The agent knows of durable actors, shapes and moves.
     pub(crate) keeps_states: bool,
 }
 
@@ -48,7 +48,9 @@ pub(crate) fn control_frame(message: &ToAgent) -> Frame {
 /// Says hello and waits for the answer.
 pub(crate) async fn handshake(socket: &mut Socket, hello: Hello) -> Result<Admitted> {
     let exchange = async {
-        socket.send_first(control_frame(&ToAgent::Hello(hello)).bytes(), &[]).await?;
+        let hello = control_frame(&ToAgent::Hello(hello));
+        let hello = hello.with_header(Header { flags: flags::KEEPS_STATES, ..hello.header });
+        socket.send_first(hello.bytes(), &[]).await?;
         socket.receive_first().await
     };
     let (bytes, listeners) = match timeout(HELLO_WAIT, exchange).await {

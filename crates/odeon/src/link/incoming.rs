@@ -44,7 +44,7 @@ impl Link {
                 gathering = Some(system.scheduler.gather());
             }
             match Frame::read(share(bytes)) {
-                Ok(frame) if self.puts_aside(&frame) => {}
+                Ok(frame) if self.puts_aside(&system, &frame) => {}
                 Ok(frame) => self.take(&system, &frame),
                 Err(error) => return self.break_off(&error.to_string()),
             }
@@ -58,7 +58,7 @@ impl Link {
             Kind::Tell | Kind::Ask => self.message(system, frame),
             Kind::Reply => {
                 self.answered(system, header, SentEnd::Settled, |slot| {
-                    slot.answer_wire((header.codec, header.fingerprint), &frame.body())
+                    slot.answer_wire(&self.shapes.written_as(header, slot.fingerprint()), &frame.body())
                 });
             }
             Kind::Failure => self.answered(system, header, end_by_failure(frame), |slot| slot.fail(error_of(frame))),
@@ -125,7 +125,11 @@ impl Link {
             None => Address::Direct(header.from),
         };
         let back = Returned {
-            body: ReturnedBody::Wire { type_id: header.type_id, codec: header.codec, bytes: frame.body().to_vec() },
+            body: ReturnedBody::Wire {
+                type_id: header.type_id,
+                written: self.shapes.written_as(header, 0),
+                bytes: frame.body().to_vec(),
+            },
             reason,
             text: text.to_owned(),
             to,
@@ -216,7 +220,9 @@ impl Arrival<'_> {
         };
         let origin = MessageOrigin::Remote(RemoteOrigin::new(self.origin.clone(), header.sequence));
         let body = frame.body();
-        match entry.read(codec_of(header), &body, origin, handle) {
+        let mut written = self.link.shapes.written_as(header, entry.tell.fingerprint);
+        written.codec = codec_of(header);
+        match entry.read(&written, &body, origin, handle) {
             Ok(envelope) => {
                 // Of HTTP and the command line each message may be another client's: no window bounds them.
                 let force = header.type_id != 0;
@@ -314,20 +320,10 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
             .ok_or_else(|| Error::new(Reason::Protocol, "the frame does not say what message it carries"))?;
         return find_by_name(head, name);
     }
-    let entry = head.kind.find(header.type_id).ok_or_else(|| {
+    head.kind.find(header.type_id).ok_or_else(|| {
         let text = format!("{} takes no message of type {:x}", head.label(), header.type_id);
         Error::new(Reason::Unsupported, text)
-    })?;
-    let (has, wants) = (entry.tell.fingerprint, header.fingerprint);
-    if header.codec != Codec::Json && has != wants {
-        let name = entry.tell.name;
-        let text = format!(
-            "{} has {name} of shape {has:x}, the sender one of shape {wants:x}: run workers of the same build",
-            head.label()
-        );
-        return Err(Error::new(Reason::Unsupported, text));
-    }
-    Ok(entry)
+    })
 }
 
 /// The handler of a message by its name, with or without its crate's.

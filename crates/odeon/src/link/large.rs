@@ -2,9 +2,10 @@
 //!
 //! - **LG-1.** Frames of one order are taken in the order in which they came: those that follow a large one wait for it.
 //! - **LG-2.** Orders take turns, a frame at a time.
+//! - **LG-3.** A frame whose shape is being sought waits here as well, and its order has no turn until that is over.
 
 use super::Link;
-use crate::core::current;
+use crate::{core::current, system::SystemInner};
 use odeon_protocol::{
     frame::{Frame, is_bulk, order_of},
     limits::LARGE_FRAME_BYTES,
@@ -37,6 +38,8 @@ struct LargeQueue {
     orders: HashMap<u64, VecDeque<Frame>>,
     /// Whose turn it is; the order of the frame that is being read is not among them.
     turns: VecDeque<u64>,
+    /// Orders whose next frame waits for its shape.
+    stalled: Vec<u64>,
     /// The order of whatever came last.
     last: u64,
     has_thread: bool,
@@ -54,15 +57,15 @@ impl LargeQueue {
 }
 
 impl Link {
-    /// Puts a frame aside that is large or has to wait for a large one. Whether it did.
-    pub(super) fn puts_aside(&self, frame: &Frame) -> bool {
-        let is_large = frame.bytes().len() > LARGE_FRAME_BYTES;
-        if !is_large && !self.large.busy.load(Ordering::Acquire) {
+    /// Puts a frame aside that is large, waits for its shape, or follows such a one. Whether it did.
+    pub(super) fn puts_aside(&self, system: &SystemInner, frame: &Frame) -> bool {
+        let takes_long = self.seeks_shape(system, &frame.header) || frame.bytes().len() > LARGE_FRAME_BYTES;
+        if !takes_long && !self.large.busy.load(Ordering::Acquire) {
             return false;
         }
         let order = order_of(frame.bytes());
         let mut waiting = self.large.waiting.lock();
-        if is_large || waiting.orders.contains_key(&order) {
+        if takes_long || waiting.orders.contains_key(&order) {
             waiting.put(order, frame);
         } else if is_bulk(frame.bytes()) && !waiting.orders.is_empty() {
             let last = waiting.last;
@@ -111,6 +114,11 @@ impl Link {
         let (order, frame) = {
             let mut waiting = self.large.waiting.lock();
             let Some(order) = waiting.turns.pop_front() else { return false };
+            let next = waiting.orders.get(&order).and_then(VecDeque::front);
+            if next.is_some_and(|next| self.shapes.is_sought(next.header.fingerprint)) {
+                waiting.stalled.push(order);
+                return true;
+            }
             let Some(frame) = waiting.orders.get_mut(&order).and_then(VecDeque::pop_front) else { return true };
             (order, frame)
         };
@@ -129,11 +137,19 @@ impl Link {
         true
     }
 
+    /// A shape is sought no more: what waited for one has its turn again.
+    pub(super) fn resume_stalled(&self) {
+        let LargeQueue { turns, stalled, .. } = &mut *self.large.waiting.lock();
+        turns.extend(stalled.drain(..));
+        self.large.more.notify_one();
+    }
+
     /// Nothing of it is of use any more.
     pub(super) fn forget_large(&self) {
         let mut waiting = self.large.waiting.lock();
         waiting.orders.clear();
         waiting.turns.clear();
+        waiting.stalled.clear();
         self.large.busy.store(false, Ordering::Release);
     }
 }

@@ -11,6 +11,7 @@
 //! | `receiving` | flows that end here, and their reports |
 //! | `incoming` | frames on their way in |
 //! | `large` | large frames on their way in, on a thread of their own |
+//! | `shapes` | what fingerprints stand for, this build's and others' |
 //! | `asks` | asks whose answers come from elsewhere |
 //! | `control` | requests to the agent, and what the agent says |
 //! | `counts` | messages by how they ended, told to the agent |
@@ -34,6 +35,7 @@ mod reading;
 mod receiving;
 mod rest;
 mod sending;
+mod shapes;
 pub(crate) mod thread;
 
 use crate::{
@@ -117,6 +119,7 @@ pub(crate) struct Link {
     receiving: Receiving,
     large: large::LargeReader,
     requests: ControlRequests,
+    shapes: shapes::LinkShapes,
     system: OnceLock<Weak<SystemInner>>,
     /// Wakes the link's thread to send reports soon.
     reports: Notify,
@@ -157,6 +160,7 @@ impl Link {
             receiving: Receiving::default(),
             large: large::LargeReader::default(),
             requests: ControlRequests::default(),
+            shapes: shapes::LinkShapes::default(),
             system: OnceLock::new(),
             reports: Notify::new(),
             broken: Notify::new(),

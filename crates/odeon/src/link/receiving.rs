@@ -375,7 +375,7 @@ fn written(body: &ReturnedBody, codec: Codec) -> (u64, u64, Codec, Vec<u8>) {
                 }
             }
         }
-        ReturnedBody::Wire { type_id, codec, bytes } => (*type_id, 0, *codec, bytes.clone()),
+        ReturnedBody::Wire { type_id, written, bytes } => (*type_id, written.fingerprint, written.codec, bytes.clone()),
         ReturnedBody::Consumed { name } => (fnv1a(name), 0, Codec::Raw, Vec::new()),
         ReturnedBody::Lost { .. } => (0, 0, Codec::Raw, Vec::new()),
     }

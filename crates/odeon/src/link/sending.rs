@@ -295,6 +295,7 @@ impl Link {
         if body.bytes() > FLOW_SMALL_BYTES && !way.numbers.within_first {
             return Err(SendFailure::BeyondFirstWindow);
         }
+        self.declare(envelope.table());
         let mut header = message_header(way, envelope);
         header.codec = codec;
         if codec == Codec::Json {

@@ -109,6 +109,7 @@ async fn keep(dial: AgentDial, hello: Hello, sender: oneshot::Sender<Result<Gree
     let welcome = &admitted.welcome;
     let link = Link::new(Direct { node: welcome.node, boot: welcome.boot, serial: own_serial(welcome.block) });
     link.is_wide.store(admitted.is_wide, Ordering::Relaxed);
+    link.exchange_shapes(admitted.keeps_states);
     let (begin, begun) = oneshot::channel();
     if sender.send(Ok(Greeted { link: link.clone(), admitted, begin })).is_err() || begun.await.is_err() {
         return;

@@ -4,20 +4,17 @@
 //! holds under its name. JSON has one `null`: an option of something that may be `null` itself is a list of one or none. What JSON
 //! has no number for is a text.
 
-use super::{Plain, Postcard, Shape, Unfit, unfit};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use super::{Plain, Postcard, Shape, ShapeField, Unfit, read::next, unfit};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::str::FromStr;
 
 /// Reads the next value.
 pub(crate) fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfit> {
-    fn next<'de, T: Deserialize<'de>>(from: &mut Postcard<'de>) -> Result<T, Unfit> {
-        T::deserialize(from).map_err(unfit)
-    }
-    let named = |from: &mut Postcard<'_>, fields: &[(String, Shape)]| -> Result<Value, Unfit> {
+    let named = |from: &mut Postcard<'_>, fields: &[ShapeField]| -> Result<Value, Unfit> {
         fields
             .iter()
-            .map(|(name, shape)| Ok((name.clone(), read(shape, from)?)))
+            .map(|ShapeField { name, shape, .. }| Ok((name.clone(), read(shape, from)?)))
             .collect::<Result<Map<_, _>, _>>()
             .map(Value::Object)
     };
@@ -74,7 +71,7 @@ pub(crate) fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfi
                 (_, held) => Value::Object([(name.clone(), held)].into_iter().collect()),
             }
         }
-        Shape::Opaque => return Err(unfit("its type is opaque")),
+        Shape::Opaque(_) => return Err(unfit("its type is opaque")),
     })
 }
 
@@ -140,7 +137,7 @@ pub(crate) fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(
                 })
             }
         },
-        Shape::Struct(fields) => fields.iter().try_for_each(|(name, shape)| {
+        Shape::Struct(fields) => fields.iter().try_for_each(|ShapeField { name, shape, .. }| {
             let field = value.get(name).ok_or_else(|| format!("`{name}` is missing"))?;
             write(shape, field, out).map_err(|why| format!("`{name}`: {why}"))
         }),
@@ -155,7 +152,7 @@ pub(crate) fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(
             append(&(number as u32), out)?;
             write(&variants[number].1, held, out)
         }
-        Shape::Opaque => Err("its type is opaque".to_owned()),
+        Shape::Opaque(_) => Err("its type is opaque".to_owned()),
     }
 }
 

@@ -13,15 +13,22 @@
 //!
 //! Here `n` is a `u16`, but for an array a `u32`; a name is a `u16` and so many bytes of UTF-8; `f` is a `u64`; all little-endian.
 
+pub(crate) mod args;
+mod conversion;
 pub(crate) mod json;
 mod read;
+#[cfg(test)]
+mod versions;
+mod written;
 
-pub(crate) use read::{Postcard, ShapedValue, Unfit, unfit};
+pub(crate) use conversion::{Conversion, FieldStep};
+pub(crate) use read::{Postcard, Unfit, unfit};
+pub(crate) use written::{WrittenAs, WrittenShape};
 
 use crate::schema::Schema;
+use odeon_protocol::{limits::SHAPE_BYTES_MAX, shape::NamedShape};
+use std::{collections::BTreeMap, fmt};
 
-/// A larger shape is not described: its type is opaque.
-const BYTES_MAX: usize = 4 << 10;
 /// Types within types.
 const DEPTH_MAX: usize = 64;
 
@@ -82,6 +89,19 @@ const PLAIN: [(&str, Plain); 17] = [
 #[derive(Debug, Default)]
 pub struct ShapeWriter {
     bytes: Vec<u8>,
+    /// By where the field's name begins. They are for reading, and no part of the bytes.
+    defaults: FieldDefaults,
+}
+
+type FieldDefaults = BTreeMap<usize, FieldDefault>;
+
+/// What a field is where the writer of a value did not have it.
+#[derive(Clone, Copy, Debug)]
+pub enum FieldDefault {
+    /// What `#[serde(default)]` says.
+    Declared,
+    /// The bytes of its type's `Default`, if the type has one.
+    OfType(fn() -> Option<Vec<u8>>),
 }
 
 /// A struct, tuple or enum whose parts are being written.
@@ -94,17 +114,26 @@ pub struct ShapeParts {
 impl ShapeWriter {
     /// The shape of a type.
     pub(crate) fn of<T: Schema>() -> Vec<u8> {
+        Self::written::<T>().bytes
+    }
+
+    /// The same, with its fingerprint.
+    pub(crate) fn named_shape<T: Schema>() -> NamedShape {
+        NamedShape { fingerprint: T::FINGERPRINT, shape: Self::of::<T>() }
+    }
+
+    fn written<T: Schema>() -> Self {
         let mut shape = Self::default();
         T::shape(&mut shape);
         if shape.is_full() {
             shape.bytes.clear();
             shape.opaque(T::FINGERPRINT);
         }
-        shape.bytes
+        shape
     }
 
     fn is_full(&self) -> bool {
-        self.bytes.len() > BYTES_MAX
+        self.bytes.len() > SHAPE_BYTES_MAX
     }
 
     /// A type that is known by its fingerprint alone.
@@ -131,6 +160,7 @@ impl ShapeWriter {
             "odeon named address" => {
                 self.structure(&[("name", "string"), ("starts", "bool"), ("hint", "odeon place"), ("epoch", "u64")]);
             }
+            "odeon reply-to" => self.tuple(&["odeon place", "u64", "bool", "u32"]),
             "odeon address" | "odeon reference" => {
                 self.choice(&[("Direct", "odeon place"), ("Named", "odeon named address"), ("Troupe", "odeon place")]);
             }
@@ -219,6 +249,11 @@ impl ShapeWriter {
         }
     }
 
+    /// Says what the next field is where the writer of a value did not have it.
+    pub fn default_of_next(&mut self, default: FieldDefault) {
+        self.defaults.insert(self.bytes.len(), default);
+    }
+
     /// The next part without a name.
     pub fn item(&mut self, parts: ShapeParts, shape: impl FnOnce(&mut Self)) {
         if !self.is_full() {
@@ -237,22 +272,62 @@ pub(crate) enum Shape {
     Map(Box<(Self, Self)>),
     Array(u32, Box<Self>),
     Tuple(Vec<Self>),
-    Struct(Vec<(String, Self)>),
+    Struct(Vec<ShapeField>),
     Enum(Vec<(String, Self)>),
-    Opaque,
+    /// With its fingerprint.
+    Opaque(u64),
+}
+
+/// A field of a struct.
+#[derive(Clone, Debug)]
+pub(crate) struct ShapeField {
+    pub(crate) name: String,
+    pub(crate) shape: Shape,
+    /// Known only of this program's own types.
+    default: Option<FieldDefault>,
+}
+
+impl PartialEq for ShapeField {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, &self.shape) == (&other.name, &other.shape)
+    }
+}
+
+impl Eq for ShapeField {}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Plain(plain) => f.write_str(PLAIN[*plain as usize].0),
+            Self::Option(inner) => write!(f, "an option of {inner}"),
+            Self::List(item) => write!(f, "a list of {item}"),
+            Self::Map(entry) => write!(f, "a map from {} to {}", entry.0, entry.1),
+            Self::Array(length, item) => write!(f, "an array of {length} {item}"),
+            Self::Tuple(items) => write!(f, "a tuple of {}", items.len()),
+            Self::Struct(_) => f.write_str("a struct"),
+            Self::Enum(_) => f.write_str("an enum"),
+            Self::Opaque(fingerprint) => write!(f, "the opaque type {fingerprint:x}"),
+        }
+    }
 }
 
 impl Shape {
+    /// The shape of one of this program's types, with the defaults of its fields.
+    pub(crate) fn of<T: Schema>() -> Self {
+        let ShapeWriter { bytes, defaults } = ShapeWriter::written::<T>();
+        ShapeBytes { defaults, ..ShapeBytes::new(&bytes) }.shape(0).unwrap_or(Self::Opaque(T::FINGERPRINT))
+    }
+
     /// Nothing if it is none.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut from = ShapeBytes { bytes };
+        let mut from = ShapeBytes::new(bytes);
         let shape = from.shape(0)?;
         from.bytes.is_empty().then_some(shape)
     }
 
     /// The fields of a struct with names, each with its shape's bytes; nothing if it is none.
     pub(crate) fn fields_of(bytes: &[u8]) -> Option<Vec<(String, Vec<u8>)>> {
-        let mut from = ShapeBytes { bytes };
+        let mut from = ShapeBytes::new(bytes);
         if from.take(1)? != [STRUCT] {
             return None;
         }
@@ -270,9 +345,21 @@ impl Shape {
 
 struct ShapeBytes<'a> {
     bytes: &'a [u8],
+    /// Of all bytes, read or not.
+    length: usize,
+    defaults: FieldDefaults,
 }
 
 impl<'a> ShapeBytes<'a> {
+    const fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, length: bytes.len(), defaults: FieldDefaults::new() }
+    }
+
+    fn field(&mut self, depth: usize) -> Option<ShapeField> {
+        let default = self.defaults.remove(&(self.length - self.bytes.len()));
+        Some(ShapeField { name: self.name()?, shape: self.shape(depth)?, default })
+    }
+
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.bytes.split_at_checked(count)?;
         self.bytes = rest;
@@ -310,12 +397,9 @@ impl<'a> ShapeBytes<'a> {
                 let count = self.number()?;
                 Shape::Tuple((0..count).map(|_| self.shape(inner)).collect::<Option<_>>()?)
             }
-            STRUCT => Shape::Struct(self.named(inner)?),
+            STRUCT => Shape::Struct((0..self.number()?).map(|_| self.field(inner)).collect::<Option<_>>()?),
             ENUM => Shape::Enum(self.named(inner)?),
-            OPAQUE => {
-                self.take(8)?;
-                Shape::Opaque
-            }
+            OPAQUE => Shape::Opaque(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
             plain => Shape::Plain(PLAIN.get(usize::from(plain))?.1),
         })
     }
@@ -324,7 +408,6 @@ impl<'a> ShapeBytes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     #[crate::data]
     struct Inner {
@@ -353,6 +436,7 @@ mod tests {
     fn a_shape_says_what_a_type_is_made_of() {
         let bytes = ShapeWriter::of::<Outer>();
         let Some(Shape::Struct(fields)) = Shape::read(&bytes) else { panic!("{bytes:?}") };
+        let fields: Vec<_> = fields.into_iter().map(|field| (field.name, field.shape)).collect();
         let names: Vec<_> = fields.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["counts", "choice", "other", "bytes"]);
         let list = Shape::List(Shape::Plain(Plain::U64).into());
@@ -364,7 +448,8 @@ mod tests {
             [("Nothing".into(), Shape::Plain(Plain::Unit)), ("One".into(), Shape::Plain(Plain::U8))]
         );
         assert_eq!(variants[2], ("Two".into(), two));
-        assert_eq!((&fields[2].1, &fields[3].1), (&Shape::Opaque, &Shape::Array(3, Shape::Plain(Plain::U8).into())));
+        assert!(matches!(fields[2].1, Shape::Opaque(_)));
+        assert_eq!(fields[3].1, Shape::Array(3, Shape::Plain(Plain::U8).into()));
         let parts = Shape::fields_of(&bytes).unwrap();
         for ((name, part), (other, field)) in parts.iter().zip(&fields) {
             assert_eq!((name, Shape::read(part).as_ref()), (other, Some(field)));
@@ -390,6 +475,6 @@ mod tests {
         }
         type Twice<T> = Pair<T, T>;
         type Many<T> = Twice<Twice<Twice<Twice<Twice<Twice<T>>>>>>;
-        assert_eq!(Shape::read(&ShapeWriter::of::<Many<Many<Many<Many<u8>>>>>()), Some(Shape::Opaque));
+        assert!(matches!(Shape::of::<Many<Many<Many<Many<u8>>>>>(), Shape::Opaque(_)));
     }
 }

@@ -2,16 +2,15 @@
 
 use super::{
     fields::{self, SavedField},
-    split::{FieldSplitter, Joined, Part},
+    layout::StateLayout,
 };
 use crate::{
     core::wire::caught,
     error::{Error, Result},
     schema::Schema,
-    shape::{Shape, ShapeWriter},
 };
 use odeon_protocol::Reason;
-use std::{any::Any, fmt, marker::PhantomData, time::Duration};
+use std::{any::Any, fmt, time::Duration};
 
 /// Changes of a state are saved after this, unless its type says otherwise.
 const WITHIN: Duration = Duration::from_secs(1);
@@ -33,8 +32,17 @@ impl<T: Schema> Keepable for T {}
 /// `#[actor("type.name", durable, state = tally, idle = "10m")]` writes it.
 pub struct Durable<A> {
     access: Box<dyn StateAccess<A>>,
+    upgrades: Vec<StateUpgrade<A>>,
     pub(crate) policy: StatePolicy,
 }
+
+/// An earlier type of a state, and what puts one of it into the actor.
+struct StateUpgrade<A> {
+    layout: StateLayout,
+    apply: ApplyUpgrade<A>,
+}
+
+type ApplyUpgrade<A> = Box<dyn Fn(&mut A, &StateLayout, &[SavedField]) -> Result<(), String> + Send + Sync>;
 
 /// When a state is saved, and what waits for that.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +57,11 @@ pub(crate) struct StatePolicy {
 
 impl<A: 'static> Durable<A> {
     fn new(access: impl StateAccess<A> + 'static) -> Self {
-        Self { access: Box::new(access), policy: StatePolicy { always: false, within: WITHIN, idle: None } }
+        Self {
+            access: Box::new(access),
+            upgrades: Vec::new(),
+            policy: StatePolicy { always: false, within: WITHIN, idle: None },
+        }
     }
 
     /// All of the actor.
@@ -88,6 +100,17 @@ impl<A: 'static> Durable<A> {
         self
     }
 
+    /// Reads states that were saved as `Old`, where finding fields by their names is not enough: those that have exactly its
+    /// fields, and those that fit it and not the present type.
+    #[must_use]
+    pub fn upgrade_from<Old: Keepable + 'static>(mut self, upgrade: fn(&mut A, Old)) -> Self {
+        let apply = move |actor: &mut A, layout: &StateLayout, saved: &[SavedField]| {
+            layout.join(saved, &[]).map(|old| upgrade(actor, old))
+        };
+        self.upgrades.push(StateUpgrade { layout: StateLayout::of::<Old>(), apply: Box::new(apply) });
+        self
+    }
+
     /// The actor's state as bytes, with fields that another version has written.
     pub(crate) fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
         self.access.write(actor, carried)
@@ -95,7 +118,18 @@ impl<A: 'static> Durable<A> {
 
     /// Puts a saved state over the actor's own; answers the fields that this version does not know.
     pub(crate) fn read(&self, actor: &mut A, saved: &[u8]) -> Result<Vec<SavedField>> {
-        caught(|| self.access.read(actor, saved))
+        let (mut saved, own) = (fields::read(saved)?, self.access.layout());
+        let upgraded = caught(|| {
+            let applies = |old: &StateUpgrade<A>, actor: &mut A| (old.apply)(actor, &old.layout, &saved).is_ok();
+            let mut exact = self.upgrades.iter().filter(|old| old.layout.is_of(&saved) && !own.is_of(&saved));
+            if let Some(old) = exact.find(|old| applies(old, actor)) {
+                return Ok(Some(old));
+            }
+            let Err(unfit) = self.access.read(actor, &saved) else { return Ok(None) };
+            self.upgrades.iter().find(|old| applies(old, actor)).map(Some).ok_or(unfit)
+        })?;
+        saved.retain(|field| !own.has(field) && upgraded.is_none_or(|old| !old.layout.has(field)));
+        Ok(saved)
     }
 }
 
@@ -111,21 +145,16 @@ impl<A: 'static> AnyDurable for Durable<A> {}
 
 trait StateAccess<A>: Send + Sync {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;
-    fn read(&self, actor: &mut A, saved: &[u8]) -> Result<Vec<SavedField>>;
+    fn read(&self, actor: &mut A, saved: &[SavedField]) -> Result;
+    fn layout(&self) -> &StateLayout;
 }
 
 /// The part of an actor of type `A` that is kept, of type `S`.
 struct KeptPart<A, S> {
     get: fn(&A) -> &S,
     get_mut: fn(&mut A) -> &mut S,
-    shape: Vec<u8>,
-    /// Those of its fields; nothing where it has none with names.
-    fields: Option<Vec<(String, Vec<u8>)>>,
-    part: PhantomData<fn(A) -> S>,
+    layout: StateLayout,
 }
-
-/// A field as this version writes it: name, shape, value.
-type OwnField<'a> = (&'a str, &'a [u8], Vec<u8>);
 
 impl<A, S: Keepable> KeptPart<A, S> {
     fn new(get: fn(&A) -> &S, get_mut: fn(&mut A) -> &mut S) -> Self {
@@ -135,56 +164,28 @@ impl<A, S: Keepable> KeptPart<A, S> {
                 "the state of a durable actor holds a `ReplyTo`, and a right to answer ends with its actor"
             );
         }
-        let shape = ShapeWriter::of::<S>();
-        let fields = Shape::fields_of(&shape);
-        Self { get, get_mut, shape, fields, part: PhantomData }
-    }
-
-    fn split(&self, state: &S) -> Result<Vec<OwnField<'_>>, postcard::Error> {
-        let Some(fields) = &self.fields else { return Ok(vec![("", &self.shape, postcard::to_stdvec(state)?)]) };
-        let mut splitter = FieldSplitter::default();
-        state.serialize(&mut splitter)?;
-        let shapes = fields.iter().map(|(_, shape)| shape.as_slice());
-        Ok(splitter.fields.into_iter().zip(shapes).map(|((name, value), shape)| (name, shape, value)).collect())
+        Self { get, get_mut, layout: StateLayout::of::<S>() }
     }
 }
 
 impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
-        let cannot = |error: postcard::Error| unreadable::<S>("be written", &error);
-        let own = self.split((self.get)(actor)).map_err(cannot)?;
-        let mut out = Vec::with_capacity(
-            own.iter().map(|(name, shape, value)| 12 + name.len() + shape.len() + value.len()).sum(),
-        );
-        fields::begin(&mut out);
-        own.iter().for_each(|(name, shape, value)| fields::append(&mut out, name, shape, value));
-        carried.iter().for_each(|field| fields::append(&mut out, &field.name, &field.shape, &field.value));
-        Ok(out)
+        let values = self.layout.split((self.get)(actor)).map_err(|error| unreadable::<S>("be written", &error))?;
+        Ok(self.layout.write(&values, carried))
     }
 
-    fn read(&self, actor: &mut A, saved: &[u8]) -> Result<Vec<SavedField>> {
+    fn read(&self, actor: &mut A, saved: &[SavedField]) -> Result {
         let cannot = |error: &dyn fmt::Display| unreadable::<S>("be read from what was saved", error);
-        let saved = fields::read(saved)?;
         let state = (self.get_mut)(actor);
-        let own = self.split(state).map_err(|error| cannot(&error))?;
-        let parts = own.iter().map(|(name, shape, value)| match saved.iter().find(|field| field.name == **name) {
-            Some(field) => Part {
-                name,
-                value: &field.value,
-                other_shape: Some(field.shape.as_slice()).filter(|other| other != shape),
-            },
-            // The version that saved had no such field: it is as the actor began.
-            None => Part { name, value, other_shape: None },
-        });
-        let parts: Vec<Part<'_>> = parts.collect();
-        let read = match parts.as_slice() {
-            [whole] if self.fields.is_none() => whole.read(PhantomData::<S>),
-            _ => S::deserialize(Joined { parts }),
-        };
-        *state = read.map_err(|error| cannot(&error))?;
-        let is_own = |field: &SavedField| own.iter().any(|(name, ..)| **name == field.name);
-        let carried = saved.iter().filter(|field| !is_own(field)).cloned().collect();
-        Ok(carried)
+        let begun = self.layout.split(state).map_err(|error| cannot(&error))?;
+        *state = self.layout.join(saved, &begun).map_err(|why| {
+            cannot(&format_args!("{why}: run the version that saved it, or say how by `upgrade_from`"))
+        })?;
+        Ok(())
+    }
+
+    fn layout(&self) -> &StateLayout {
+        &self.layout
     }
 }
 
@@ -254,8 +255,37 @@ mod tests {
             votes: String,
         }
         let error = Durable::whole().read(&mut second, &saved(&Other { votes: "many".into() }, &[])).unwrap_err();
-        assert!(error.to_string().contains("field `votes`: invalid type: string \"many\", expected u64"), "{error}");
+        assert!(error.to_string().contains("field `votes`: it was written as string and is u64 here"), "{error}");
         assert_eq!(second, before);
+    }
+
+    #[test]
+    fn a_state_of_another_kind_is_refused_and_not_begun_anew() {
+        assert!(Durable::whole().read(&mut First::default(), &saved(&7_u8, &[])).is_err());
+        assert!(Durable::whole().read(&mut 0_u8, &saved(&First::default(), &[])).is_err());
+    }
+
+    #[test]
+    fn an_upgrade_reads_the_earlier_type_once() {
+        #[crate::data]
+        #[derive(Default)]
+        struct Worded {
+            votes: String,
+        }
+        impl From<First> for Worded {
+            fn from(first: First) -> Self {
+                Self { votes: format!("{}{}", first.votes, first.old) }
+            }
+        }
+        #[crate::actor("test.worded", durable, upgrade_from = First)]
+        impl Worded {}
+        let durable = <Worded as crate::Actor>::durable().unwrap();
+        let mut state = saved(&First { votes: 3, old: "x".into(), ..First::default() }, &[]);
+        for _ in 0..2 {
+            let mut worded = Worded::default();
+            assert_eq!((durable.read(&mut worded, &state).unwrap(), &*worded.votes), (vec![], "3x"));
+            state = saved(&worded, &[]);
+        }
     }
 
     /// Such a state does not compile: see `KeptPart::new`.

@@ -2,6 +2,7 @@
 
 mod durable;
 mod fields;
+mod layout;
 mod split;
 
 pub(crate) use durable::{AnyDurable, StatePolicy};

@@ -1,16 +1,14 @@
-//! Takes a struct apart into its fields, and puts one together from fields that have come from anywhere.
+//! Takes a struct apart into its fields.
 
-use crate::shape::{Postcard, Shape, ShapedValue, Unfit, unfit};
 use serde::{
-    Deserializer, Serialize, Serializer,
-    de::{DeserializeSeed, IntoDeserializer, MapAccess, Visitor, value::StrDeserializer},
+    Serialize, Serializer,
     ser::{Error as _, Impossible, SerializeStruct},
 };
 
-/// The fields of a struct, as they are written: name and value.
+/// The fields of a struct, as they are written.
 #[derive(Default)]
 pub(super) struct FieldSplitter {
-    pub(super) fields: Vec<(&'static str, Vec<u8>)>,
+    pub(super) fields: Vec<Vec<u8>>,
 }
 
 type Never = Impossible<(), postcard::Error>;
@@ -73,8 +71,8 @@ impl Serializer for &mut FieldSplitter {
         self.serialize_none()
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, _: &T) -> Result<(), postcard::Error> {
-        self.serialize_none()
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, held: &T) -> Result<(), postcard::Error> {
+        held.serialize(self)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -96,82 +94,12 @@ impl SerializeStruct for &mut FieldSplitter {
     type Ok = ();
     type Error = postcard::Error;
 
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), postcard::Error> {
-        self.fields.push((name, postcard::to_stdvec(value)?));
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), postcard::Error> {
+        self.fields.push(postcard::to_stdvec(value)?);
         Ok(())
     }
 
     fn end(self) -> Result<(), postcard::Error> {
         Ok(())
-    }
-}
-
-/// A value, and the shape that it has if that is not its reader's.
-#[derive(Clone, Copy)]
-pub(super) struct Part<'de> {
-    pub(super) name: &'de str,
-    pub(super) value: &'de [u8],
-    pub(super) other_shape: Option<&'de [u8]>,
-}
-
-impl<'de> Part<'de> {
-    /// Reads all of it.
-    pub(super) fn read<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Unfit> {
-        let mut from = Postcard::from_bytes(self.value);
-        let value = match self.other_shape {
-            None => seed.deserialize(&mut from).map_err(unfit)?,
-            Some(shape) => {
-                let shape = Shape::read(shape).ok_or_else(|| unfit("its shape is damaged"))?;
-                seed.deserialize(ShapedValue { shape: &shape, from: &mut from })?
-            }
-        };
-        match from.finalize() {
-            Ok([]) => Ok(value),
-            Ok(rest) => Err(unfit(format_args!("{} bytes are left over", rest.len()))),
-            Err(error) => Err(unfit(error)),
-        }
-    }
-}
-
-/// A struct that is put together from these fields.
-pub(super) struct Joined<'de> {
-    pub(super) parts: Vec<Part<'de>>,
-}
-
-impl<'de> Deserializer<'de> for Joined<'de> {
-    type Error = Unfit;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unfit> {
-        visitor.visit_map(JoinedFields { parts: self.parts.into_iter(), next: None })
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
-    }
-
-    fn is_human_readable(&self) -> bool {
-        false
-    }
-}
-
-struct JoinedFields<'de> {
-    parts: std::vec::IntoIter<Part<'de>>,
-    next: Option<Part<'de>>,
-}
-
-impl<'de> MapAccess<'de> for JoinedFields<'de> {
-    type Error = Unfit;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Unfit> {
-        self.next = self.parts.next();
-        let Some(part) = self.next else { return Ok(None) };
-        let name: StrDeserializer<'_, Unfit> = part.name.into_deserializer();
-        seed.deserialize(name).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Unfit> {
-        let part = self.next.take().ok_or_else(|| unfit("a value is read before its name"))?;
-        part.read(seed).map_err(|error| unfit(format_args!("field `{}`: {error}", part.name)))
     }
 }

@@ -175,7 +175,7 @@ impl<A: Actor> Creation<A> {
     }
 
     fn spec(&self, kind: &'static ActorType) -> Result<Spec> {
-        let args = wire::write(Codec::Postcard, &self.args)?;
+        let args = crate::shape::args::write(&self.args)?;
         if args.len() > ARGS_BYTES_MAX {
             let text =
                 format!("the arguments of {} have {} bytes, {ARGS_BYTES_MAX} are allowed", kind.name, args.len());

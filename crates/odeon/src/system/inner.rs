@@ -13,6 +13,7 @@ use crate::{
     },
     error::Error,
     outside::{OutgoingAnswer, Outside},
+    shape::WrittenAs,
 };
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
@@ -21,6 +22,7 @@ use odeon_protocol::{
 };
 use parking_lot::{Mutex, RwLock};
 use std::{
+    any::TypeId,
     collections::{BTreeMap, HashMap},
     net::TcpListener,
     sync::{
@@ -103,6 +105,8 @@ pub(crate) struct SystemInner {
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
+    /// The fingerprints of what these types reply.
+    replied: RwLock<HashMap<TypeId, u64>>,
     outside: OnceLock<Arc<dyn Outside>>,
     /// The blocks whose serials are of this process.
     blocks: RwLock<Vec<u64>>,
@@ -193,6 +197,7 @@ impl SystemInner {
             hosts: SeenHosts::default(),
             saving_bytes: AtomicUsize::new(0),
             types: RwLock::default(),
+            replied: RwLock::default(),
             outside: OnceLock::new(),
             blocks: RwLock::new(vec![config.block]),
             serials: Mutex::new(Serials::new(config.block)),
@@ -249,7 +254,13 @@ impl SystemInner {
     pub(crate) fn know(&self, kind: &'static ActorType) {
         if !self.types_are_listed.load(Ordering::Relaxed) && !self.types.read().contains_key(kind.name) {
             self.types.write().insert(kind.name, kind);
+            self.replied.write().extend(kind.handlers().filter_map(|entry| Some((entry.reply_type, entry.reply?))));
         }
+    }
+
+    /// The fingerprint of a type that a known actor type replies; else 0.
+    pub(crate) fn reply_fingerprint(&self, reply: TypeId) -> u64 {
+        self.replied.read().get(&reply).copied().unwrap_or(0)
     }
 
     /// The actor type of that name.
@@ -307,7 +318,10 @@ impl SystemInner {
             && let Some(slot) = self.replies.take(answer.correlation)
         {
             match answer.result {
-                Ok(bytes) => slot.answer_wire((answer.codec, answer.fingerprint), &bytes),
+                Ok(bytes) => slot.answer_wire(
+                    &WrittenAs { fingerprint: answer.fingerprint, ..WrittenAs::own(answer.codec) },
+                    &bytes,
+                ),
                 Err(error) => slot.fail(error),
             }
             return;

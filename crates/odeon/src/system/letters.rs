@@ -205,7 +205,7 @@ fn written(body: &ReturnedBody) -> (String, u64, Codec, Vec<u8>) {
             (table.name.to_owned(), table.type_id, codec, body)
         }
         // As a frame has it; those are told of by the agent, which knows more names.
-        ReturnedBody::Wire { type_id, codec, bytes } => (String::new(), *type_id, *codec, bytes.clone()),
+        ReturnedBody::Wire { type_id, written, bytes } => (String::new(), *type_id, written.codec, bytes.clone()),
         ReturnedBody::Consumed { name } => ((*name).to_owned(), fnv1a(name), Codec::Raw, Vec::new()),
         ReturnedBody::Lost { .. } => (String::new(), 0, Codec::Raw, Vec::new()),
     }

@@ -112,7 +112,7 @@ pub mod flags {
     /// Of a message: its flow uses [`FLOW_WINDOW`](crate::limits::FLOW_WINDOW). Of a report, and of the agent's answer to a
     /// greeting: whoever says it, and its agent, can tell the numbers of such a flow apart.
     pub const WIDE: u16 = 1 << 7;
-    /// Of the agent's answer to a greeting: it keeps the states of durable actors.
+    /// Of a greeting and of the agent's answer: whoever says it knows of durable actors, shapes and moves.
     pub const KEEPS_STATES: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;

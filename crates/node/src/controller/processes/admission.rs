@@ -2,14 +2,14 @@
 
 use super::{ClientProcess, EMBEDDED, Said, UnitState, WorkerProcess};
 use crate::{
-    controller::Controller,
-    event::{HelloAnswer, ProcessGreeting},
+    controller::{Controller, types::Types},
+    event::{HelloAnswer, ProcessGreeting, ProcessHello},
     workers::Build,
 };
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
     Serial, WorkerId,
-    control::{FromAgent, Hello, Role, Value, Welcome},
+    control::{FromAgent, Role, Value, Welcome},
     limits::{BLOCKS_MAX, CLIENTS_MAX, WORKERS_MAX},
 };
 use tracing::{info, warn};
@@ -19,7 +19,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        hello: Hello,
+        ProcessHello { hello, keeps_states }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
@@ -35,7 +35,7 @@ impl Controller {
                 if self.workers.len() >= WORKERS_MAX {
                     return Err(format!("this agent has {WORKERS_MAX} workers, the limit"));
                 }
-                self.types.check(&hello.types)?;
+                Types::check(&hello.types)?;
                 dedicated = self.units.get(&unit).is_some_and(|unit| unit.dedicated);
                 if !dedicated {
                     descriptors = self.listeners.take(unit, &hello.listeners)?;
@@ -43,12 +43,12 @@ impl Controller {
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
                 let worker = WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block);
-                self.workers.insert(id, worker);
+                self.workers.insert(id, WorkerProcess { keeps_states, ..worker });
             }
             (Role::Worker, ProcessGreeting::Embedded) => {
-                self.types.check(&hello.types)?;
+                Types::check(&hello.types)?;
                 let worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
-                self.workers.insert(id, worker);
+                self.workers.insert(id, WorkerProcess { keeps_states, ..worker });
             }
             (Role::Worker, _) => {
                 return Err("workers are started by their agent: use `odeon run PATH` or --worker".to_owned());

@@ -95,6 +95,8 @@ pub(super) struct WorkerProcess {
     /// The last serial of the block that these come from.
     last: Serial,
     admitted: bool,
+    /// Its build knows of durable actors, shapes and moves.
+    pub(super) keeps_states: bool,
     pub(super) dedicated: bool,
     /// The end of a lease since which its named actors rest.
     rests_since: Option<Time>,
@@ -139,6 +141,7 @@ impl WorkerProcess {
             next: Serial(0),
             last: Serial(0),
             admitted: false,
+            keeps_states: false,
             dedicated,
             rests_since: None,
             closed: false,

@@ -9,7 +9,7 @@ use crate::{
         scheduler,
         scratch::{PollStep, Scratch, StepEnd},
         types::ActorType,
-        wire::{self, caught},
+        wire::caught,
     },
     error::Error,
     message::Message,
@@ -253,7 +253,7 @@ impl<A: Actor> AnyCell for Cell<A> {
 
     unsafe fn discard(&self, again: Option<&[u8]>) -> Result<(), Error> {
         let next = match again {
-            Some(bytes) => Slot::Args(wire::read(odeon_protocol::frame::Codec::Postcard, bytes)?),
+            Some(bytes) => Slot::Args(crate::shape::args::read(bytes)?),
             None => Slot::Empty,
         };
         // SAFETY: as the caller says.

@@ -1,0 +1,105 @@
+//! Shapes of messages: kept for the processes of this host, also after these have ended, and fetched from other hosts for them.
+
+use super::Controller;
+use crate::{convention::ConventionHandle, task::boxed};
+use odeon_protocol::{
+    NodeId, WorkerId,
+    control::FromAgent,
+    level::STATES_LEVEL,
+    limits::{SHAPE_BYTES_MAX, SHAPES_KEPT_BYTES},
+    peer::{PeerReply, PeerRequest},
+    shape::NamedShape,
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+use tokio::{task::JoinSet, time::sleep};
+
+/// For a host to say a shape. Messages wait meanwhile.
+const ANSWER: Duration = Duration::from_secs(3);
+/// The sender's host is asked alone for so long. It may be gone, or have only passed on what a third host wrote.
+const SENDER_ALONE: Duration = Duration::from_millis(20);
+/// What keeping a shape takes besides its bytes.
+const ENTRY_BYTES: usize = 64;
+
+/// By fingerprint.
+#[derive(Default)]
+pub(super) struct KeptShapes {
+    shapes: BTreeMap<u64, Vec<u8>>,
+    oldest_first: VecDeque<u64>,
+    bytes: usize,
+}
+
+impl KeptShapes {
+    pub(super) fn get(&self, fingerprint: u64) -> Option<Vec<u8>> {
+        self.shapes.get(&fingerprint).cloned()
+    }
+
+    pub(super) fn keep(&mut self, NamedShape { fingerprint, shape }: NamedShape) {
+        if shape.len() > SHAPE_BYTES_MAX || self.shapes.contains_key(&fingerprint) {
+            return;
+        }
+        self.bytes += ENTRY_BYTES + shape.len();
+        self.shapes.insert(fingerprint, shape);
+        self.oldest_first.push_back(fingerprint);
+        while self.bytes > SHAPES_KEPT_BYTES
+            && let Some(oldest) = self.oldest_first.pop_front().and_then(|oldest| self.shapes.remove(&oldest))
+        {
+            self.bytes -= ENTRY_BYTES + oldest.len();
+        }
+    }
+}
+
+impl Controller {
+    pub(super) fn on_find_shape(&self, process: WorkerId, fingerprint: u64, sender: NodeId) {
+        if let shape @ Some(_) = self.shapes.get(fingerprint) {
+            return self.parts.router.control(process, &FromAgent::Shape { fingerprint, shape });
+        }
+        self.begin(fetch(self.parts.convention.clone(), fingerprint, sender), move |controller, shape| {
+            if let Some(shape) = shape.clone() {
+                controller.shapes.keep(NamedShape { fingerprint, shape });
+            }
+            controller.parts.router.control(process, &FromAgent::Shape { fingerprint, shape });
+        });
+    }
+
+    /// Whether the agent of every host knows of durable actors, shapes and moves.
+    pub(super) fn all_hosts_keep_states(&self) -> bool {
+        self.parts.convention.directory(|directory| directory.hosts().all(|host| host.level >= STATES_LEVEL))
+    }
+}
+
+async fn fetch(convention: ConventionHandle, fingerprint: u64, sender: NodeId) -> Option<Vec<u8>> {
+    let hosts: Vec<NodeId> = convention.directory(|directory| {
+        directory.hosts().filter(|host| !host.dead && host.level >= STATES_LEVEL).map(|host| host.node).collect()
+    });
+    let mut asked = JoinSet::new();
+    for host in hosts {
+        let convention = convention.clone();
+        asked.spawn(boxed(async move {
+            if host != sender {
+                sleep(SENDER_ALONE).await;
+            }
+            convention.call(host, PeerRequest::Shape(fingerprint), ANSWER).await
+        }));
+    }
+    while let Some(answer) = asked.join_next().await {
+        if let Ok(Ok(PeerReply::Shape(Some(shape)))) = answer {
+            return Some(shape);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shapes_that_were_said_first_make_room() {
+        let mut kept = KeptShapes::default();
+        (0..1000).for_each(|fingerprint| kept.keep(NamedShape { fingerprint, shape: vec![0; SHAPE_BYTES_MAX] }));
+        assert!(kept.bytes <= SHAPES_KEPT_BYTES && kept.get(0).is_none() && kept.get(999).is_some());
+    }
+}

@@ -1,0 +1,173 @@
+//! What fingerprints stand for: this process tells its agent of its own, and asks it for those of other builds.
+//!
+//! - **SH-1.** The agent hears of a shape before it gets a frame with its fingerprint.
+//! - **SH-2.** A frame with an unknown fingerprint waits until the agent has answered; so does what follows it in its flow.
+
+use super::Link;
+use crate::{
+    core::{ActorType, clock, envelope::MessageTable},
+    shape::{Shape, WrittenAs, WrittenShape},
+    system::SystemInner,
+};
+use odeon_protocol::{control::ToAgent, frame::Header, limits::SHAPES_MAX};
+use parking_lot::RwLock;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ptr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+/// A shape that no agent knew is asked for again after this: its host may have been out of reach.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// See the module's head.
+#[derive(Default)]
+pub(super) struct LinkShapes {
+    /// The agent knows of shapes.
+    exchanged: AtomicBool,
+    known: RwLock<BTreeMap<u64, KnownShape>>,
+    /// The message tables that the agent was told of, by address.
+    declared: KeySet,
+    /// Kinds of frames that need no more looking at: fingerprint and type id together.
+    readable: KeySet,
+}
+
+enum KnownShape {
+    Known(Arc<WrittenShape>),
+    Sought,
+    Missing { until: u64 },
+}
+
+/// A set that is asked for every message: it mostly answers without a lock.
+#[derive(Default)]
+struct KeySet {
+    recent: [AtomicU64; 32],
+    all: RwLock<BTreeSet<u64>>,
+}
+
+impl KeySet {
+    #[inline]
+    fn has(&self, key: u64) -> bool {
+        let slot = &self.recent[(key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as usize];
+        slot.load(Ordering::Acquire) == key || self.has_older(key, slot)
+    }
+
+    #[cold]
+    fn has_older(&self, key: u64, slot: &AtomicU64) -> bool {
+        let has = self.all.read().contains(&key);
+        if has {
+            slot.store(key, Ordering::Release);
+        }
+        has
+    }
+
+    fn insert(&self, key: u64) {
+        let mut all = self.all.write();
+        if all.len() < SHAPES_MAX {
+            all.insert(key);
+        }
+    }
+}
+
+impl LinkShapes {
+    pub(super) fn are_exchanged(&self) -> bool {
+        self.exchanged.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_sought(&self, fingerprint: u64) -> bool {
+        matches!(self.known.read().get(&fingerprint), Some(KnownShape::Sought))
+    }
+
+    /// How a frame's body is written, for a reader whose type has the fingerprint `own`.
+    #[inline]
+    pub(super) fn written_as(&self, header: &Header, own: u64) -> WrittenAs {
+        let mut written = WrittenAs { codec: header.codec, fingerprint: header.fingerprint, shape: None };
+        if written.differs_from(own)
+            && let Some(KnownShape::Known(shape)) = self.known.read().get(&header.fingerprint)
+        {
+            written.shape = Some(shape.clone());
+        }
+        written
+    }
+
+    fn learn(&self, fingerprint: u64, shape: Option<&[u8]>) {
+        let mut known = self.known.write();
+        if !matches!(known.get(&fingerprint), Some(KnownShape::Known(_))) {
+            let missing = KnownShape::Missing { until: clock::coarse() + clock::nanos(AGAIN) };
+            let shape = shape.and_then(Shape::read).map(|shape| Arc::new(WrittenShape::new(shape)));
+            known.insert(fingerprint, shape.map_or(missing, KnownShape::Known));
+        }
+    }
+}
+
+impl Link {
+    /// Says whether the agent knows of shapes; before anything is sent.
+    pub(crate) fn exchange_shapes(&self, exchanged: bool) {
+        self.shapes.exchanged.store(exchanged, Ordering::Relaxed);
+    }
+
+    /// Tells the agent of all that a worker's types take and reply.
+    pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>) {
+        types.flat_map(ActorType::handlers).for_each(|entry| self.declare(entry.tell));
+    }
+
+    /// Tells the agent of a message's shape and its reply's, once.
+    #[inline]
+    pub(super) fn declare(&self, table: &'static MessageTable) {
+        let key = ptr::from_ref(table).addr() as u64;
+        if !self.shapes.declared.has(key) {
+            self.declare_new(table, key);
+        }
+    }
+
+    #[cold]
+    fn declare_new(&self, table: &MessageTable, key: u64) {
+        if self.shapes.are_exchanged() {
+            let shapes = (table.shapes)();
+            shapes.iter().for_each(|own| self.shapes.learn(own.fingerprint, Some(&own.shape)));
+            self.say(&ToAgent::Shapes(shapes));
+        }
+        self.shapes.declared.insert(key);
+    }
+
+    /// Whether a frame has to wait for its shape, which the agent is asked for.
+    #[inline]
+    pub(super) fn seeks_shape(&self, system: &SystemInner, header: &Header) -> bool {
+        let key = header.fingerprint ^ header.type_id;
+        header.fingerprint != 0 && !self.shapes.readable.has(key) && self.seeks_new_shape(system, header, key)
+    }
+
+    #[cold]
+    fn seeks_new_shape(&self, system: &SystemInner, header: &Header, key: u64) -> bool {
+        // The type of an actor that lives only where it is created stands in no worker's list.
+        let kind = system.registry.get(header.to.serial).map(|cell| cell.head().kind);
+        if let Some(entry) = kind.and_then(|kind| kind.find(header.type_id)) {
+            self.declare(entry.tell);
+        }
+        let mut known = self.shapes.known.write();
+        match known.get(&header.fingerprint) {
+            _ if !self.shapes.are_exchanged() => self.shapes.readable.insert(key),
+            Some(KnownShape::Known(_)) => self.shapes.readable.insert(key),
+            Some(KnownShape::Sought) => return true,
+            Some(KnownShape::Missing { until }) if clock::coarse() < *until => {}
+            None if known.len() >= SHAPES_MAX => {}
+            Some(KnownShape::Missing { .. }) | None => {
+                known.insert(header.fingerprint, KnownShape::Sought);
+                drop(known);
+                self.say(&ToAgent::FindShape { fingerprint: header.fingerprint, from: header.from.node });
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The agent has answered.
+    pub(super) fn shape_found(&self, fingerprint: u64, shape: Option<&[u8]>) {
+        self.shapes.learn(fingerprint, shape);
+        self.resume_stalled();
+    }
+}

@@ -1,0 +1,24 @@
+//! The arguments of an actor with a record. They outlive the build that wrote them, so they carry their shape.
+
+use super::{Plain, Shape, ShapeWriter, WrittenShape};
+use crate::{core::wire, error::Result, schema::Schema};
+use odeon_protocol::{
+    frame::Codec,
+    shape::{shaped_args, split_args},
+};
+
+pub(crate) fn write<T: Schema>(args: &T) -> Result<Vec<u8>> {
+    Ok(shaped_args(&ShapeWriter::of::<T>(), wire::write(Codec::Postcard, args)?))
+}
+
+pub(crate) fn read<T: Schema + 'static>(args: &[u8]) -> Result<T> {
+    let (shape, value) = split_args(args);
+    match shape.and_then(Shape::read) {
+        Some(shape) => WrittenShape::new(shape).read(value),
+        // Its type took no arguments then.
+        None if value.is_empty() => {
+            wire::read(Codec::Postcard, value).or_else(|_| WrittenShape::new(Shape::Plain(Plain::Unit)).read(value))
+        }
+        None => wire::read(Codec::Postcard, value),
+    }
+}

@@ -1,0 +1,50 @@
+//! Shapes on their way between builds. Agents keep and pass them on; only processes read them.
+
+use crate::{control::encode, limits::ARGS_BYTES_MAX};
+use serde::{Deserialize, Serialize};
+
+/// Before arguments that carry their shape. No number, length or variant of postcard begins so.
+const SHAPED: &[u8] = b"\x80\x00odeon";
+
+/// What a fingerprint stands for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedShape {
+    /// As frames have it.
+    pub fingerprint: u64,
+    /// The names and types of the fields.
+    pub shape: Vec<u8>,
+}
+
+/// An actor's arguments with their shape; as they are if they are empty, or both would be over the limit.
+#[must_use]
+pub fn shaped_args(shape: &[u8], value: Vec<u8>) -> Vec<u8> {
+    let shaped = [SHAPED, &encode(&shape), &value].concat();
+    if value.is_empty() || shaped.len() > ARGS_BYTES_MAX { value } else { shaped }
+}
+
+/// The shape of arguments, if they carry one, and their value.
+#[must_use]
+pub fn split_args(args: &[u8]) -> (Option<&[u8]>, &[u8]) {
+    let shaped = args.strip_prefix(SHAPED).and_then(|rest| postcard::take_from_bytes::<&[u8]>(rest).ok());
+    shaped.map_or((None, args), |(shape, value)| (Some(shape), value))
+}
+
+/// Takes the shape off arguments, for a process or agent that knows of none.
+pub fn strip_shape(args: &mut Vec<u8>) {
+    let value = split_args(args).1.len();
+    args.drain(..args.len() - value);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_are_read_with_and_without_their_shape() {
+        let mut args = shaped_args(&[1, 2], vec![3]);
+        assert_eq!(split_args(&args), (Some(&[1, 2][..]), &[3][..]));
+        strip_shape(&mut args);
+        assert_eq!(split_args(&args), (None, &[3][..]));
+        assert_eq!(shaped_args(&[1], vec![0; ARGS_BYTES_MAX]).len(), ARGS_BYTES_MAX);
+    }
+}
