@@ -1,6 +1,7 @@
 //! Black-box scenarios against the built executables. One target, so that it links once.
 
 mod bad_input;
+mod boards;
 mod book;
 mod builds;
 mod capabilities;
@@ -13,6 +14,7 @@ mod joining;
 mod kept_data;
 mod levels;
 mod membership;
+mod moves;
 mod one_host;
 mod poll_service;
 mod recovery;

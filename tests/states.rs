@@ -1,16 +1,13 @@
 //! States of actors outlive their hosts: real processes, killed while they count.
 
-use crate::harness::{Convention, executable, wait_for};
-use serde_json::Value;
-use std::{
-    sync::atomic::{AtomicBool, AtomicI64, Ordering},
-    thread,
+use crate::{
+    boards,
+    harness::{Agent, Convention, executable, wait_for},
 };
+use serde_json::Value;
 
 /// Saved before each answer.
 const CAREFUL: &str = "probe.careful/a";
-/// Saved within a second.
-const SAVED: &str = "probe.saved/a";
 
 fn three() -> Convention {
     Convention::start(3, &["--worker", executable("probe").to_str().expect("UTF-8")])
@@ -33,59 +30,24 @@ fn value(kept: &Value) -> i64 {
     kept["value"].as_i64().expect("a number")
 }
 
-/// The agent on whose host a counter lives.
-fn host_of(convention: &Convention, kept: &Value) -> usize {
-    convention.agents.iter().position(|agent| agent.name == kept["host"]).expect("a host")
-}
-
-/// Kills the host of a counter while it is raised from another one. Answers how often it was asked and answered.
-fn kill_while_counting(convention: &mut Convention, counter: &str) -> (i64, i64) {
-    let victim = host_of(convention, &look(convention, 0, counter));
-    let (asked, answered, ends) = (AtomicI64::new(0), AtomicI64::new(0), AtomicBool::new(false));
-    let mut killed = convention.agents.remove(victim);
-    thread::scope(|scope| {
-        for agent in &convention.agents {
-            scope.spawn(|| {
-                while !ends.load(Ordering::SeqCst) {
-                    asked.fetch_add(1, Ordering::SeqCst);
-                    let ran = agent.odeon(&["ask", counter, "Raise", r#"{"by": 1}"#, "--timeout", "1s"]);
-                    answered.fetch_add(i64::from(ran.code == 0), Ordering::SeqCst);
-                }
-            });
-        }
-        wait_for("the counter to count", || (answered.load(Ordering::SeqCst) > 30).then_some(()));
-        killed.kill();
-        let before = answered.load(Ordering::SeqCst);
-        wait_for("the counter to go on", || (answered.load(Ordering::SeqCst) > before + 6).then_some(()));
-        ends.store(true, Ordering::SeqCst);
-    });
-    convention.agents.insert(victim, killed);
-    let worker = worker();
-    convention.restart(victim, &worker.each_ref().map(String::as_str));
-    (asked.into_inner(), answered.into_inner())
-}
-
 #[test]
 fn states_outlive_their_hosts() {
-    let mut convention = three();
-    let (mut least, mut most) = (0, 0);
-    for _ in 0..3 {
-        let (asked, answered) = kill_while_counting(&mut convention, CAREFUL);
-        (least, most) = (least + answered, most + asked);
-        let now = value(&look(&convention, 0, CAREFUL));
-        assert!((least..=most).contains(&now), "{now} of {least} answered and {most} asked");
-        (least, most) = (now, now);
+    let args = ["--worker", &boards::worker(1)];
+    let mut convention = boards::start(&args);
+    for run in 1..=boards::runs(1) {
+        boards::survive(&mut convention, &format!("kill {run}"), |convention| boards::kill_fullest(convention, &args));
     }
-    // Of this one the last second may be lost.
-    let (asked, answered) = kill_while_counting(&mut convention, SAVED);
-    let now = value(&look(&convention, 0, SAVED));
-    assert!(now > 0 && now <= asked, "{now} of {answered} answered and {asked} asked");
-
-    convention.agents.iter_mut().for_each(crate::harness::Agent::kill);
-    let worker = worker();
-    (0..3).for_each(|index| convention.agents[index].again(&worker.each_ref().map(String::as_str)));
-    convention.agents.iter_mut().for_each(crate::harness::Agent::ready);
-    assert_eq!(value(&look(&convention, 1, CAREFUL)), least, "all hosts were killed at once");
+    for (what, wiped) in [("all killed at once", 0), ("all killed, one disk wiped", 1)] {
+        boards::survive(&mut convention, what, |convention| {
+            let voters = &mut convention.agents[..3];
+            voters.iter_mut().for_each(Agent::kill);
+            voters[..wiped]
+                .iter()
+                .for_each(|agent| std::fs::remove_file(agent.data.join("states.redb")).expect("it is there"));
+            voters.iter_mut().for_each(|agent| agent.again(&args));
+            voters.iter_mut().for_each(Agent::ready);
+        });
+    }
 }
 
 #[test]

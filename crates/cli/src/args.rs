@@ -134,6 +134,32 @@ pub(crate) enum Command {
         #[arg(long)]
         forget: bool,
     },
+    /// Have a host's actors go on on other hosts; it takes no new ones until `undrain`, or its agent's next start.
+    Drain {
+        /// Its name.
+        #[arg(value_name = "HOST")]
+        name: String,
+        /// After so long actors that have not left are ended.
+        #[arg(long, default_value = "60s", value_parser = duration)]
+        timeout: Duration,
+        /// Only say what would happen.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Have a drained host take actors again.
+    Undrain {
+        /// Its name.
+        #[arg(value_name = "HOST")]
+        name: String,
+    },
+    /// Have the actor with a global name go on on another host.
+    Move {
+        /// The global name.
+        target: String,
+        /// Where to.
+        #[arg(value_name = "HOST")]
+        to: String,
+    },
     /// Remove a host from the convention for good.
     Evict {
         /// Its name.

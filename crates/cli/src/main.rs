@@ -15,8 +15,8 @@ use args::{Cli, Command, Global};
 use clap::{CommandFactory, FromArgMatches};
 use client::AgentClient;
 use commands::{
-    agent, bench, capability, dead_letters, demo, dev, doctor, hosts, lists, manual, membership, messages, recovery,
-    state, token, worker,
+    agent, bench, capability, dead_letters, demo, dev, doctor, drain, hosts, lists, manual, membership, messages,
+    recovery, state, token, worker,
 };
 use failure::{CommandFailure, CommandOutcome};
 use odeon_node::identity;
@@ -125,6 +125,11 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
         Command::Stop { target, forget } => messages::stop(client, &target, forget, json).await,
         Command::Evict { name } => membership::evict(client, &name, json).await,
+        Command::Drain { name, timeout, dry_run } => {
+            drain::drain(client, &name, (!dry_run).then_some(timeout), json).await
+        }
+        Command::Undrain { name } => drain::undrain(client, name, json).await,
+        Command::Move { target, to } => drain::move_name(client, target, to, json).await,
         Command::Leave => membership::leave(client, json).await,
         Command::Backup { file, force } => recovery::backup(client, &file, force, json).await,
         Command::Health => membership::health(client, json).await,

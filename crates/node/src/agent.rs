@@ -3,7 +3,7 @@
 use crate::{
     clients,
     config::{AgentConfig, ConfigError},
-    controller::{Controller, Parts, Seam},
+    controller::{Controller, Parts, Seam, refusal},
     convention,
     event::{Continuation, ControllerEvent, ProcessGreeting},
     http,
@@ -16,7 +16,7 @@ use crate::{
     workers::{self, Kit, Spawner},
 };
 use odeon_cluster::{capability, lease::TIMING};
-use odeon_protocol::control::Refusal;
+use odeon_protocol::{Reason, control::Refusal, operator::OperatorCommand};
 use odeon_transport::socket::Socket;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -234,7 +234,7 @@ impl Agent {
         }
     }
 
-    /// Stops gracefully: workers first, then names, then the links to other agents.
+    /// Stops gracefully: names move to other hosts, workers stop, then the links to other agents.
     pub async fn stop(&self) {
         self.stop.cancel();
         // How it ended says `wait`.
@@ -272,6 +272,17 @@ impl Agent {
     pub fn configure_capabilities(&self, configured: capability::Map) {
         let configure = move |controller: &mut Controller| controller.configure_capabilities(configured);
         self.handle.kit.events.push(ControllerEvent::Done(Continuation(Box::new(configure))));
+    }
+
+    /// Does what an operator asks; the answer is what `odeon --json` would print.
+    ///
+    /// # Errors
+    /// The refusal, with its reason.
+    pub async fn operate(&self, command: OperatorCommand) -> Result<serde_json::Value, Refusal> {
+        let (reply, answer) = tokio::sync::oneshot::channel();
+        let ask = move |controller: &mut Controller| controller.admin(command, Box::new(|done| drop(reply.send(done))));
+        self.handle.kit.events.push(ControllerEvent::Done(Continuation(Box::new(ask))));
+        answer.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent has stopped")))
     }
 
     /// A link for a client that lives in this process.

@@ -203,6 +203,8 @@ metrics! {
     counter workers_started,
     /// Global names granted to this host.
     counter names_granted,
+    /// Planned moves of global names from this host that have ended.
+    counter names_moved,
     /// States of durable actors of this host that were saved.
     counter states_saved,
     /// States that could not be saved, and are saved again with what comes next.

@@ -145,6 +145,11 @@ pub(crate) trait Outside: Send + Sync + 'static {
         None
     }
 
+    /// Whether messages of that actor to other processes have not ended yet.
+    fn has_outstanding(&self, _sender: Serial) -> bool {
+        false
+    }
+
     /// What is under way beyond the process.
     fn figures(&self) -> Figures {
         Figures::default()

@@ -28,6 +28,8 @@ pub struct Options {
     pub requires: &'static str,
     /// Whether it outlives the others when their process stops, because they need it until the end.
     pub stops_last: bool,
+    /// Whether a new instance is as good as the last one, so that its global name may move at any time.
+    pub stateless: bool,
 }
 
 impl Default for Options {
@@ -41,6 +43,7 @@ impl Default for Options {
             own_process: false,
             requires: "",
             stops_last: false,
+            stateless: false,
         }
     }
 }
@@ -92,6 +95,13 @@ impl Options {
     #[must_use]
     pub fn stops_last(mut self) -> Self {
         self.stops_last = true;
+        self
+    }
+
+    /// Sets [`Options::stateless`].
+    #[must_use]
+    pub fn stateless(mut self) -> Self {
+        self.stateless = true;
         self
     }
 

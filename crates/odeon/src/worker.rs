@@ -169,15 +169,15 @@ impl Worker {
     /// # Errors
     /// As [`Worker::run`]; also [`Error::Unreachable`] if the agent goes away.
     pub async fn run_in(self, socket: Socket) -> Result {
-        let (system, link, served) = self.attached(AgentDial::Given(socket)).await?;
+        let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
         let state = link.watch();
-        match until_end(state, served).await {
+        match until_end(state, &mut served).await {
             WorkerEnd::Stop => {
-                stop(&system, &link).await;
+                stop(&system, &link, served).await;
                 Ok(())
             }
             WorkerEnd::Served(result) => {
-                stop(&system, &link).await;
+                stop(&system, &link, served).await;
                 result
             }
             WorkerEnd::Lost(why) => {
@@ -192,16 +192,16 @@ impl Worker {
     /// # Errors
     /// The agent refuses it.
     pub async fn attach(self, socket: Socket) -> Result<System> {
-        let (system, link, served) = self.attached(AgentDial::Given(socket)).await?;
+        let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
         let (running, state) = (system.clone(), link.watch());
         tokio::spawn(async move {
-            match until_end(state, served).await {
-                WorkerEnd::Stop => stop(&running, &link).await,
+            match until_end(state, &mut served).await {
+                WorkerEnd::Stop => stop(&running, &link, served).await,
                 WorkerEnd::Served(result) => {
                     if let Err(error) = result {
                         tracing::error!(error = %crate::chain(&error), "the worker's own service failed");
                     }
-                    stop(&running, &link).await;
+                    stop(&running, &link, served).await;
                 }
                 WorkerEnd::Lost(_) => abandon(&running).await,
             }
@@ -214,22 +214,22 @@ impl Worker {
         let mut terminate = signal(SignalKind::terminate())?;
         // Ctrl-C goes to the whole group of processes: the agent gets it too, and says what is to be done.
         let _interrupt = signal(SignalKind::interrupt())?;
-        let (system, link, served) = tokio::select! {
+        let (system, link, mut served) = tokio::select! {
             attached = self.attached(AgentDial::Inherited(socket)) => attached?,
             _ = terminate.recv() => return Ok(()),
         };
         tracing::info!(host = system.host(), "runs as a worker of the agent");
         let end = tokio::select! {
-            end = until_end(link.watch(), served) => end,
+            end = until_end(link.watch(), &mut served) => end,
             _ = terminate.recv() => WorkerEnd::Stop,
         };
         match end {
             WorkerEnd::Stop => {
-                stop(&system, &link).await;
+                stop(&system, &link, served).await;
                 Ok(())
             }
             WorkerEnd::Served(result) => {
-                stop(&system, &link).await;
+                stop(&system, &link, served).await;
                 result
             }
             WorkerEnd::Lost(why) => {
@@ -309,9 +309,9 @@ impl Worker {
         } else if has_durable {
             tracing::info!("states last as long as this program: set {DATA} to a folder to keep them");
         }
-        let served = self.serve.map(|serve| system.spawn(serve(system.clone())));
+        let mut served = self.serve.map(|serve| system.spawn(serve(system.clone())));
         let result = tokio::select! {
-            result = finished(served) => result,
+            result = finished(&mut served) => result,
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
         };
@@ -330,7 +330,7 @@ enum WorkerEnd {
     Lost(String),
 }
 
-async fn until_end(mut state: watch::Receiver<LinkState>, served: Option<JoinHandle<Result>>) -> WorkerEnd {
+async fn until_end(mut state: watch::Receiver<LinkState>, served: &mut Option<JoinHandle<Result>>) -> WorkerEnd {
     let told = async {
         match state.wait_for(|state| !matches!(state, LinkState::Up)).await.as_deref() {
             Ok(LinkState::Lost(why)) => WorkerEnd::Lost(why.clone()),
@@ -345,7 +345,7 @@ async fn until_end(mut state: watch::Receiver<LinkState>, served: Option<JoinHan
 }
 
 /// The end of `serve`, if there is one and it is an error or says that all is done.
-async fn finished(served: Option<JoinHandle<Result>>) -> Result {
+async fn finished(served: &mut Option<JoinHandle<Result>>) -> Result {
     let Some(served) = served else { return std::future::pending().await };
     match served.await {
         Ok(result) => result,
@@ -354,8 +354,14 @@ async fn finished(served: Option<JoinHandle<Result>>) -> Result {
     }
 }
 
-/// Stops gracefully: actors run `stopping`, then the agent is told.
-async fn stop(system: &System, link: &Arc<Link>) {
+/// Stops gracefully: a service that waits for [`System::stopping`] answers what it has taken, actors run `stopping`, then the agent
+/// is told.
+async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Result>>) {
+    if let Some(served) = served.filter(|served| !served.is_finished() && system.inner.stopping.receiver_count() > 0) {
+        link.say(&ToAgent::Leaving);
+        system.inner.stopping.send_replace(true);
+        drop(timeout(STOP_GRACE / 5, served).await);
+    }
     system.stop().await;
     // Until the link's thread has sent the last word.
     let mut state = link.watch();

@@ -168,6 +168,13 @@ pub enum ToAgent {
         /// The agent of the frame's sender.
         from: NodeId,
     },
+    /// The worker's types whose actors lose nothing by a move; said once, at its start.
+    Movable {
+        /// Their state is kept.
+        durable: Vec<String>,
+        /// They have none.
+        stateless: Vec<String>,
+    },
 }
 
 /// What an agent says to a worker or client.
@@ -322,6 +329,8 @@ pub enum Signal {
     Stop,
     /// Stop now.
     Kill,
+    /// Make way for the name's next instance: stop after the running handler, and leave what is queued to that one.
+    Next,
 }
 
 /// What a process is.

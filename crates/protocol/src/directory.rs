@@ -163,6 +163,15 @@ pub enum Command {
         /// As in `KeepStates`.
         number: u64,
     },
+    /// The actor of that grant has ended, and that host may claim the name next. Until then messages wait where it was.
+    HandOver {
+        /// The name.
+        name: Arc<str>,
+        /// The grant.
+        epoch: u64,
+        /// Its next host.
+        to: NodeId,
+    },
     /// Keeps a line for people in the directory, in place of the one before.
     #[cfg(feature = "next-level")]
     Note {
@@ -192,7 +201,7 @@ impl Command {
             | Self::GivenUp { .. }
             | Self::RaiseLevel { .. }
             | Self::Forget { .. } => FIRST_LEVEL,
-            Self::KeepStates { .. } | Self::StatesFilled { .. } => STATES_LEVEL,
+            Self::KeepStates { .. } | Self::StatesFilled { .. } | Self::HandOver { .. } => STATES_LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::level::FEATURE_LEVEL,
         }
@@ -212,6 +221,7 @@ impl Command {
             Self::Started { name, epoch }
             | Self::StartFailed { name, epoch }
             | Self::Released { name, epoch, .. }
+            | Self::HandOver { name, epoch, .. }
             | Self::GivenUp { name, epoch } => Some((name, *epoch)),
             _ => None,
         }

@@ -187,6 +187,14 @@ pub const ASK_WAIT: Duration = Duration::from_secs(5);
 pub const HANDLER_BLOCKS: Duration = Duration::from_millis(50);
 /// From `Hello` sent to `Welcome` received.
 pub const HELLO_WAIT: Duration = Duration::from_secs(5);
+/// An actor that is to move goes on for so long while it owes answers or has tasks.
+pub const MOVE_OWED_WAIT: Duration = Duration::from_secs(5);
+/// After so long an actor that is to move is ended, and goes on from its last save; unless the operator says otherwise.
+pub const MOVE_WAIT: Duration = Duration::from_secs(60);
+/// Names that leave one host at a time: each is silent while it does.
+pub const MOVES_AT_ONCE: usize = 128;
+/// Names of one kind that the report of a drain lists.
+pub const DRAIN_NAMES_SHOWN: usize = 20;
 /// A worker's time to stop gracefully before it is killed.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 

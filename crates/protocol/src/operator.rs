@@ -99,6 +99,28 @@ pub enum OperatorCommand {
         /// As it began without this.
         level: Option<String>,
     },
+    /// Have a host's actors leave it. Answered at once, with how far that is.
+    Drain {
+        /// Which one.
+        host: String,
+        /// After so long actors are ended; a minute without this.
+        timeout_ms: Option<u32>,
+        /// Only report.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Have a drained host take actors again.
+    Undrain {
+        /// Which one.
+        host: String,
+    },
+    /// Move a global name. Answered once it lives there.
+    Move {
+        /// The name.
+        target: String,
+        /// Where to.
+        host: String,
+    },
     /// Remove a host for good.
     Evict {
         /// Which one.

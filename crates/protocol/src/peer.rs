@@ -124,6 +124,8 @@ pub enum PeerRequest {
     },
     /// What a fingerprint stands for. Answered by [`PeerReply::Shape`].
     Shape(u64),
+    /// What an operator wants of the asked host's actors. Answered by [`PeerReply::Report`].
+    Order(HostOrder),
 }
 
 /// The answer to a [`PeerRequest`].
@@ -177,6 +179,29 @@ pub enum PeerReply {
     StatePage(Option<Vec<(Arc<str>, StateRecord)>>),
     /// The shape, if the asked agent knows it.
     Shape(Option<Vec<u8>>),
+    /// JSON for an operator.
+    Report(String),
+}
+
+/// What an operator may want of a host through any other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostOrder {
+    /// Take no new actors, and have those leave that are there.
+    Drain {
+        /// Milliseconds after which actors are ended.
+        within_ms: u32,
+    },
+    /// Only say what a drain would do, or how far it is.
+    DrainReport,
+    /// Take actors again.
+    Undrain,
+    /// Move a name that the host holds.
+    Move {
+        /// The whole global name.
+        name: Arc<str>,
+        /// Its next host.
+        to: NodeId,
+    },
 }
 
 /// A name to be started on the asked host.

@@ -34,6 +34,10 @@ pub enum Fault {
     SavedByOne,
     /// A copy counts before it is filled.
     CopyCountsUnfilled,
+    /// An actor that is saved `always` answers at once.
+    AnswerBeforeSave,
+    /// An actor moves or stops without a last save.
+    NoLastSave,
 }
 
 /// Those of the path of a message.
@@ -55,6 +59,9 @@ pub const OF_LEASES: [Fault; 6] = [
     Fault::ClaimAfterStart,
     Fault::EpochNotRaised,
 ];
+
+/// Those of durable actors.
+pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLastSave];
 
 /// Those of saved states.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];

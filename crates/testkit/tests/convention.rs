@@ -183,3 +183,21 @@ fn each_planted_fault_is_found() {
         println!("{fault:?}: found by seed {seed}: {}", found.what);
     }
 }
+
+#[test]
+fn every_durable_actor_keeps_its_promise() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::durable_actors, |found| found.story.len(), first);
+    let (answered, grants) = reports.iter().fold((0, 0), |sum, run| (sum.0 + run.answered, sum.1 + run.grants));
+    println!("{} seeds: {answered} asks answered by {grants} instances", reports.len());
+    assert!(reports.iter().all(|run| run.answered > 50 && run.grants > 15));
+}
+
+#[test]
+fn each_planted_fault_of_durable_actors_is_found() {
+    for fault in planted::OF_DURABLE_ACTORS {
+        let (seed, found) = seeds::first_to_find(fault, convention::durable_actors);
+        println!("{fault:?}: found by seed {seed}: {}", found.what);
+    }
+}

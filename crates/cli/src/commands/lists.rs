@@ -83,7 +83,7 @@ fn missing_links(status: &Value) -> Vec<String> {
 /// Why no host may fail.
 fn no_failover(voters: &Value, hosts: &Value) -> String {
     let voters: &[Value] = voters.as_array().map_or(&[], Vec::as_slice);
-    let up = |host: &&Value| host["state"] == "up" && voters.contains(&host["name"]);
+    let up = |host: &&Value| (host["state"] == "up" || host["state"] == "draining") && voters.contains(&host["name"]);
     match (hosts.as_array().into_iter().flatten().filter(up).count(), voters.len()) {
         (_, 1) => "no (1 voter)".to_owned(),
         (up, all) if up > all / 2 => format!("no ({up} of {all} voters are up)"),

@@ -153,6 +153,7 @@ impl Directory {
             Command::LeaseLost { node, generation } => Ok(self.lease_lost(*node, *generation)),
             Command::HostDead { node, boot } => Ok(self.host_dead(*node, *boot)),
             Command::GivenUp { name, epoch } => Ok(self.given_up(name, *epoch)),
+            Command::HandOver { name, epoch, to } => Ok(self.hand_over(name, *epoch, *to)),
             Command::RaiseLevel { level, voters } => self.raise_level(*level, voters),
             Command::Forget { name, epoch } => Ok(self.forget(name, *epoch)),
             Command::KeepStates { number, on } => self.keep_states(*number, on),

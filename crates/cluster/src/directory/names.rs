@@ -65,10 +65,11 @@ impl Directory {
             return Ok(Decision::unchanged(type_mismatch(record, claim)));
         }
         let follows = claim.epoch_seen == record.epoch;
+        // Its holder, or the host that this has handed it over to: whichever claims first.
+        let may_follow =
+            record.host == claim.holder.node || record.holder.is_some_and(|holder| holder.node == claim.holder.node);
         Ok(match record.state {
-            NameState::Starting | NameState::Live if follows && record.host == claim.holder.node => {
-                self.grant_again(claim)
-            }
+            NameState::Starting | NameState::Live if follows && may_follow => self.grant_again(claim),
             NameState::Starting | NameState::Live => Decision::unchanged(Answer::Held(Box::new(record.clone()))),
             NameState::Dormant if follows && !record.declaration.same_actor(&claim.declaration) => {
                 self.grant_new(claim, Proven::Before(record.declaration.clone()))
@@ -177,6 +178,15 @@ impl Directory {
             }
             Some(record) if record.epoch == epoch && record.state == NameState::Dormant => Decision::done(Vec::new()),
             None if !dormant => Decision::done(Vec::new()),
+            record => changed(record),
+        }
+    }
+
+    pub(super) fn hand_over(&self, name: &Arc<str>, epoch: u64, to: NodeId) -> Decision {
+        match self.name(name) {
+            Some(record) if record.epoch == epoch && record.holder.is_some() => {
+                Decision::done(vec![Change::Name(Arc::new(NameRecord { host: to, ..record.clone() }))])
+            }
             record => changed(record),
         }
     }

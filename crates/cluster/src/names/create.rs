@@ -127,6 +127,10 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
                 self.revives(name);
                 self.claim(Bid { name: name.clone(), declaration: record.declaration, follows: record.epoch });
             }
+            (Some(record), Some(holder)) if here && record.host == self.host.node() && holder.node != record.host => {
+                // It was handed over to this host.
+                self.claim(Bid { name: name.clone(), declaration: record.declaration, follows: record.epoch });
+            }
             (Some(record), Some(holder)) => self.is_elsewhere(name, holder, &record),
             (Some(record), None) if record.state == NameState::Unplaced && !here && self.leader_places() => {
                 self.step(name, NameStep::LeftToLeader);
@@ -304,7 +308,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     /// This host cannot run the actor: a grant that is this host's is given up.
     pub(super) fn not_here(&mut self, bid: Bid, why: Refusal) {
         let is_mine = self.names.work.get(&bid.name).is_some_and(|work| work.revives);
-        if is_mine { self.hand_over(bid) } else { self.fail(&bid.name, why) }
+        if is_mine { self.give_up(bid) } else { self.fail(&bid.name, why) }
     }
 
     pub(super) fn claimed(&mut self, bid: Bid, seat: WorkerPlace, answer: Result<Answer, Refusal>) {
@@ -353,7 +357,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         }
         if self.host.fits(&granted.spec()).is_err() {
             // It did when the name was claimed.
-            return self.hand_over(granted);
+            return self.give_up(granted);
         }
         self.refuse_other_types(&name, &type_name);
         self.step(&name, NameStep::Starting(seat.serial));

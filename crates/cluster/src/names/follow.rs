@@ -46,7 +46,9 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     /// Whether messages alone wait for others to say where it is; creators wait to learn who made it.
     fn is_awaited(&self, name: &str) -> bool {
         self.names.work.get(name).is_some_and(|work| match work.step {
-            NameStep::LeftToLeader | NameStep::Choosing(_) | NameStep::AwaitingWorker(_) => true,
+            NameStep::LeftToLeader | NameStep::Choosing(_) | NameStep::AwaitingWorker(_) | NameStep::Offering(_) => {
+                true
+            }
             NameStep::Elsewhere => work.waiters.iter().all(|waiter| matches!(waiter, super::Waiter::Messages { .. })),
             _ => false,
         })

@@ -58,7 +58,7 @@ impl<R> super::Names<R> {
         allows(policy, self.restarts.entry(name.clone()).or_default(), now)
     }
 
-    fn forget_failures(&mut self, name: &str) {
+    pub(super) fn forget_failures(&mut self, name: &str) {
         self.restarts.remove(name);
         self.losses.remove(name);
     }
@@ -136,16 +136,16 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.names.held.remove(&name);
         self.act(NameAction::Unresolved { name: name.clone(), epoch });
         self.step_or_new(&name, NameStep::Releasing);
-        self.hand_over(bid);
+        self.give_up(bid);
     }
 
     /// No worker here runs the type any more, or this host does not fit, or is about to be gone: the name goes to another one. The
     /// leader finds one, as soon as there is one; where somebody waits, it is sought from here, too.
-    pub(super) fn hand_over(&mut self, bid: Bid) {
+    pub(super) fn give_up(&mut self, bid: Bid) {
         self.names.forget_failures(&bid.name);
         self.step(&bid.name, NameStep::Releasing);
         let command = Command::GivenUp { name: bid.name.clone(), epoch: bid.follows };
-        self.tell(command, Then::HandedOver(bid.declaration));
+        self.tell(command, Then::GivenUp(bid.declaration));
     }
 
     /// Names that wait for a worker go on once there is one, and elsewhere once none is expected any more.
@@ -158,7 +158,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             if self.host.runs(&bid.declaration.type_name) {
                 self.claim(bid);
             } else if !self.host.awaits(&bid.declaration.type_name) {
-                self.hand_over(bid);
+                self.give_up(bid);
             }
         }
     }
@@ -182,15 +182,16 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
                 telling.remove();
             }
         }
-        let is_logged = answer.is_ok();
+        let (is_logged, is_done) = (answer.is_ok(), answer == Ok(Answer::Done));
         if answer.is_err_and(|why| why.reason == Reason::NoQuorum) {
             self.tell_later(&name, command);
         }
         match then {
             Then::Nothing => {}
             Then::Fail(why) => self.fail(&name, why),
+            Then::HandedOver { bid, to } => self.handed_over(bid, to, is_done),
             Then::Released => self.released(&name),
-            Then::HandedOver(declaration) => self.handed_over(&name, declaration, is_logged),
+            Then::GivenUp(declaration) => self.given_up(&name, declaration, is_logged),
         }
     }
 
@@ -205,7 +206,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.read(name, true);
     }
 
-    fn handed_over(&mut self, name: &Arc<str>, declaration: Arc<Declaration>, is_logged: bool) {
+    fn given_up(&mut self, name: &Arc<str>, declaration: Arc<Declaration>, is_logged: bool) {
         let Some(work) = self.work(name) else { return };
         if is_logged && work.waiters.is_empty() {
             self.names.work.remove(name);

@@ -2,7 +2,7 @@
 //!
 //! An agent hands in every [`NameEvent`] that concerns a name and carries out the [`NameAction`]s that it gets back; what these
 //! come to is an event again. How a name is created can be read in one file, `create`, from its first event to its last action;
-//! `life` has what becomes of an actor that holds one, `follow` what is learned from the directory.
+//! `life` has what becomes of an actor that holds one, `moves` how it goes to a chosen host, `follow` what is learned from the directory.
 //!
 //! For each name that something is being done about there is one piece of `NameWork`. Whoever wants the name joins it:
 //!
@@ -26,6 +26,7 @@ mod create;
 mod follow;
 mod heard;
 mod life;
+mod moves;
 #[cfg(test)]
 mod tests;
 
@@ -67,7 +68,7 @@ pub enum NameEvent<R> {
     Create { name: Arc<str>, spec: Spec, reply: R },
     /// Another agent chose this host for a name, with what whoever wants it there intends.
     PlaceHere { name: Arc<str>, spec: Spec, intent: Intent, reply: R },
-    /// The leader gives this host a name whose own host is lost.
+    /// The leader gives this host a name whose own host is lost, or its holder hands it over.
     Adopt { adoption: Adoption, reply: R },
     /// Messages for a name wait in the router; `stale` if they were refused where the name was thought to be.
     Missed { name: Arc<str>, starts: bool, stale: bool },
@@ -97,6 +98,10 @@ pub enum NameEvent<R> {
     Again { bid: Bid, after: RestartCause },
     /// An actor has ended because this host no longer fits it.
     Unfit { bid: Bid },
+    /// An actor has ended in order to go on on that host.
+    Leaves { bid: Bid, to: NodeId },
+    /// Answers [`NameAction::Offer`], whatever came of it.
+    Offered { name: Arc<str>, epoch: u64 },
     /// The members of a named troupe were dropped with the host's lease.
     TroupeDropped { name: Arc<str>, why: Refusal },
     /// A worker was registered, has ended for good, or does not start.
@@ -123,6 +128,8 @@ pub enum NameAction<R> {
     Claim(Bid),
     /// Start the actor, whose name was granted under that epoch: [`NameEvent::Started`] or [`NameEvent::StartFailed`].
     Start { bid: Bid, seat: WorkerPlace, epoch: u64 },
+    /// Ask a host to adopt a name that was handed over to it: [`NameEvent::Offered`].
+    Offer { to: NodeId, adoption: Adoption },
     /// Have the directory log what became of a name: [`NameEvent::Told`].
     Tell { command: Command, then: Then },
     /// Hand in [`NameEvent::Woken`] after a while.
@@ -173,7 +180,14 @@ pub enum Then {
     /// The name is free, or dormant: whoever wants it begins anew.
     Released,
     /// The name is for another host to take.
-    HandedOver(Arc<Declaration>),
+    GivenUp(Arc<Declaration>),
+    /// That host is asked to take it.
+    HandedOver {
+        /// What it is to start.
+        bid: Bid,
+        /// The host.
+        to: NodeId,
+    },
 }
 
 /// Why something is looked at again after a while.
@@ -335,6 +349,8 @@ enum NameStep {
     Starting(Serial),
     Stopping,
     Releasing,
+    /// The grant with that epoch was handed over, and its next host asked to take it.
+    Offering(u64),
     /// No worker runs its type at the moment; one is expected.
     AwaitingWorker(Bid),
 }
@@ -360,6 +376,12 @@ impl<R> Names<R> {
     #[must_use]
     pub fn held(&self, name: &str) -> Option<Serial> {
         self.held.get(name).copied()
+    }
+
+    /// Whether something is being done about the name: it is sought, starts, stops or moves.
+    #[must_use]
+    pub fn is_busy(&self, name: &str) -> bool {
+        self.work.contains_key(name)
     }
 
     /// Whether nothing is held, done or said any more.
@@ -411,6 +433,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             NameEvent::Stopped { name, epoch, dormant } => self.stopped(&name, epoch, dormant),
             NameEvent::Again { bid, after } => self.again(bid, after),
             NameEvent::Unfit { bid } => self.unfit(bid),
+            NameEvent::Leaves { bid, to } => self.leaves(bid, to),
+            NameEvent::Offered { name, epoch } => self.offered(&name, epoch),
             NameEvent::TroupeDropped { name, why } => {
                 self.names.held.remove(&name);
                 // Where its first member was only starting, somebody may wait for the name.
@@ -471,7 +495,8 @@ fn taken(name: &str, has: &str) -> Refusal {
 
 impl Bid {
     /// What creates the actor once more.
-    fn spec(&self) -> Spec {
+    #[must_use]
+    pub fn spec(&self) -> Spec {
         let Declaration { type_name, args, codec, policy, on, parent } = &*self.declaration;
         Spec {
             type_name: type_name.clone(),

@@ -177,7 +177,7 @@ impl World {
         let (at, name) = (self.below(3), named(["t.actor/a", "t.actor/b", "c"][self.below(3)]));
         let (now, actors) = (self.now, &mut self.sites[at].1.actors);
         let living = actors.iter().find(|(_, actor)| actor.lives).map(|(serial, _)| *serial);
-        match (self.random >> 40) % 10 {
+        match (self.random >> 40) % 11 {
             0..=4 => {
                 self.answers.push(0);
                 let reply = To::Creator(self.answers.len() - 1);
@@ -200,8 +200,25 @@ impl World {
                     self.happens(at, NameEvent::Again { bid, after: RestartCause::Loss });
                 }
             }
+            8 => {
+                if let Some((serial, actor)) = living.and_then(|serial| actors.remove_entry(&serial)) {
+                    let (bid, to) = (Bid { follows: actor.epoch, ..actor.bid }, NodeId((at as u64 + 1) % 3 + 1));
+                    self.happens(at, NameEvent::Stopping { name: bid.name.clone(), serial, epoch: bid.follows });
+                    self.happens(at, NameEvent::Leaves { bid, to });
+                }
+            }
             _ => self.hears(at),
         }
+    }
+
+    fn offer(&mut self, at: usize, to: NodeId, adoption: odeon_protocol::peer::Adoption) -> Option<NameEvent<To>> {
+        // The offer may time out before the other host has seen it.
+        self.pending
+            .push(Pending::Happens(at, NameEvent::Offered { name: adoption.name.clone(), epoch: adoption.epoch }));
+        self.answers.push(0);
+        let reply = To::Creator(self.answers.len() - 1);
+        self.pending.push(Pending::Happens(to.0 as usize - 1, NameEvent::Adopt { adoption, reply }));
+        None
     }
 
     fn hears(&mut self, at: usize) {
@@ -269,6 +286,7 @@ impl World {
                 let answer = Ok(self.directory.apply(&command).answer);
                 Some(NameEvent::Told { command, then, answer })
             }
+            NameAction::Offer { to, adoption } => self.offer(at, to, adoption),
             NameAction::Wake { name, after, wake } => {
                 self.now = self.now + after;
                 Some(NameEvent::Woken { name, wake })

@@ -6,6 +6,8 @@
 //! | `probe.alone` | an echo in a process of its own |
 //! | `probe.counter` | state under a global name, and its epoch |
 //! | `probe.saved`, `probe.careful` | counters whose state outlives their host |
+//! | `probe.board` | a leaderboard in two versions: the workers `probe board-v1` and `probe board-v2` |
+//! | `probe.players` | sends scores to boards, and accounts for each |
 //! | `probe.crasher` | ends in every way there is |
 //! | `probe.parent` | creates children and is told of their ends |
 //! | `probe.sequence` | notices what is lost, doubled or out of order |
@@ -18,6 +20,7 @@
 //! | `probe.claimant` | asks witnesses steadily, and writes down each answer |
 
 mod alone;
+pub mod board;
 mod claimant;
 mod counter;
 mod crasher;
@@ -27,6 +30,7 @@ mod echo;
 mod namer;
 mod pace;
 mod parent;
+mod players;
 mod relay;
 mod saved;
 mod sequence;
@@ -42,6 +46,7 @@ pub use crowd::{Crowd, CrowdCalls, Flood, Time, Timing};
 pub use echo::{Blob, Echo, Echoed, Echoer, EchoerCalls, Measured, Size, Sleep, Slept};
 pub use namer::{Granted, Name, Namer, NamerCalls};
 pub use parent::{Exited, Exits, Parent, ParentCalls, Spawn, StopChild};
+pub use players::{Finish, Play, Played, Players, PlayersCalls, Progress};
 pub use relay::{Relay, RelayCalls, Send, Sent};
 pub use saved::{Careful, CarefulCalls, Fill, Kept, Look, Raise, Saved, SavedCalls, Savings};
 pub use sequence::{Gaps, Next, Report, Sequence, SequenceCalls, Slow};
@@ -53,6 +58,6 @@ pub use witness::{Claim, Held, Witness, WitnessCalls};
 pub fn worker() -> odeon::Worker {
     odeon::worker![
         Saved, Careful, Echoer, Alone, Counter, Crasher, Parent, Sequence, Relay, Crowd, Steward, Namer, Watcher,
-        Witness, Claimant
+        Witness, Claimant, Players
     ]
 }

@@ -52,6 +52,9 @@ impl ActorOptions {
             DurableOptions { at: Some(_), not_with: Some(word), .. } if word == "troupe" => {
                 errors.at(word, "members of a troupe have no names, so that nothing of them can be kept");
             }
+            DurableOptions { at: Some(_), not_with: Some(word), .. } if word == "stateless" => {
+                errors.at(word, "a durable actor has a state: leave `stateless` out");
+            }
             DurableOptions { at: Some(_), not_with: Some(word), .. } => {
                 errors.at(word, "a durable actor's name is kept with its state: leave `on_stop` out");
             }
@@ -89,6 +92,7 @@ impl ActorOptions {
                 quote!(.mailbox(#messages))
             }
             "blocking" => quote!(.blocking()),
+            "stateless" => quote!(.stateless()),
             "isolation" => isolation(meta)?,
             "stops" => stops(meta)?,
             "durable" | "within" | "idle" | "state" | "upgrade_from" => return self.durable.option(meta, &word),
@@ -101,11 +105,11 @@ impl ActorOptions {
                     "`#[actor]` takes, after the name: `on_stop = dormant`, `restart(max = 3, within = \"10s\")`, \
                      `troupe(max = 16, idle = 2)`, `mailbox = 256`, `blocking`, `isolation = \"process\"`, \
                      `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `durable = \"always\"`, `state = field`, \
-                     `within = \"200ms\"`, `idle = \"10m\"`, `upgrade_from = OldState`",
+                     `within = \"200ms\"`, `idle = \"10m\"`, `upgrade_from = OldState`, `stateless`",
                 ));
             }
         };
-        let is_for_others = word == "troupe" || word == "on_stop";
+        let is_for_others = word == "troupe" || word == "on_stop" || word == "stateless";
         if let (true, Some(word)) = (is_for_others, meta.path.get_ident()) {
             self.durable.not_with.get_or_insert_with(|| word.clone());
         }

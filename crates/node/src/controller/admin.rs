@@ -13,8 +13,9 @@ use odeon_protocol::{
     Address, Direct, NodeId, Reason, WorkerId,
     control::{ActorInfo, FromAgent, Refusal, Value as Fact},
     directory::{Answer, Command, Denied, NameRecord, Role, TokenId},
+    limits::MOVE_WAIT,
     operator::OperatorCommand,
-    peer::{PeerReply, PeerRequest},
+    peer::{HostOrder, PeerReply, PeerRequest},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
@@ -74,6 +75,13 @@ impl Controller {
                 reply(Ok(json!({ "level": level })));
             }
             OperatorCommand::Evict { host } => self.evict(host, reply),
+            OperatorCommand::Drain { host, dry_run: true, .. } => self.order_host(&host, HostOrder::DrainReport, reply),
+            OperatorCommand::Drain { host, timeout_ms, .. } => {
+                let within_ms = timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32);
+                self.order_host(&host, HostOrder::Drain { within_ms }, reply);
+            }
+            OperatorCommand::Undrain { host } => self.order_host(&host, HostOrder::Undrain, reply),
+            OperatorCommand::Move { target, host } => self.move_name(&target, &host, reply),
             OperatorCommand::Leave => self.leave(reply),
             OperatorCommand::Backup { file, force } => self.backup(file, force, reply),
             OperatorCommand::States { after, whole } => self.state_list(after.as_deref(), whole, reply),
@@ -447,7 +455,7 @@ impl Controller {
         Err(refusal(Reason::Unreachable, format!("{host}: no data connection is open: see `odeon links`")))
     }
 
-    fn chosen_host(&self, host: &str) -> Result<NodeId, Refusal> {
+    pub(super) fn chosen_host(&self, host: &str) -> Result<NodeId, Refusal> {
         let mut members = self.parts.convention.members();
         members.retain(|member| member.name == host || member.node.to_string() == host);
         // A host may have the name of one that is gone.

@@ -116,7 +116,7 @@ impl Controller {
         room && !self.stopping && wanted.since.elapsed() < host_wait(&wanted.spec)
     }
 
-    fn choose(&mut self, wish: &Wish, hosts: &[HostView]) -> Result<NodeId, Refusal> {
+    pub(super) fn choose(&mut self, wish: &Wish, hosts: &[HostView]) -> Result<NodeId, Refusal> {
         let Wish { spec, not, own, .. } = wish;
         let requires = self.requires_of(spec)?;
         let near = spec.near.map(|near| near.node);
@@ -165,6 +165,7 @@ impl Controller {
     fn look_at_own(&self, hosts: &mut [HostView]) {
         let me = self.me();
         let Some(own) = hosts.iter_mut().find(|host| host.node == me) else { return };
+        own.draining = self.is_draining();
         // Mostly nothing has changed.
         if self.stopping {
             own.types.clear();

@@ -21,7 +21,11 @@ impl Controller {
     pub(super) fn on_stopping(&mut self, process: WorkerId, serial: Serial, failed: Option<&str>) {
         let process_stops = self.stopping || self.workers.get(&process).is_some_and(|worker| worker.stopping);
         let Some(record) = self.records.get_mut(&serial).filter(|record| record.worker == process) else { return };
-        record.stops = if process_stops { StopCause::WithProcess } else { StopCause::ByItself };
+        record.stops = match self.moves.begins_silence(serial) {
+            true => StopCause::ToMove,
+            false if process_stops => StopCause::WithProcess,
+            false => StopCause::ByItself,
+        };
         let (name, epoch, troupe) = (record.name.clone(), record.epoch, record.troupe());
         if let Some(name) = name {
             self.on_name(NameEvent::Stopping { name, serial, epoch });
@@ -40,7 +44,15 @@ impl Controller {
         let Some(mut record) = self.records.remove(serial) else { return };
         self.parts.metrics.records.set(self.records.len() as u64);
         let place = self.place(serial);
-        let cause = record.cause(cause);
+        let is_drained = self.drain.as_mut().is_some_and(|drain| drain.has_ended(serial));
+        let cause = match cause {
+            ExitCause::Stopped | ExitCause::Killed if is_drained => ExitCause::Drained,
+            cause => record.cause(cause),
+        };
+        if self.is_durable(&record) {
+            // Its name may have been declared by a version that was not.
+            record.policy.on_stop = OnStop::Dormant;
+        }
         match record.name.clone() {
             Some(name) => {
                 self.named_ended(&name, (serial, record), cause, ending);
@@ -77,7 +89,7 @@ impl Controller {
         self.release_dedicated(record.worker);
         self.parts.router.release(serial);
         let process_stops = match record.stops {
-            StopCause::No => self.is_process_stopping(record.worker),
+            StopCause::No | StopCause::ToMove => self.is_process_stopping(record.worker),
             StopCause::ByItself => false,
             StopCause::WithProcess => true,
         };
@@ -100,6 +112,9 @@ impl Controller {
         if self.names_are_lost() && (cause == ExitCause::Killed || record.stops == StopCause::No) {
             // It was ended for that: the actor goes on under its name, on whatever host.
             return self.name_again(&record, RestartCause::Order);
+        }
+        if let Some(to) = self.moves.next_host(serial, &cause, ending.told_to_stop) {
+            return self.go_on_at(&record, to);
         }
         let may_go_on = record.may_go_on(&cause) && !ending.told_to_stop;
         if may_go_on && !self.stopping && self.names.may_restart(name, &record) {

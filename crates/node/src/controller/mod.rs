@@ -16,10 +16,12 @@ mod capabilities;
 mod children;
 mod choosing;
 mod create;
+mod drain;
 mod ends;
 mod hosts;
 mod letters;
 mod losses;
+mod moves;
 mod names;
 #[cfg(feature = "next-level")]
 mod note;
@@ -27,6 +29,7 @@ mod peers;
 mod processes;
 mod records;
 mod shapes;
+mod shutdown;
 mod states;
 mod troupes;
 mod types;
@@ -123,6 +126,8 @@ pub(crate) struct Controller {
     shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
+    moves: moves::Moves,
+    drain: Option<drain::Drain>,
     troupes: troupes::Troupes,
     dedicated: create::Dedicated,
     waiting_for_host: choosing::WaitingCreations,
@@ -137,9 +142,10 @@ pub(crate) struct Controller {
     watched: watch::Watched,
     /// Held while the disk is looked at.
     disk: doctor::DiskTurn,
+    /// Its workers were told to stop.
     stopping: bool,
-    /// Names are handed over until then, at most; set once the workers of a stopping agent have ended.
-    rest_until: Option<time::Instant>,
+    /// Set once the agent was asked to stop.
+    shutdown: Option<shutdown::Shutdown>,
     /// The host is to leave the convention once everything has stopped.
     leaving: Option<AdminReply>,
 }
@@ -152,6 +158,8 @@ enum StopCause {
     ByItself,
     /// Its process had begun to stop before: the actor is to go on elsewhere.
     WithProcess,
+    /// It had the order to make way for its next instance.
+    ToMove,
 }
 
 /// What a worker says of an actor's end, besides the cause.
@@ -233,6 +241,8 @@ impl Controller {
             shapes: shapes::KeptShapes::default(),
             records: Records::default(),
             names: names::HostNames::default(),
+            moves: moves::Moves::default(),
+            drain: None,
             troupes: troupes::Troupes::default(),
             dedicated: create::Dedicated::default(),
             waiting_for_host: choosing::WaitingCreations::default(),
@@ -246,7 +256,7 @@ impl Controller {
             watched,
             disk: doctor::DiskTurn::default(),
             stopping: false,
-            rest_until: None,
+            shutdown: None,
             leaving: None,
         };
         controller.troupes.number_from(Serial::first_of(Serial::TROUPES));
@@ -264,9 +274,9 @@ impl Controller {
         let (events, stop) = (self.events.clone(), self.parts.stop.clone());
         let mut ticks = time::interval(TICK);
         let mut watched = self.watched.take_receivers();
-        while !(self.stopping && self.comes_to_rest()) {
+        while !self.comes_to_rest() {
             tokio::select! {
-                () = stop.cancelled(), if !self.stopping => self.begin_stop(),
+                () = stop.cancelled(), if self.shutdown.is_none() => self.begin_stop(),
                 batch = events.take() => batch.into_iter().for_each(|event| self.handle(event)),
                 change = watched.next() => self.on_change(change),
                 _ = ticks.tick() => self.on_tick(),
@@ -380,6 +390,7 @@ impl Controller {
             ToAgent::SaveState { request, save } => self.on_save_state(process, request, *save),
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
+            ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "a message that this agent does not know"),
         }

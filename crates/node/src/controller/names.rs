@@ -33,6 +33,10 @@ impl HostNames {
         self.machine.held(name)
     }
 
+    pub(super) fn is_busy(&self, name: &str) -> bool {
+        self.machine.is_busy(name)
+    }
+
     pub(super) fn is_at_rest(&self) -> bool {
         self.machine.is_at_rest()
     }
@@ -70,6 +74,7 @@ impl Controller {
         let Some(bid) = record.bid() else { return };
         match self.stopping {
             true => debug!(name = &*bid.name, "is handed over"),
+            false if record.stops == StopCause::ToMove => {}
             false => info!(name = &*bid.name, "starts again under a new epoch"),
         }
         self.on_name(NameEvent::Again { bid, after });
@@ -127,6 +132,7 @@ impl Controller {
                     controller.on_name(NameEvent::HostAnswered { name, request, host, answer });
                 });
             }
+            NameAction::Offer { to, adoption } => self.offer(to, adoption),
             NameAction::Claim(bid) => self.find_worker_and_claim(bid),
             NameAction::Start { bid, seat, epoch } => self.start_named(&bid, seat, epoch),
             NameAction::Tell { command, then } => {

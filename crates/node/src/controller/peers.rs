@@ -90,6 +90,13 @@ impl Controller {
                 self.begin(answer, |_, ()| {});
             }
             PeerRequest::Shape(fingerprint) => drop(reply.send(PeerReply::Shape(self.shapes.get(fingerprint)))),
+            PeerRequest::Order(order) => {
+                let said = |report: serde_json::Value| PeerReply::Report(report.to_string());
+                self.follow_order(
+                    order,
+                    Box::new(move |done| drop(reply.send(done.map_or_else(PeerReply::Refused, said)))),
+                );
+            }
             PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.worker_infos()))),
             PeerRequest::Types => drop(reply.send(PeerReply::Types(self.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
@@ -111,10 +118,21 @@ impl Controller {
         }
     }
 
+    /// Others may not have heard yet that it does not.
+    fn takes_new_actors(&self) -> Result<(), Refusal> {
+        match (&self.shutdown, &self.drain) {
+            (Some(_), _) => Err(stopping()),
+            (None, Some(_)) => {
+                Err(super::refusal(Reason::NoHost, format!("host {} is draining", self.parts.config.name)))
+            }
+            (None, None) => Ok(()),
+        }
+    }
+
     fn place_for_peer(&mut self, spec: Spec, intent: Intent, reply: PeerAnswer) {
         let answer: CreationReply = Box::new(move |result| drop(reply.send(placed(result))));
-        if self.stopping {
-            return answer(Err(stopping()));
+        if let Err(why) = self.takes_new_actors() {
+            return answer(Err(why));
         }
         if let Some(name) = spec.global_name.clone() {
             return self.on_name(NameEvent::PlaceHere { name, spec, intent, reply: answer });
@@ -148,8 +166,8 @@ impl Controller {
             let (done, outcome) = oneshot::channel();
             answers.push((adoption.name.clone(), outcome));
             let answer: CreationReply = Box::new(move |result| drop(done.send(result.map(drop))));
-            if self.stopping {
-                answer(Err(stopping()));
+            if let Err(why) = self.takes_new_actors() {
+                answer(Err(why));
             } else {
                 self.on_name(NameEvent::Adopt { adoption, reply: answer });
             }

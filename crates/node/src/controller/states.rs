@@ -75,6 +75,10 @@ impl Controller {
         self.parts.convention.directory(|directory| directory.state_copies().clone())
     }
 
+    pub(super) fn keeps_a_copy(&self) -> bool {
+        self.copies().now.contains(&self.me())
+    }
+
     /// Who keeps states, and how many of these may be lost; nothing while nobody does.
     pub(super) fn state_copies(&self) -> Value {
         let copies = self.copies();

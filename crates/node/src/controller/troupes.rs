@@ -289,6 +289,15 @@ impl Controller {
         }
     }
 
+    /// A troupe's name goes to another host, which starts new members. The old ones take what is on its way to them.
+    pub(super) fn move_troupe(&mut self, serial: Serial, to: NodeId) {
+        let Some(kept) = self.troupes.kept.get_mut(&serial) else { return };
+        let Some(record) = self.records.remove(serial) else { return };
+        kept.name = None;
+        self.go_on_at(&record, to);
+        self.later(RETIRE_AFTER, move |controller| controller.end_troupe(controller.place(serial), false));
+    }
+
     /// Forgets the troupes whose names this host may no longer hold; whoever holds them next starts new members.
     pub(super) fn drop_named_troupes(&mut self) {
         let named: Vec<_> =

@@ -438,9 +438,7 @@ impl Controller {
         self.parts.router.set_reachable(node, reachable);
     }
 
-    pub(super) fn on_tick(&mut self) {
-        let convention = self.parts.convention.clone();
-        self.parts.router.spawn(async move { convention.serves() });
+    pub(super) fn publish_load(&mut self) {
         self.count_actors();
         let load = Load {
             actors: self.workers.values().map(|worker| worker.actors).sum(),
@@ -449,6 +447,12 @@ impl Controller {
             cores: self.parts.cores,
         };
         self.parts.convention.set_load(load);
+    }
+
+    pub(super) fn on_tick(&mut self) {
+        let convention = self.parts.convention.clone();
+        self.parts.router.spawn(async move { convention.serves() });
+        self.publish_load();
         let hosts = self.parts.convention.hosts();
         let up = hosts.iter().filter(|host| host.liveness == Liveness::Up).count();
         self.parts.metrics.hosts_up.set(up as u64);
@@ -458,6 +462,7 @@ impl Controller {
         self.say_who_is_down(&hosts);
         self.sum_messages();
         self.look_after_troupes();
+        self.look_after_drain();
         self.look_for_listeners();
         self.look_for_hosts();
         self.on_name(NameEvent::Tick);

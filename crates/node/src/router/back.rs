@@ -96,6 +96,11 @@ pub(crate) fn set_from(frame: &mut [u8], from: Direct) {
     frame[56..64].copy_from_slice(&from.serial.0.to_le_bytes());
 }
 
+/// Has a whole frame say no epoch of its sender.
+pub(crate) fn clear_from_epoch(frame: &mut [u8]) {
+    frame[72..80].fill(0);
+}
+
 /// Who waits for the answer to an ask: its sender, unless it was forwarded.
 pub(crate) fn asker(ask: &Frame) -> (Direct, u64) {
     ask.reply_to().unwrap_or((ask.header.from, ask.header.correlation))

@@ -30,6 +30,7 @@
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod current;
+pub(crate) mod departure;
 pub(crate) mod envelope;
 pub(crate) mod gate;
 mod looks_first;

@@ -21,6 +21,7 @@ use odeon_protocol::{
     Reason,
     control::Refusal,
     limits::{STATE_BYTES_MAX, STATES_SAVING_BYTES},
+    planted::{self, Fault},
     simulated,
     state::{SaveId, StateSave},
 };
@@ -45,7 +46,7 @@ pub(crate) const IDLE_DUE: u8 = 8;
 pub(crate) const WAITS_FOR_SAVES: u8 = 16;
 
 /// After a save that failed, the next one comes after this.
-const RETRY: Duration = Duration::from_millis(500);
+pub(crate) const RETRY: Duration = Duration::from_millis(500);
 /// Answers and reports that wait for a save before the actor takes no more messages.
 const OWED_MAX: usize = 4096;
 
@@ -168,6 +169,12 @@ impl ActorSaves {
         }
     }
 
+    /// Whether the last save was not kept, or could not be made.
+    pub(crate) fn is_failing(&self) -> bool {
+        let state = self.state.lock();
+        state.failed || state.unsavable.is_some()
+    }
+
     /// Fields that the actor's type does not know, to be saved with the others.
     pub(crate) fn carried(&self) -> Vec<SavedField> {
         self.state.lock().carried.clone()
@@ -257,7 +264,7 @@ impl ActorSaves {
     pub(crate) fn owe(&self, answer: Option<LateAnswer>, origin: MessageOrigin) {
         let mut state = self.state.lock();
         let number = state.number + u64::from(self.changed.load(Ordering::Relaxed));
-        if number > state.answered || state.failed {
+        if (number > state.answered || state.failed) && !planted::is(Fault::AnswerBeforeSave) {
             return state.owed.push_back(Owed { number, answer, _origin: origin });
         }
         let error = state.unsavable.clone().map(|error| error.having_run(true));
@@ -281,7 +288,11 @@ impl ActorSaves {
     pub(crate) fn is_idle(&self, handled: u64) -> bool {
         let mut state = self.state.lock();
         let is_quiet = state.handled.replace(handled) == Some(handled);
-        is_quiet && !self.changed.load(Ordering::Relaxed) && !state.is_under_way() && !state.failed
+        is_quiet
+            && !self.changed.load(Ordering::Relaxed)
+            && !state.is_under_way()
+            && !state.failed
+            && state.unsavable.is_none()
     }
 
     /// Has it looked at again whether the actor is idle, if it ever rests: two looks in a row have to find it so.
@@ -381,7 +392,8 @@ impl Drop for SaveReceipt {
     }
 }
 
-fn wake_after(cell: &Arc<dyn AnyCell>, span: Duration, signal: u8) {
+/// Sets bits of the actor's signals after a while.
+pub(crate) fn wake_after(cell: &Arc<dyn AnyCell>, span: Duration, signal: u8) {
     let alarm = Arc::new(SaveAlarm { cell: Arc::downgrade(cell), signal });
     cell.head().system.timers.arm(clock::fine().saturating_add(clock::nanos(span)), alarm);
 }

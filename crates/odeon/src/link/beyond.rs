@@ -192,6 +192,10 @@ impl Outside for Beyond {
         Some(Box::pin(async move { drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await) }))
     }
 
+    fn has_outstanding(&self, sender: Serial) -> bool {
+        self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
+    }
+
     fn figures(&self) -> Figures {
         let link = &self.0;
         Figures { flows: link.flows() as u64, counts: link.counts() }

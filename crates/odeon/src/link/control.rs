@@ -9,6 +9,7 @@ use crate::{
     core::{
         AnyCell, MessageOrigin,
         cell::{self, Birth, Extra, HeldName},
+        departure,
         saves::SaveReceipt,
     },
     error::Error,
@@ -232,7 +233,10 @@ impl Link {
             Err(error) => return self.break_off(&error.to_string()),
         };
         let Some(cell) = self.system().and_then(|system| system.registry.get(frame.header.to.serial)) else { return };
-        cell::end(&cell, matches!(signal, Signal::Kill));
+        match signal {
+            Signal::Next => departure::order(&cell),
+            other => cell::end(&cell, other == Signal::Kill),
+        }
     }
 
     fn start(self: &Arc<Self>, start: control::Start) {

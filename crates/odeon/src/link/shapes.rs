@@ -110,9 +110,17 @@ impl Link {
         self.shapes.exchanged.store(exchanged, Ordering::Relaxed);
     }
 
-    /// Tells the agent of all that a worker's types take and reply.
+    /// Tells the agent of all that a worker's types take and reply, and of those that may move.
     pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>) {
-        types.flat_map(ActorType::handlers).for_each(|entry| self.declare(entry.tell));
+        let (mut durable, mut stateless) = (Vec::new(), Vec::new());
+        for kind in types {
+            kind.handlers().for_each(|entry| self.declare(entry.tell));
+            durable.extend(kind.durable().map(|_| kind.name.to_owned()));
+            stateless.extend(kind.options.stateless.then(|| kind.name.to_owned()));
+        }
+        if self.shapes.are_exchanged() {
+            self.say(&ToAgent::Movable { durable, stateless });
+        }
     }
 
     /// Tells the agent of a message's shape and its reply's, once.

@@ -45,7 +45,7 @@ pub struct NameRecord {
     pub state: NameState,
     /// The holder's place; set exactly while starting and live.
     pub holder: Option<Direct>,
-    /// Where it is, or was last.
+    /// Where it is, was last, or is handed over to.
     pub host: NodeId,
     /// The last grant.
     pub epoch: u64,

@@ -12,6 +12,7 @@
 //! | `order` | a name handles each sender's messages in order |
 //! | `ledger` | every message has one end |
 //! | `children` | a parent is told once of a child's end |
+//! | `saved` | durable actors keep what they promise |
 //! | `memory` | what agents keep is bounded |
 //!
 //! And what has to hold once all is well:
@@ -33,15 +34,18 @@ mod leases;
 mod ledger;
 mod memory;
 mod order;
+mod saved;
 mod workers;
 
 pub(super) use agreement::disagreement;
 pub(super) use borne::without_bearer;
 pub(super) use leases::may_run;
+pub(super) use saved::Trouble;
 
 use super::{
     actors::key_of,
     machine::SimulatedHost,
+    savers::SaverEvent,
     stage::{StageEvent, StageTurn},
 };
 use bearers::Bearers;
@@ -82,6 +86,7 @@ pub(super) struct Checks {
     pub(super) ledger: LedgerCheck,
     pub(super) children: ChildrenCheck,
     memory: Memory,
+    pub(super) saved: saved::SavedCheck,
     pub(super) granted: u64,
     pub(super) leases_lost: u64,
     pub(super) boots_over: u64,
@@ -118,6 +123,10 @@ impl Checks {
                     self.former.accepted(id)?;
                     self.ledger.handled(id)?;
                 }
+            }
+            StageEvent::Saver(_, SaverEvent::Asked) => self.memory.sent(true, now),
+            StageEvent::Saver(key, event) => {
+                self.saved.saw(*key, event, now).map_err(|why| format!("saver {key} {why}"))?
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,
             StageEvent::Answers { id, bears } => {

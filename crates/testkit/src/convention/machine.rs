@@ -13,6 +13,7 @@ use odeon_node::{
 };
 use odeon_protocol::{
     Direct, Time,
+    operator::OperatorCommand,
     planted::{self, Fault},
     simulated::{Clocks, set_clocks},
 };
@@ -311,6 +312,13 @@ impl SimulatedHost {
     /// What its worker processes have outstanding, in words.
     pub(super) fn open_flows(&self) -> Vec<String> {
         self.programs.lock().iter().flat_map(WorkerProgram::open_flows).collect()
+    }
+
+    /// Asks of its agent what an operator may, whatever comes of it.
+    pub(super) fn operate(&self, command: OperatorCommand) {
+        if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
+            self.within(|_| tokio::spawn(async move { drop(agent.operate(command).await) }));
+        }
     }
 
     /// Asks its agent to stop.

@@ -18,6 +18,7 @@ mod faults;
 mod machine;
 mod paths;
 mod programs;
+mod savers;
 mod stage;
 mod world;
 
@@ -163,6 +164,14 @@ pub fn wakes_too_late(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// What does not hold.
 pub fn starts_again_at_once(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::starts_again_at_once)
+}
+
+/// Durable actors on three hosts: they rest and move, a host crashes, then anything breaks.
+///
+/// # Errors
+/// What does not hold.
+pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::durable_actors)
 }
 
 /// Runs one seed with so many hosts, of which not all vote.

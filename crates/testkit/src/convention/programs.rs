@@ -2,6 +2,7 @@
 
 use super::{
     actors::{Attempt, Bearer, Child, Member, User},
+    savers::{self, CarefulSaver, LazySaver, RetiringSaver},
     stage::{self, StageEvent},
 };
 use crate::balance::{self, Life};
@@ -52,7 +53,7 @@ pub(super) struct WorkerProgram {
     kill: CancellationToken,
     ended: watch::Sender<Option<ExitCause>>,
     /// Carries the pipe's bytes, and stops the process when its agent wants that.
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
     report_at: Option<Time>,
     /// For so long its agent has run and it has not stood still alone, since it last did.
     beside: Duration,
@@ -88,6 +89,7 @@ async fn join(
     (pid, kill, ended): (u32, CancellationToken, watch::Sender<Option<ExitCause>>),
 ) {
     let worker = odeon::Worker::new().register::<Bearer>().register::<Member>().register::<User>().register::<Child>();
+    let worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
     let joining = async {
         sleep(START).await;
         SimulatedWorker::join(&mut socket, worker, Handle::current()).await
@@ -116,7 +118,7 @@ async fn join(
         users,
         kill,
         ended,
-        _tasks: tasks,
+        tasks,
         report_at: None,
         beside: Duration::ZERO,
         by_fault: false,
@@ -222,6 +224,11 @@ impl WorkerProgram {
             stage::saw(StageEvent::Wanted(number));
         }
         is_told
+    }
+
+    /// Asks a durable actor.
+    pub(super) fn put(&mut self, key: u64) {
+        self.tasks.spawn(savers::put(self.process.system().clone(), key));
     }
 
     /// Whether all of its users are there.

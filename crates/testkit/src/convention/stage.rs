@@ -30,6 +30,8 @@ pub(super) enum StageEvent {
     Takes(u64),
     /// The holder of a name answers an ask.
     Answers { id: u64, bears: Bears },
+    /// Of the durable actor with that key.
+    Saver(u64, super::savers::SaverEvent),
     /// A user is asked to do something, by that number.
     Wanted(u64),
     /// It has done it.

@@ -3,6 +3,7 @@
 mod admission;
 mod breaking;
 mod disks;
+mod durable;
 mod ends;
 mod outages;
 mod settling;
@@ -116,7 +117,7 @@ impl ConventionWorld {
                 grants: self.checks.granted,
                 leases_lost: self.checks.leases_lost,
                 boots_over: self.checks.boots_over,
-                answered: self.checks.ledger.answered,
+                answered: self.checks.ledger.answered + self.checks.saved.answered,
                 failed: self.checks.ledger.failed,
                 sum: self.checks.sum,
                 ..self.report

@@ -47,7 +47,7 @@ fn host(host: &HostReport, is_led: bool) -> Option<Finding> {
     }
     let why = host.silence.as_ref().map(|silence| format!(" ({})", told(silence))).unwrap_or_default();
     let advice = match state.as_str() {
-        "draining" => "it takes no new actors; that ends when its agent has stopped".to_owned(),
+        "draining" => "it takes no new actors; that ends with `odeon undrain`, or its agent's next start".to_owned(),
         "joining" => "nothing was heard of it yet: wait, or see its agent's log".to_owned(),
         _ if is_led => format!(
             "start its agent, or let UDP through between the two hosts; if it is gone for good: `odeon evict {name}`"
@@ -259,7 +259,7 @@ fn versions(facts: &DoctorFacts) -> Finding {
 }
 
 /// `1 host`, `2 hosts`.
-pub(super) fn many(count: usize, what: &str) -> String {
+pub(crate) fn many(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -141,6 +141,17 @@ impl Controller {
         }
     }
 
+    pub(in crate::controller) fn on_movable(
+        &mut self,
+        process: WorkerId,
+        durable: Vec<String>,
+        stateless: Vec<String>,
+    ) {
+        if let Some(worker) = self.workers.get_mut(&process) {
+            (worker.durable, worker.stateless) = (durable, stateless);
+        }
+    }
+
     pub(in crate::controller) fn on_load(&mut self, process: WorkerId, actors: u64, waiting: u64) {
         if let Some(worker) = self.workers.get_mut(&process) {
             (worker.reported, worker.waiting) = (actors, waiting);
@@ -149,9 +160,10 @@ impl Controller {
 
     /// Tells the other hosts what this one can do and runs.
     pub(in crate::controller) fn publish_facts(&self) {
-        let types = if self.stopping { Default::default() } else { self.types.names() };
+        let types = if self.shutdown.is_some() { Default::default() } else { self.types.names() };
         self.parts.convention.set_capabilities(self.capabilities().clone());
         self.parts.convention.set_types(types);
+        self.parts.convention.set_draining(self.is_draining());
     }
 
     /// A serial for an actor that is placed in that worker.

@@ -8,13 +8,8 @@ use odeon_protocol::{
     limits::{ACTORS_LISTED_MAX, STOP_GRACE},
     peer::WorkerInfo,
 };
-use std::time::Duration;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::sync::oneshot;
 use tracing::{info, warn};
-
-/// How long a stopping agent, once its workers have ended, goes on giving its names up. It covers an election; others find
-/// new hosts when its lease ends.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
 
 impl Controller {
     /// This host's workers.
@@ -84,17 +79,8 @@ impl Controller {
         }
     }
 
-    /// Whether nothing runs any more, and the names are handed over or had their time for it.
-    pub(in crate::controller) fn comes_to_rest(&mut self) -> bool {
-        if !self.workers.is_empty() || !self.units.is_empty() {
-            return false;
-        }
-        let until = *self.rest_until.get_or_insert_with(|| Instant::now() + HAND_OVER_WAIT);
-        self.names.is_at_rest() || until <= Instant::now()
-    }
-
     /// Stops every unit; what is named is released as its actor ends.
-    pub(in crate::controller) fn begin_stop(&mut self) {
+    pub(in crate::controller) fn stop_workers(&mut self) {
         self.stopping = true;
         self.publish_facts();
         info!("stopping: {} workers", self.units.len());

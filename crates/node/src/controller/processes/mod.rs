@@ -83,6 +83,9 @@ pub(super) struct WorkerProcess {
     pub(super) unit: u32,
     pub(super) pid: u32,
     pub(super) types: Vec<TypeInfo>,
+    /// Of these, those whose state is kept, and those that have none.
+    pub(super) durable: Vec<String>,
+    pub(super) stateless: Vec<String>,
     pub(super) capabilities: Vec<(String, Value)>,
     pub(super) actors: u64,
     pub(super) waiting: u64,
@@ -133,6 +136,8 @@ impl WorkerProcess {
             unit,
             pid,
             types: hello.types.clone(),
+            durable: Vec::new(),
+            stateless: Vec::new(),
             capabilities: hello.capabilities.clone(),
             actors: 0,
             waiting: 0,

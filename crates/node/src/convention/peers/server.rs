@@ -389,7 +389,7 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
     match command {
         Command::BootStarted { node, .. } | Command::Leave { node } => *node == from,
         Command::Claim(claim) => claim.holder.node == from && claim.request.node == from,
-        Command::Started { .. } | Command::StartFailed { .. } => true,
+        Command::Started { .. } | Command::StartFailed { .. } | Command::HandOver { .. } => true,
         Command::Released { .. } | Command::GivenUp { .. } | Command::Forget { .. } => true,
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::CreateToken { .. } => true,
         // Others only say that states are to be kept, or that what they keep is to be read again.

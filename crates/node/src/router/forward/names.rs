@@ -4,7 +4,7 @@ use super::{FrameOrigin, HoldTurn, Router};
 use crate::{
     event::ControllerEvent,
     router::{
-        back::Why,
+        back::{self, Why},
         holds::{HeldFrame, HoldOutcome},
         table::{NamePlace, Route},
     },
@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use odeon_protocol::{
     Direct, Reason, WorkerId,
     control::FromAgent,
-    frame::{self, Header, Kind, flags, to_of},
+    frame::{self, Extension, Header, Kind, flags, to_of},
     planted::{self, Fault},
 };
 use std::sync::Arc;
@@ -80,8 +80,20 @@ impl Router {
         }
         self.follow(&header, held.was, known.place);
         frame::set_to(&mut held.frame, known.place, known.epoch);
+        if self.outlived_its_sender(&header, &held.frame) {
+            back::clear_from_epoch(&mut held.frame);
+        }
         self.deliver(origin, &Header { to: known.place, to_epoch: known.epoch, ..header }, held.frame);
         Some(origin)
+    }
+
+    /// Whether the instance that sent a waiting message has ended in order since. It held its name when it sent it, so the receiver is
+    /// not to refuse the message for its epoch.
+    fn outlived_its_sender(&self, header: &Header, frame: &[u8]) -> bool {
+        let has_ended = |extension| matches!(extension, Extension::From(name) if self.table.name(name).is_none_or(|now| now.epoch > header.from_epoch));
+        self.is_of_this_start(header.from)
+            && self.names_until.is_some_and(|until| self.now < until)
+            && frame::extensions_of(frame).flatten().any(has_ended)
     }
 
     /// Where messages of that sender come from. The sender may have ended since.

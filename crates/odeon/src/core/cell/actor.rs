@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     core::{
         reply::ReplyHandle,
-        scheduler,
+        saves, scheduler,
         scratch::{PollStep, Scratch, StepEnd},
         types::ActorType,
         wire::caught,
@@ -15,6 +15,10 @@ use crate::{
     message::Message,
     supervision::{ChildExited, Returned},
     system::SystemInner,
+};
+use odeon_protocol::{
+    Reason,
+    planted::{self, Fault},
 };
 use std::{
     cell::UnsafeCell,
@@ -141,13 +145,31 @@ impl<A: Actor> Cell<A> {
     /// Runs `stopping`. What it leaves of a durable actor waits for the next instance.
     async fn stop(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
         let stopped = actor.stopping(ctx).await;
-        let saved = self.head.saves.is_some().then(|| ctx.save(actor));
-        if let Some(saved) = saved
-            && let Err(error) = saved.await
-        {
-            tracing::error!(actor = %self.head.label(), %error, "the last changes of an actor are lost");
+        if self.head.identity.is_some() {
+            // Boxed: most actors have no name, and their future stays small.
+            Box::pin(self.leave_name(actor, ctx)).await;
         }
         stopped
+    }
+
+    #[expect(clippy::needless_pass_by_ref_mut, reason = "the future is `Send`, and an actor need not be `Sync`")]
+    async fn leave_name(&self, actor: &mut A, ctx: &mut Context<A>) {
+        let (head, departs) = (&self.head, self.head.departs());
+        if departs {
+            head.await_new_tasks().await;
+        }
+        while head.saves.is_some() && !planted::is(Fault::NoLastSave) {
+            let Err(error) = ctx.save(actor).await else { break };
+            // A move has a time limit of its own, after which the agent ends the actor.
+            if !departs || !matches!(error.reason(), Reason::NoQuorum | Reason::Full) {
+                tracing::error!(actor = %head.label(), %error, "the last changes of an actor are lost");
+                break;
+            }
+            head.wait_while(saves::RETRY, || true).await;
+        }
+        if departs {
+            head.await_sent().await;
+        }
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) use mailbox::{Mailbox, NotTaken, end, forget_waiter, push, push_made,
 
 use super::{
     current::CurrentMessage,
+    departure::Departure,
     envelope::{MailboxEntry, MessageTable},
     reply::Chain,
     restarts::Restarts,
@@ -86,7 +87,7 @@ pub(crate) struct CellBody {
     pub(crate) timed: bool,
     /// Whether somebody wants it to stop: it has begun to, or would have next.
     pub(crate) told_to_stop: bool,
-    /// Bits about saves that are to be looked at between two messages.
+    /// Bits about saves and moves that are to be looked at between two messages.
     pub(crate) looks: u8,
 }
 
@@ -116,14 +117,19 @@ pub(crate) struct Extra {
     pub(crate) remote_parent: Option<Direct>,
     /// Held by each right to answer that the actor has taken to answer later.
     pub(crate) owes: Arc<()>,
+    pub(crate) departure: Option<Box<Departure>>,
 }
 
 impl Extra {
     /// Whether nothing but the actor's state would have to go on: no timer, task, child, or answer that it owes.
     pub(crate) fn has_nothing(&self) -> bool {
-        let acts = self.tasks.iter().any(|task| !task.is_finished());
         let is_parent = !self.children.is_empty() || !self.away.is_empty();
-        !acts && !is_parent && self.timers.is_empty() && Arc::strong_count(&self.owes) == 1
+        !self.is_occupied() && !is_parent && self.timers.is_empty()
+    }
+
+    /// Whether it has a task, or owes an answer.
+    pub(crate) fn is_occupied(&self) -> bool {
+        self.tasks.iter().any(|task| !task.is_finished()) || Arc::strong_count(&self.owes) > 1
     }
 }
 

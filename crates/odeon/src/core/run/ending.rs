@@ -5,6 +5,7 @@ use crate::{
     core::{
         cell::{self, CellPhase, CellState, Head, RESTED, push},
         clock,
+        departure::{self, DEPARTS},
         envelope::{Envelope, MailboxEntry},
         scheduler,
         scratch::panic_text,
@@ -15,6 +16,7 @@ use crate::{
 };
 use odeon_protocol::{Address, ExitCause, Reason};
 use std::{
+    collections::VecDeque,
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, atomic::Ordering},
@@ -40,10 +42,40 @@ impl RunningCell<'_> {
         }
     }
 
+    /// Between two messages: stops the actor if it is to make way for its name's next instance, and may.
+    #[cold]
+    pub(super) fn make_way(&mut self) -> Option<NextStep> {
+        if self.body().looks & DEPARTS == 0 || departure::waits(self.task) {
+            return None;
+        }
+        let take_own = |entries: &mut VecDeque<MailboxEntry>| {
+            let is_own =
+                |entry: &MailboxEntry| matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_));
+            entries.remove(entries.iter().position(is_own)?)
+        };
+        let own = take_own(&mut self.body().batch).or_else(|| take_own(&mut self.head.inbox.lock().queue));
+        if let Some(entry) = own {
+            return Some(self.take(entry));
+        }
+        let has_stop =
+            |entries: &VecDeque<MailboxEntry>| entries.iter().any(|entry| matches!(entry, MailboxEntry::Stop));
+        if has_stop(&self.body().batch) || has_stop(&self.head.inbox.lock().queue) {
+            // It has no next instance: it stops after what is queued, as it was told to.
+            self.body().looks &= !DEPARTS;
+            return None;
+        }
+        Some(self.run_stopping())
+    }
+
     pub(super) fn stop(&mut self) -> NextStep {
+        self.body().told_to_stop = true;
+        self.run_stopping()
+    }
+
+    fn run_stopping(&mut self) -> NextStep {
         let head = self.head;
         self.shut(|| Error::ActorStopped { text: head.label(), may_have_run: false });
-        (self.body().phase, self.body().told_to_stop) = (CellPhase::Stopping, true);
+        self.body().phase = CellPhase::Stopping;
         // SAFETY: C-1; nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };
         self.after(step)

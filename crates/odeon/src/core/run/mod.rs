@@ -9,6 +9,7 @@ mod ending;
 use super::{
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESTED},
     clock, current,
+    departure::DEPARTS,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
     reply::{self, AnySlot},
     saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
@@ -191,7 +192,7 @@ impl RunningCell<'_> {
         match self.body().phase {
             CellPhase::Live => {
                 if self.body().looks != 0
-                    && let Some(next) = self.look_after_saves()
+                    && let Some(next) = self.make_way().or_else(|| self.look_after_saves())
                 {
                     return next;
                 }
@@ -212,8 +213,8 @@ impl RunningCell<'_> {
     }
 
     fn heed_signals(&mut self) -> Option<NextStep> {
-        let signals = self.head.signals.fetch_and(!(RESTED | SAVE_DUE | IDLE_DUE), Ordering::SeqCst);
-        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE);
+        let signals = self.head.signals.fetch_and(!(RESTED | SAVE_DUE | IDLE_DUE | DEPARTS), Ordering::SeqCst);
+        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | DEPARTS);
         if signals & KILLED != 0 {
             return Some(self.finish(ExitCause::Killed, None));
         }
@@ -446,7 +447,7 @@ impl RunningCell<'_> {
     #[cold]
     fn look_after_saves(&mut self) -> Option<NextStep> {
         let looks = self.body().looks;
-        self.body().looks &= WAITS_FOR_SAVES;
+        self.body().looks &= WAITS_FOR_SAVES | DEPARTS;
         let saves = self.head.saves.as_ref()?;
         if looks & SAVE_DUE != 0 && saves.is_due_after_signal(self.task) {
             // SAFETY: C-1; nothing is parked.

@@ -520,6 +520,11 @@ impl<K: Lane> Sending<K> {
         self.flows.values().any(|flow| flow.fencing.is_some())
     }
 
+    /// Whether messages of such a flow are outstanding.
+    pub(crate) fn has_flow(&self, is: impl Fn(&K) -> bool) -> bool {
+        self.ids.keys().any(is)
+    }
+
     /// Whether messages to that name are outstanding.
     pub(crate) fn has_flow_to(&self, name: &str) -> bool {
         self.named.contains_key(name)

@@ -1,0 +1,112 @@
+//! `odeon drain HOST`, `odeon undrain HOST`, `odeon move TARGET HOST`.
+
+use crate::{
+    client::AgentClient,
+    commands::{doctor::convention::many, lists::print_done},
+    failure::{CommandFailure, CommandOutcome, ExitStatus},
+    output,
+};
+use odeon_protocol::{limits::STOP_GRACE, operator::OperatorCommand};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// Between two looks at a drain, and between two lines about it.
+const LOOK: Duration = Duration::from_millis(100);
+const SAY: Duration = Duration::from_secs(2);
+
+fn count(report: &Value, key: &str) -> usize {
+    report[key].as_u64().unwrap_or(0) as usize
+}
+
+/// Says what will happen, then drains the host and waits until it is empty. Without a time it only says.
+pub(crate) async fn drain(
+    client: &AgentClient,
+    host: &str,
+    timeout: Option<Duration>,
+    as_json: bool,
+) -> CommandOutcome {
+    let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
+    let ask = |dry_run| client.admin(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run });
+    let plan = ask(true).await?;
+    let Some(timeout) = timeout else {
+        print_done(&plan, as_json, &foretold(host, &plan));
+        return Ok(());
+    };
+    if !as_json {
+        output::line(foretold(host, &plan));
+    }
+    let (mut report, mut progressed, mut said) = (ask(false).await?, Instant::now(), Instant::now());
+    while count(&report, "moving") + count(&report, "nameless") > 0 {
+        let left = format!(
+            "{} and {} without one",
+            many(count(&report, "moving"), "global name"),
+            many(count(&report, "nameless"), "actor")
+        );
+        if report["draining"] != true {
+            return Err(CommandFailure::failed(format!("drain: {host} was undrained or started anew meanwhile")));
+        }
+        if progressed.elapsed() > timeout + 2 * STOP_GRACE {
+            let text = format!(
+                "drain: {host} still has {left}: a handler may hold its thread: `odeon workers restart` there ends it"
+            );
+            return Err(CommandFailure::new(ExitStatus::TimedOut, text));
+        }
+        if said.elapsed() >= SAY {
+            output::note(format!("waiting for {left}"));
+            said = Instant::now();
+        }
+        sleep(LOOK).await;
+        let before = count(&std::mem::replace(&mut report, ask(true).await?), "moving");
+        if count(&report, "moving") < before {
+            progressed = Instant::now();
+        }
+    }
+    (report["anew"], report["anew_names"]) = (plan["anew"].clone(), plan["anew_names"].clone());
+    let moved = many(count(&report, "moved"), "global name");
+    print_done(&report, as_json, &format!("{moved} moved; {host} takes no new actors until `odeon undrain {host}`"));
+    match count(&report, "staying") {
+        0 => Ok(()),
+        staying => {
+            let text = format!(
+                "drain: {host} keeps {} that no other host may run: add one that fits, or stop them",
+                many(staying, "global name")
+            );
+            Err(CommandFailure::new(ExitStatus::Refused, text))
+        }
+    }
+}
+
+fn foretold(host: &str, plan: &Value) -> String {
+    let mut lines = vec![format!("{host}: {} will move", many(count(plan, "moving"), "global name"))];
+    if let anew @ 1.. = count(plan, "anew") {
+        lines.push(format!(
+            "  {anew} will begin anew, being neither durable nor stateless: {}",
+            output::cell(&plan["anew_names"])
+        ));
+    }
+    if let nameless @ 1.. = count(plan, "nameless") {
+        lines.push(format!(
+            "  {} without a name will end: members of troupes now, others after --timeout",
+            many(nameless, "actor")
+        ));
+    }
+    for stays in plan["staying_names"].as_array().into_iter().flatten() {
+        lines.push(format!("  {} stays: {}", output::cell(&stays["name"]), output::cell(&stays["why"])));
+    }
+    lines.join("\n")
+}
+
+pub(crate) async fn undrain(client: &AgentClient, host: String, as_json: bool) -> CommandOutcome {
+    let text = format!("{host} takes actors again");
+    print_done(&client.admin(OperatorCommand::Undrain { host }).await?, as_json, &text);
+    Ok(())
+}
+
+pub(crate) async fn move_name(client: &AgentClient, target: String, host: String, as_json: bool) -> CommandOutcome {
+    let text = format!("{target} is on {host}");
+    let moved = client.admin(OperatorCommand::Move { target, host }).await?;
+    let anew = if moved["anew"] == true { "; it began anew, since its type is not durable" } else { "" };
+    print_done(&moved, as_json, &format!("{text}{anew}"));
+    Ok(())
+}

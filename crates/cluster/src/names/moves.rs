@@ -1,0 +1,38 @@
+//! A name goes to a host that its holder has chosen.
+//!
+//! The old instance has ended. The directory notes the next host, which is then asked to claim the name. Until it has, the name stays
+//! with the old host: messages wait there, nobody else looks for a place, and the old host starts the actor again if the other does not.
+
+use super::{Bid, NameAction, NameContext, NameStep, NameTurn, Then};
+use crate::directory::Command;
+use odeon_protocol::{NodeId, peer::Adoption};
+use std::sync::Arc;
+
+impl<R, H: NameContext> NameTurn<'_, R, H> {
+    pub(super) fn leaves(&mut self, bid: Bid, to: NodeId) {
+        let (name, epoch) = (bid.name.clone(), bid.follows);
+        self.names.held.remove(&name);
+        self.names.forget_failures(&name);
+        self.act(NameAction::Unresolved { name: name.clone(), epoch });
+        self.step_or_new(&name, NameStep::Releasing);
+        self.tell(Command::HandOver { name, epoch, to }, Then::HandedOver { bid, to });
+    }
+
+    pub(super) fn handed_over(&mut self, bid: Bid, to: NodeId, is_noted: bool) {
+        if !is_noted {
+            // No quorum, a lost lease, or agents that know no such command: the leader finds a host.
+            return self.give_up(bid);
+        }
+        let Bid { name, declaration, follows: epoch } = bid;
+        self.step_or_new(&name, NameStep::Offering(epoch));
+        self.revives(&name);
+        self.act(NameAction::Offer { to, adoption: Adoption { name, epoch, declaration } });
+    }
+
+    /// Only the directory knows whether the other host has the name now.
+    pub(super) fn offered(&mut self, name: &Arc<str>, epoch: u64) {
+        if self.work(name).is_some_and(|work| matches!(work.step, NameStep::Offering(of) if of == epoch)) {
+            self.read(name, true);
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! `probe.players`: sends scores to [boards](crate::board), of both versions in turn and without retries, and accounts for each.
+
+use crate::board::{Show, v1, v2};
+use odeon::{Address, prelude::*};
+use std::time::Instant;
+use tokio::{
+    sync::watch,
+    task::{JoinHandle, JoinSet},
+    time::interval,
+};
+
+/// Boards that are read at a time.
+const READ_AT_ONCE: usize = 1000;
+
+/// Starts the boards, then begins to send scores to them in turn.
+#[message(reply = u64)]
+#[derive(Clone, Debug)]
+pub struct Play {
+    /// Their names are this and a number: `probe.board/`.
+    pub prefix: String,
+    /// How many there are.
+    pub boards: usize,
+    /// Scores a second, whether or not earlier ones are answered.
+    #[serde(default)]
+    pub per_second: f64,
+    /// Or: so many under way at any time.
+    #[serde(default)]
+    pub at_once: usize,
+    /// The length of the player's name, and so about the size of a state.
+    #[serde(default)]
+    pub bytes: usize,
+}
+
+/// How many scores were answered so far.
+#[message(reply = u64)]
+#[derive(Clone, Debug)]
+pub struct Progress;
+
+/// Ends the game, and compares each board with what it has answered.
+#[message(reply = Played)]
+#[derive(Clone, Debug, Default)]
+pub struct Finish {
+    /// Stops the boards afterwards.
+    #[serde(default)]
+    pub rest: bool,
+}
+
+/// The answer to [`Finish`].
+#[data]
+#[derive(Clone, Debug, Default)]
+pub struct Played {
+    /// Scores that were answered.
+    pub answered: u64,
+    /// The same, a second.
+    pub per_second: f64,
+    /// Those that were not.
+    pub failed: u64,
+    /// Why the first of these failed.
+    pub why: Option<String>,
+    /// Answered, and not on their board.
+    pub lost: u64,
+    /// The most that one board has lost.
+    pub lost_most: u64,
+    /// On a board beyond all that it may have taken.
+    pub twice: u64,
+    /// How long answers took: the median and the 99th percentile, in milliseconds.
+    pub answer_ms: (f64, f64),
+    /// The same of each board's slowest answer.
+    pub silence_ms: (f64, f64),
+}
+
+/// The actor.
+#[derive(Debug, Default)]
+pub struct Players {
+    game: Option<(watch::Receiver<u64>, JoinHandle<Game>)>,
+}
+
+#[actor("probe.players")]
+impl Players {
+    async fn play(&mut self, play: Play, ctx: &mut Context<Self>) -> odeon::Result<u64> {
+        let boards: Vec<_> =
+            (0..play.boards.max(1)).map(|key| Address::named(format!("{}{key}", play.prefix), true)).collect();
+        let before = read(&ctx.system(), &boards).await?;
+        let ledgers = before.iter().map(|scores| BoardLedger { least: *scores, most: *scores, slowest: 0.0 }).collect();
+        let game = Game { boards, ledgers, times: Vec::new(), played: Played::default() };
+        let (progress, watched) = watch::channel(0);
+        self.game = Some((watched, ctx.system().spawn(game.run(ctx.system(), play, progress))));
+        Ok(before.iter().sum())
+    }
+
+    fn progress(&self, _: Progress) -> u64 {
+        self.game.as_ref().map_or(0, |(progress, _)| *progress.borrow())
+    }
+
+    async fn finish(&mut self, finish: Finish, ctx: &mut Context<Self>) -> odeon::Result<Played> {
+        let (progress, game) = self.game.take().ok_or_else(|| Error::other("no game has begun"))?;
+        drop(progress);
+        let Game { boards, ledgers, times, mut played } = game.await.map_err(Error::other)?;
+        for (ledger, scores) in ledgers.iter().zip(read(&ctx.system(), &boards).await?) {
+            played.lost += ledger.least.saturating_sub(scores);
+            played.lost_most = played.lost_most.max(ledger.least.saturating_sub(scores));
+            played.twice += scores.saturating_sub(ledger.most);
+        }
+        played.answer_ms = percentiles(times);
+        played.silence_ms = percentiles(ledgers.iter().map(|ledger| ledger.slowest).collect());
+        boards.iter().filter(|_| finish.rest).for_each(|board| ctx.system().end(board, false));
+        Ok(played)
+    }
+}
+
+#[derive(Debug)]
+struct Game {
+    boards: Vec<Address>,
+    ledgers: Vec<BoardLedger>,
+    times: Vec<f64>,
+    played: Played,
+}
+
+/// How many scores a board has by what its askers were told.
+#[derive(Debug)]
+struct BoardLedger {
+    least: u64,
+    most: u64,
+    slowest: f64,
+}
+
+impl Game {
+    /// Until nobody watches any more.
+    async fn run(mut self, system: System, play: Play, progress: watch::Sender<u64>) -> Self {
+        let (mut asking, mut asked, began) = (JoinSet::new(), 0, Instant::now());
+        let mut ticks = interval(Duration::from_millis(2));
+        while !progress.is_closed() || !asking.is_empty() {
+            let due = (began.elapsed().as_secs_f64() * play.per_second) as usize;
+            while !progress.is_closed() && (asked < due || asking.len() < play.at_once) {
+                let (at, round) = (asked % self.boards.len(), asked / self.boards.len());
+                let scored = score(system.clone(), self.boards[at].clone(), "p".repeat(play.bytes), round % 2 == 1);
+                let sent = Instant::now();
+                asking.spawn(async move { (at, scored.await, sent.elapsed()) });
+                asked += 1;
+            }
+            tokio::select! {
+                _ = ticks.tick() => progress.send_modify(|answered| *answered = self.played.answered),
+                Some(Ok((at, outcome, took))) = asking.join_next() => self.note(at, outcome, took),
+            }
+        }
+        self.played.per_second = (self.played.answered as f64 / began.elapsed().as_secs_f64()).round();
+        self
+    }
+
+    fn note(&mut self, at: usize, outcome: odeon::Result, took: Duration) {
+        let (ledger, millis) = (&mut self.ledgers[at], took.as_micros() as f64 / 1e3);
+        ledger.slowest = ledger.slowest.max(millis);
+        match outcome {
+            Ok(()) => {
+                (ledger.least, ledger.most) = (ledger.least + 1, ledger.most + 1);
+                self.played.answered += 1;
+                self.times.push(millis);
+            }
+            Err(error) => {
+                ledger.most += u64::from(error.may_have_run());
+                self.played.failed += 1;
+                self.played.why.get_or_insert_with(|| error.to_string());
+            }
+        }
+    }
+}
+
+async fn score(system: System, board: Address, player: String, is_second: bool) -> odeon::Result {
+    let version = match is_second {
+        false => system.recipient(board).ask(v1::Score { player, points: 1 }).await?.version,
+        true => system.recipient(board).ask(v2::Score { bonus: 1, player, points: 1 }).await?.version,
+    };
+    if matches!(version, 1 | 2) { Ok(()) } else { Err(Error::other("a reply was misread")) }
+}
+
+/// The scores of each board. Reading changes nothing, so it is tried again.
+async fn read(system: &System, boards: &[Address]) -> odeon::Result<Vec<u64>> {
+    let mut scores = Vec::new();
+    for some in boards.chunks(READ_AT_ONCE) {
+        let ask = |board: &Address| {
+            let board = system.recipient::<Show>(board.clone());
+            system.spawn(async move {
+                for _ in 0..4 {
+                    match board.ask(Show).await {
+                        Ok(scores) => return Ok(scores),
+                        Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
+                    }
+                }
+                board.ask(Show).await
+            })
+        };
+        for asked in some.iter().map(ask).collect::<Vec<_>>() {
+            scores.push(asked.await.map_err(Error::other)??);
+        }
+    }
+    Ok(scores)
+}
+
+fn percentiles(mut times: Vec<f64>) -> (f64, f64) {
+    times.sort_by(f64::total_cmp);
+    let at = |percent: usize| times.get(times.len() * percent / 100).copied().unwrap_or_default();
+    (at(50), at(99))
+}

@@ -1,0 +1,214 @@
+//! `odeon drain`, `undrain` and `move`: asked of any agent, done by that of the host concerned.
+//!
+//! A draining host takes no new actors. Its global names move, members of troupes stop after what is queued, and other actors have
+//! until the drain's time is over; then they end as `Drained`. It lasts until `undrain`, or the agent's next start.
+
+use super::{CALL_WAIT, Controller, admin::AdminReply, moves::MovePlan, refusal};
+use crate::convention::ConventionHandle;
+use odeon_protocol::{
+    Address, NodeId, Reason, Serial,
+    control::{Refusal, Signal, encode},
+    level::STATES_LEVEL,
+    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STOP_GRACE},
+    peer::{Adoption, HostOrder, PeerReply, PeerRequest},
+};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::Instant;
+use tracing::info;
+
+/// Between two looks at a move that somebody waits for.
+const LOOK: Duration = Duration::from_millis(10);
+/// For one actor that an operator moves: less than the command waits for its answer.
+const ONE_MOVE: Duration = MOVE_WAIT.saturating_sub(STOP_GRACE);
+
+/// A drain of this host.
+pub(super) struct Drain {
+    began: Instant,
+    within: Duration,
+    /// Moves that had ended before it began.
+    moved_before: u64,
+    /// Actors without a name that were told to stop.
+    stopped: BTreeSet<Serial>,
+}
+
+impl Drain {
+    /// An actor has ended: whether it did for the drain.
+    pub(super) fn has_ended(&mut self, serial: Serial) -> bool {
+        self.stopped.remove(&serial)
+    }
+}
+
+/// On the host concerned.
+impl Controller {
+    pub(super) const fn is_draining(&self) -> bool {
+        self.drain.is_some() || self.shutdown.is_some()
+    }
+
+    pub(super) fn follow_order(&mut self, order: HostOrder, reply: AdminReply) {
+        match order {
+            HostOrder::Move { name, to } => return self.move_held(name, to, Instant::now(), reply),
+            HostOrder::DrainReport => {}
+            HostOrder::Drain { within_ms } => {
+                info!("this host is drained: its actors leave it");
+                let (began, within) = (Instant::now(), Duration::from_millis(within_ms.into()));
+                let stopped = self.drain.take().map(|drain| drain.stopped).unwrap_or_default();
+                self.drain = Some(Drain { began, within, moved_before: self.moves.ended, stopped });
+                self.look_after_drain();
+            }
+            HostOrder::Undrain => {
+                self.drain = None;
+                self.moves.call_off_drain();
+            }
+        }
+        self.publish_facts();
+        reply(Ok(self.drain_report()));
+    }
+
+    /// Has those leave that may by now: they were starting, or no other host did fit.
+    pub(super) fn look_after_drain(&mut self) {
+        let Some(mut drain) = self.drain.take() else { return };
+        let waited = drain.began.elapsed();
+        for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none()) {
+            let is_due = record.troupe().is_some() || waited >= drain.within;
+            if is_due && drain.stopped.insert(*serial) {
+                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Stop));
+            } else if waited >= drain.within + STOP_GRACE {
+                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Kill));
+            }
+        }
+        // However short the drain, each has the time to be saved.
+        let plan = MovePlan { to: None, within: drain.within.max(CALL_WAIT) };
+        self.drain = Some(drain);
+        self.plan_moves(self.records.named().map(|(serial, _)| *serial).collect::<Vec<_>>(), plan);
+    }
+
+    fn drain_report(&mut self) -> Value {
+        let (hosts, mut reasons) = (self.hosts(), BTreeMap::new());
+        let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.moves.len());
+        let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
+        for serial in &named {
+            let Some(record) = self.records.get(serial).filter(|_| !self.moves.has(*serial)) else { continue };
+            let (name, is_movable) = (record.name.clone(), self.is_movable(record));
+            let kind = (record.type_name.clone(), record.policy.requires.clone(), record.on.clone());
+            match reasons.entry(kind).or_insert_with(|| self.next_host(*serial, None, &hosts).err()) {
+                Some(why) => staying.push((name, why.text.clone())),
+                None => {
+                    moving += 1;
+                    anew.extend(name.filter(|_| !is_movable));
+                }
+            }
+        }
+        anew.sort_unstable();
+        staying.sort_unstable();
+        let shown = staying.iter().take(DRAIN_NAMES_SHOWN).map(|(name, why)| json!({ "name": name, "why": why }));
+        json!({
+            "host": self.parts.config.name,
+            "draining": self.is_draining(),
+            "moved": self.drain.as_ref().map_or(0, |drain| self.moves.ended - drain.moved_before),
+            "moving": moving,
+            "nameless": self.records.len() - named.len(),
+            "anew": anew.len(),
+            "anew_names": anew[..anew.len().min(DRAIN_NAMES_SHOWN)],
+            "staying": staying.len(),
+            "staying_names": shown.collect::<Vec<_>>(),
+        })
+    }
+
+    fn move_held(&mut self, name: Arc<str>, to: NodeId, since: Instant, reply: AdminReply) {
+        if self.names.is_busy(&name) && since.elapsed() < CALL_WAIT {
+            return self.later(LOOK, move |controller| controller.move_held(name, to, since, reply));
+        }
+        let Some(serial) = self.names.held(&name) else { return reply(Ok(json!({ "anew": false }))) };
+        if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
+            return reply(Err(refusal(why.reason, format!("{name} stays where it is: {why}"))));
+        }
+        let anew = self.records.get(&serial).is_some_and(|record| !self.is_movable(record));
+        self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE });
+        self.answer_when_moved(serial, json!({ "anew": anew }), reply);
+    }
+
+    fn answer_when_moved(&self, serial: Serial, report: Value, reply: AdminReply) {
+        match self.moves.has(serial) {
+            true => self.later(LOOK, move |controller| controller.answer_when_moved(serial, report, reply)),
+            false => reply(Ok(report)),
+        }
+    }
+}
+
+/// On the host that is asked.
+impl Controller {
+    pub(super) fn order_host(&self, host: &str, order: HostOrder, reply: AdminReply) {
+        let (convention, node) = (self.parts.convention.clone(), self.chosen_host(host));
+        self.begin(async move { send(&convention, node?, order).await }, |_, done| reply(done));
+    }
+
+    pub(super) fn move_name(&self, target: &str, host: &str, reply: AdminReply) {
+        let Ok(Address::Named { name, .. }) = target.parse() else {
+            return reply(Err(refusal(
+                Reason::Unsupported,
+                format!("{target}: only an actor with a global name can move"),
+            )));
+        };
+        let (convention, to, host) = (self.parts.convention.clone(), self.chosen_host(host), host.to_owned());
+        self.begin(async move { move_name(&convention, &name, (to?, &host)).await }, |_, done| reply(done));
+    }
+}
+
+async fn send(convention: &ConventionHandle, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
+    let member = convention.directory(|directory| directory.member(node).cloned());
+    if let Some(old) = member.filter(|member| member.level < STATES_LEVEL) {
+        return Err(refusal(
+            Reason::Unsupported,
+            format!("the agent of {} cannot move actors: install a later odeon there", old.name),
+        ));
+    }
+    let within = if matches!(order, HostOrder::Move { .. }) { ONE_MOVE + CALL_WAIT } else { CALL_WAIT };
+    match convention.call(node, PeerRequest::Order(order), within).await? {
+        PeerReply::Report(json) => {
+            serde_json::from_str(&json).map_err(|error| refusal(Reason::Protocol, error.to_string()))
+        }
+        PeerReply::Refused(why) => Err(why),
+        other => Err(refusal(Reason::Protocol, format!("host {node} answered {other:?}"))),
+    }
+}
+
+async fn move_name(
+    convention: &ConventionHandle,
+    name: &Arc<str>,
+    (to, host): (NodeId, &str),
+) -> Result<Value, Refusal> {
+    let mut anew = false;
+    // The actor may stop or start by itself meanwhile.
+    for _ in 0..4 {
+        let unknown =
+            || refusal(Reason::NoSuchActor, format!("{name}: there is no such global name: see `odeon names`"));
+        let record = convention.linear_read_name(name).await?.ok_or_else(unknown)?;
+        match (record.holder, &record.declaration.on) {
+            (Some(holder), _) if holder.node == to => {
+                return Ok(json!({ "name": name, "host": host, "epoch": record.epoch, "anew": anew }));
+            }
+            (_, Some(on)) if on != host => {
+                return Err(refusal(Reason::NoHost, format!("{name} was created to run on {on} only")));
+            }
+            (Some(holder), _) => {
+                anew |=
+                    send(convention, holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"] == true;
+            }
+            (None, _) => {
+                let adoption = Adoption { name: name.clone(), epoch: record.epoch, declaration: record.declaration };
+                if let PeerReply::Adopted { mut refused } =
+                    convention.call(to, PeerRequest::Adopt(vec![adoption]), CALL_WAIT).await?
+                    && let Some((_, why)) = refused.pop()
+                {
+                    return Err(why);
+                }
+            }
+        }
+    }
+    Err(refusal(Reason::Unreachable, format!("{name} is not taken by {host}: see `odeon names`, and that host's log")))
+}

@@ -1,0 +1,99 @@
+//! An actor makes way for its name's next instance.
+//!
+//! 1. It goes on taking messages while it owes answers or has tasks, for [`MOVE_OWED_WAIT`] at most, and while its saves fail.
+//! 2. It takes what only this instance can: messages that came back, ends of children. The rest of its mailbox is the next one's.
+//! 3. `stopping` runs, tasks that began after the order are awaited, and the state is saved.
+//! 4. What it has sent gets a moment to arrive, so that the next instance's messages come after it.
+
+use super::{
+    cell::{self, AnyCell, Head},
+    clock,
+    saves::wake_after,
+    timers::Later,
+};
+use odeon_protocol::limits::MOVE_OWED_WAIT;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{sync::oneshot, task};
+
+/// Bit of [`Head::signals`], and of the looks between two messages: the actor is to make way.
+pub(crate) const DEPARTS: u8 = 32;
+
+/// Between two looks at what an actor waits for: while it takes messages, and while its name is silent.
+const LOOK: Duration = Duration::from_millis(50);
+const LOOK_SOON: Duration = Duration::from_millis(2);
+/// For its messages to be handled. Their receiver may be moving too, and wait for this actor in turn.
+const SENT_WAIT: Duration = Duration::from_millis(150);
+
+/// Of an actor that has the order.
+pub(crate) struct Departure {
+    /// When it stops waiting for answers and tasks.
+    until: u64,
+    /// When it is woken next.
+    looks_at: u64,
+    /// Those that ran at the order; one that outlasts the wait is taken to run for ever.
+    tasks: BTreeSet<task::Id>,
+}
+
+/// Gives the order.
+pub(crate) fn order(cell: &Arc<dyn AnyCell>) {
+    cell.head().with_extra(|extra| {
+        let (until, tasks) = (clock::fine() + clock::nanos(MOVE_OWED_WAIT), extra.tasks.iter().map(|task| task.id()));
+        extra.departure.get_or_insert_with(|| Box::new(Departure { until, looks_at: 0, tasks: tasks.collect() }));
+    });
+    cell::signal(cell, DEPARTS);
+}
+
+/// Whether the actor goes on for now; it is woken to look again.
+pub(crate) fn waits(cell: &Arc<dyn AnyCell>) -> bool {
+    let (head, now) = (cell.head(), clock::fine());
+    let is_unsaved = head.saves.as_ref().is_some_and(|saves| saves.is_failing());
+    let (waits, wakes) = head.with_extra(|extra| {
+        let is_occupied = extra.is_occupied();
+        let departure = extra.departure.as_mut().filter(|departure| is_unsaved || is_occupied && now < departure.until);
+        let Some(departure) = departure else { return (false, false) };
+        // Alarms may ring a little early.
+        let wakes = departure.looks_at <= now + clock::nanos(LOOK / 2);
+        if wakes {
+            departure.looks_at = now + clock::nanos(LOOK);
+        }
+        (true, wakes)
+    });
+    if wakes {
+        wake_after(cell, LOOK, DEPARTS);
+    }
+    waits
+}
+
+impl Head {
+    pub(crate) fn departs(&self) -> bool {
+        self.identity.is_some() && self.with_extra(|extra| extra.departure.is_some())
+    }
+
+    /// Until the tasks have ended that began after the order.
+    pub(crate) async fn await_new_tasks(&self) {
+        let any_runs = || {
+            self.with_extra(|extra| {
+                let is_old = |id| extra.departure.as_ref().is_some_and(|departure| departure.tasks.contains(&id));
+                extra.tasks.iter().any(|task| !task.is_finished() && !is_old(task.id()))
+            })
+        };
+        self.wait_while(MOVE_OWED_WAIT, any_runs).await;
+    }
+
+    /// Until what the actor has sent to other processes is handled.
+    pub(crate) async fn await_sent(&self) {
+        self.wait_while(SENT_WAIT, || self.system.outside().has_outstanding(self.serial)).await;
+    }
+
+    /// By the system's own timers, which simulations turn.
+    pub(crate) async fn wait_while(&self, most: Duration, holds: impl Fn() -> bool) {
+        let until = clock::fine() + clock::nanos(most);
+        while holds() && clock::fine() < until {
+            let (ring, rung) = oneshot::channel();
+            self.system.timers.arm(clock::fine() + clock::nanos(LOOK_SOON), Later::new(move || _ = ring.send(())));
+            if rung.await.is_err() {
+                return;
+            }
+        }
+    }
+}

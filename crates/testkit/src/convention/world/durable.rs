@@ -1,0 +1,98 @@
+//! Durable actors are asked while they move, and while things break.
+
+use super::{AGREES, ConventionWorld};
+use crate::convention::{
+    checks::Trouble,
+    savers::{SAVERS, name_of},
+};
+use odeon_protocol::operator::OperatorCommand;
+use std::time::Duration;
+
+impl ConventionWorld {
+    pub(in crate::convention) fn durable_actors(&mut self) -> Result<(), String> {
+        self.quiet = true;
+        self.form()?;
+        self.idle_for(300)?;
+        // One host is drained and restarted; the others ask.
+        let leaving = self.random.below(3) as usize;
+        let (askers, host) = ([(leaving + 1) % 3, (leaving + 2) % 3], self.machines[leaving].name());
+        self.put_for(1000, &askers)?;
+        self.operate(OperatorCommand::Drain { host: host.clone(), timeout_ms: None, dry_run: false });
+        self.put_for(500, &askers)?;
+        self.operate(OperatorCommand::Undrain { host });
+        self.put_for(700, &askers)?;
+        self.tell(format!("h{} is stopped", leaving + 1));
+        self.machines[leaving].stop();
+        let until = self.now + AGREES;
+        while self.machines[leaving].process.is_some() && self.now < until {
+            self.put_for(100, &askers)?;
+        }
+        self.start(leaving, false)?;
+        self.put_for(1000, &askers)?;
+        self.until_agreed(AGREES)?;
+        self.put_for(500, &askers)?;
+
+        self.checks.saved.trouble = Trouble::Crash(self.now);
+        self.kill(askers[0]);
+        self.start(askers[0], false)?;
+        self.put_for(2000, &[0, 1, 2])?;
+
+        self.checks.saved.trouble = Trouble::Any;
+        for _ in 0..4 {
+            self.inject();
+            self.put_for(1500, &[0, 1, 2])?;
+        }
+        while let Some(lasting) = self.lasting.pop() {
+            self.heal(&lasting)?;
+        }
+        self.until_nobody_is_new()?;
+        self.until_agreed(AGREES)?;
+        self.until_savers_answer()
+    }
+
+    pub(super) fn operate(&mut self, command: OperatorCommand) {
+        self.tell(format!("{command:?}"));
+        self.machines[self.random.below(3) as usize].operate(command);
+    }
+
+    pub(super) fn idle_for(&mut self, millis: u64) -> Result<(), String> {
+        (0..millis / 2).try_for_each(|_| self.step())
+    }
+
+    /// For so long these hosts ask durable actors, of which one is moved now and then.
+    pub(super) fn put_for(&mut self, millis: u64, askers: &[usize]) -> Result<(), String> {
+        let until = self.now + Duration::from_millis(millis);
+        while self.now < until {
+            let key = SAVERS.start + self.random.below(SAVERS.end - SAVERS.start);
+            if self.random.chance(15) {
+                let host = format!("h{}", 1 + self.random.below(3));
+                self.operate(OperatorCommand::Move { target: name_of(key), host });
+            }
+            let pause = self.random.below(40);
+            self.idle_for(pause)?;
+            let asker = self.random.one(askers).unwrap_or_default();
+            self.put(asker, key);
+            self.idle_for(40)?;
+        }
+        Ok(())
+    }
+
+    fn put(&self, asker: usize, key: u64) {
+        let machine = &self.machines[asker];
+        machine.within(|_| machine.programs.lock().first_mut().map(|program| program.put(key)));
+    }
+
+    pub(super) fn until_savers_answer(&mut self) -> Result<(), String> {
+        let until = self.now + AGREES;
+        while self.now < until {
+            self.until_nothing_is_open(AGREES)?;
+            let wanted = self.checks.saved.answered + SAVERS.end - SAVERS.start;
+            SAVERS.for_each(|key| self.put(0, key));
+            self.until_nothing_is_open(AGREES)?;
+            if self.checks.saved.answered == wanted {
+                return Ok(());
+            }
+        }
+        Err("all is well, and some durable actor does not answer".to_owned())
+    }
+}
