@@ -17,6 +17,7 @@ mod membership;
 mod moves;
 mod one_host;
 mod poll_service;
+mod postgres;
 mod recovery;
 mod states;
 mod three_hosts;

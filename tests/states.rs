@@ -2,7 +2,7 @@
 
 use crate::{
     boards,
-    harness::{Agent, Convention, executable, wait_for},
+    harness::{Agent, Convention, executable, free_address, http, wait_for},
 };
 use serde_json::Value;
 
@@ -76,13 +76,31 @@ fn kept(convention: &Convention) -> Vec<String> {
 
 #[test]
 fn states_leave_by_a_file_and_come_back() {
-    let convention = three();
+    export_and_import(&three());
+}
+
+#[test]
+fn a_state_over_the_limit_is_seen_until_it_is_small_again() {
+    let (worker, address) = (worker(), free_address("127.0.0.1"));
+    let convention = Convention::one(&[&worker[0], &worker[1], "--http", &address]);
+    let agent = &convention.agents[0];
+    let is_counted = || http(&address, "GET /metrics", "").1.contains(r#"odeon_states_unsaved{type="probe.saved"} 1"#);
+    agent.ask("probe.saved/a", "Fill", r#"{"bytes": 2000000}"#);
+    wait_for("it to be counted", || is_counted().then_some(()));
+    let said = agent.odeon(&["doctor"]).out;
+    assert!(said.contains("1 actor of type probe.saved not saved") && said.contains("keep less in it"), "{said}");
+    agent.ask("probe.saved/a", "Fill", r#"{"bytes": 0}"#);
+    wait_for("it to be saved", || (!is_counted()).then_some(()));
+}
+
+/// Of three hosts with the probe, whatever their store.
+pub(crate) fn export_and_import(convention: &Convention) {
     let agent = &convention.agents[0];
     let counters = ["probe.careful/a", "probe.careful/b"];
     for (counter, by) in counters.iter().zip([3, 4]) {
         assert_eq!(agent.ask(counter, "Raise", &format!(r#"{{"by": {by}}}"#)), by);
     }
-    assert_eq!(kept(&convention), counters);
+    assert_eq!(kept(convention), counters);
     assert_eq!(agent.odeon(&["state", "show", counters[1], "--json"]).json()["value"], 4);
 
     let file = agent.data.join("states.jsonl");
@@ -98,8 +116,8 @@ fn states_leave_by_a_file_and_come_back() {
         assert_eq!(agent.odeon(&["stop", counter]).code, 0);
         wait_for("the state to be forgotten", || (agent.odeon(&["state", "forget", counter]).code == 0).then_some(()));
     }
-    assert!(kept(&convention).is_empty());
+    assert!(kept(convention).is_empty());
     assert_eq!(agent.odeon(&["state", "import", file, "--json"]).json()["states"], 2);
-    assert_eq!(value(&look(&convention, 1, counters[0])), 3);
-    assert_eq!(value(&look(&convention, 2, counters[1])), 40);
+    assert_eq!(value(&look(convention, 1, counters[0])), 3);
+    assert_eq!(value(&look(convention, 2, counters[1])), 40);
 }

@@ -355,6 +355,9 @@ pub(crate) struct AgentArgs {
     /// A listening socket that the agent binds and its workers inherit.
     #[arg(long, value_name = "NAME=ADDR", value_delimiter = ',', env = "ODEON_WORKER_LISTEN")]
     pub(crate) worker_listen: Vec<String>,
+    /// Keep the states of durable actors in Postgres, the same on every host [default: on the voters' disks].
+    #[arg(long, value_name = "postgres://…", env = "ODEON_STATE", hide_env_values = true)]
+    pub(crate) state: Option<String>,
     /// Vote, but host no actors; takes a voter's token.
     #[arg(
         long,
@@ -429,6 +432,12 @@ pub(crate) enum StateCommand {
     Forget {
         /// Its global name.
         target: String,
+    },
+    /// Go on with what a store holds, though it is another convention's, was set back, or is not the one used so far.
+    Adopt {
+        /// `postgres://…`, which needs no agent; or `built-in`.
+        #[arg(env = "ODEON_STATE", hide_env_values = true)]
+        store: String,
     },
 }
 

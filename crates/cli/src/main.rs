@@ -11,7 +11,7 @@ mod orphans;
 mod output;
 mod signals;
 
-use args::{Cli, Command, Global};
+use args::{Cli, Command, Global, StateCommand};
 use clap::{CommandFactory, FromArgMatches};
 use client::AgentClient;
 use commands::{
@@ -89,6 +89,9 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Recover { data, yes, force } => recovery::recover(data, yes, force, json).await,
         Command::Restore { file, data, name, force } => recovery::restore(&file, &data, &name, force, json).await,
         Command::Worker { name } => worker::run(&name),
+        Command::State(StateCommand::Adopt { store }) if store != "built-in" => {
+            state::adopt_database(&store, json).await
+        }
         Command::DeadLetters => dead_letters::run(&socket(&global), json).await,
         Command::Hosts { watch: true, .. } => hosts::watch(&socket(&global), json).await,
         other => talk(&connect(&global).await?, other, json).await,

@@ -61,6 +61,9 @@ pub enum StartError {
         /// What is wrong with it.
         why: io::Error,
     },
+    /// The database for states.
+    #[error("--state {0}")]
+    States(String),
     /// The system refused something.
     #[error("starting the agent: {0}")]
     System(#[from] io::Error),
@@ -179,7 +182,7 @@ impl Agent {
         let (registered, waits_for) = watch::channel(None);
         let (log_level, log_levels) = watch::channel(None);
         let config = Arc::new(config);
-        let states = StateKeeper::start(&convention, &metrics);
+        let states = keep_states(&convention, &metrics, &config).await?;
         let parts = Parts {
             states: states.clone(),
             config: config.clone(),
@@ -386,6 +389,18 @@ impl LocalInterfaces<'_> {
         }));
         Ok((path, Some(bound)))
     }
+}
+
+async fn keep_states(
+    convention: &convention::ConventionHandle,
+    metrics: &Arc<Metrics>,
+    config: &AgentConfig,
+) -> Result<StateKeeper, StartError> {
+    let started = StateKeeper::start(convention, metrics, config.state.as_ref()).await;
+    if started.is_err() {
+        convention.stop().await;
+    }
+    started.map_err(StartError::States)
 }
 
 /// Data connections belong to the router's thread.

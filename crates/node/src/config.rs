@@ -67,6 +67,8 @@ pub struct AgentConfig {
     pub workers: Vec<WorkerCommand>,
     /// Addresses of the workers' listening sockets by name, in place of those that the workers declare.
     pub worker_listen: BTreeMap<String, String>,
+    /// The database that keeps the states of durable actors; without one the voters' disks do. The same on every host.
+    pub state: Option<crate::PostgresUrl>,
     /// Votes in the directory's group, hosts no actors.
     pub witness: bool,
     /// How long a troupe's member above the idle number is kept without work.
@@ -179,6 +181,7 @@ impl AgentConfig {
             capabilities: BTreeMap::new(),
             workers: Vec::new(),
             worker_listen: BTreeMap::new(),
+            state: None,
             witness: false,
             troupe_idle: Duration::from_secs(30),
             worker_host: None,

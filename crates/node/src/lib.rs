@@ -41,5 +41,6 @@ mod workers;
 pub use agent::{Agent, AgentEnd, StartError};
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use odeon_cluster::{capability, requirement};
+pub use states::PostgresUrl;
 #[doc(hidden)]
 pub use workers::{SimulatedProcess, SpawnSimulated};

@@ -1,6 +1,6 @@
 //! The agent's counters, as `/metrics` shows them.
 
-use odeon_protocol::{Counts, Reason};
+use odeon_protocol::{Counts, Reason, state::UnsavedStates};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -44,6 +44,8 @@ macro_rules! metrics {
             pub(crate) returned_for: ByReason,
             /// The states of durable actors that this host keeps, by the actors' type.
             pub(crate) states: StatesByType,
+            /// Durable actors of this host whose saves fail.
+            pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
         }
 
         impl Metrics {
@@ -53,6 +55,7 @@ macro_rules! metrics {
                 $(metric(&mut text, stringify!($kind), stringify!($name), concat!($($help),+), &self.$name);)*
                 self.returned_for.render(&mut text);
                 self.states.render(&mut text);
+                render_unsaved(&mut text, &self.unsaved.lock());
                 text
             }
         }
@@ -117,16 +120,30 @@ impl StatesByType {
     fn render(&self, text: &mut String) {
         let kept = self.0.lock();
         let mut metric = |name: &str, help: &str, of: fn(&KeptStates) -> u64| {
-            if !kept.is_empty() {
-                // As above.
-                let _ = writeln!(text, "# HELP odeon_{name} {help}\n# TYPE odeon_{name} gauge");
-            }
-            for (type_name, kept) in &*kept {
-                let _ = writeln!(text, "odeon_{name}{{type=\"{type_name}\"}} {}", of(kept));
-            }
+            by_type(text, name, help, kept.iter().map(|(type_name, kept)| (&**type_name, of(kept))));
         };
         metric("states", "States of durable actors that this host keeps, by type.", |kept| kept.count);
         metric("state_bytes", "Their bytes.", |kept| kept.bytes);
+    }
+}
+
+fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
+    let mut metric = |name: &str, help: &str, of: fn(&UnsavedStates) -> u64| {
+        by_type(text, name, help, unsaved.iter().map(|unsaved| (&*unsaved.type_name, of(unsaved))));
+    };
+    metric("states_unsaved", "Durable actors of this host whose last save failed, by type.", |of| of.count);
+    metric("states_unsaved_bytes", "The bytes of their states.", |of| of.bytes);
+    metric("states_unsaved_seconds", "For how long the first of them has not been saved.", |of| of.seconds);
+}
+
+/// A gauge for each actor type; nothing where there is none.
+fn by_type<'a>(text: &mut String, name: &str, help: &str, values: impl Iterator<Item = (&'a str, u64)>) {
+    for (at, (type_name, value)) in values.enumerate() {
+        if at == 0 {
+            // As above.
+            let _ = writeln!(text, "# HELP odeon_{name} {help}\n# TYPE odeon_{name} gauge");
+        }
+        let _ = writeln!(text, "odeon_{name}{{type={type_name:?}}} {value}");
     }
 }
 

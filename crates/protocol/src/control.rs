@@ -20,7 +20,7 @@ use crate::{
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
     reason::{ExitCause, Reason},
     shape::NamedShape,
-    state::{StateBytes, StateSave},
+    state::{StateBytes, StateSave, UnsavedStates},
     time::Time,
 };
 use serde::{Deserialize, Serialize};
@@ -175,6 +175,8 @@ pub enum ToAgent {
         /// They have none.
         stateless: Vec<String>,
     },
+    /// The worker's durable actors whose saves fail: said each second while there are any, and once when there are none again.
+    Unsaved(Vec<UnsavedStates>),
 }
 
 /// What an agent says to a worker or client.

@@ -13,7 +13,7 @@ use crate::{
     address::Direct,
     id::{Boot, ConventionId, NodeId},
     level::{FIRST_LEVEL, STATES_LEVEL},
-    state::StateCopies,
+    state::{StateCopies, StateDatabase},
 };
 pub use denied::{Behind, Denied};
 pub use names::{Declaration, NameRecord, NameState, Proven};
@@ -172,6 +172,14 @@ pub enum Command {
         /// Its next host.
         to: NodeId,
     },
+    /// States are kept in that database, which has come so far; in none: on the voters' disks. It changes nothing where they are kept
+    /// elsewhere already, unless an operator `adopts` the store.
+    KeepStatesIn {
+        /// Which.
+        database: Option<StateDatabase>,
+        /// Whatever was kept elsewhere is left behind.
+        adopts: bool,
+    },
     /// Keeps a line for people in the directory, in place of the one before.
     #[cfg(feature = "next-level")]
     Note {
@@ -201,7 +209,9 @@ impl Command {
             | Self::GivenUp { .. }
             | Self::RaiseLevel { .. }
             | Self::Forget { .. } => FIRST_LEVEL,
-            Self::KeepStates { .. } | Self::StatesFilled { .. } | Self::HandOver { .. } => STATES_LEVEL,
+            Self::KeepStates { .. } | Self::StatesFilled { .. } | Self::KeepStatesIn { .. } | Self::HandOver { .. } => {
+                STATES_LEVEL
+            }
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::level::FEATURE_LEVEL,
         }
@@ -520,6 +530,8 @@ pub enum Change {
     LevelRaised(u16),
     /// Other hosts keep the states of durable actors, or are about to.
     StatesMoved(StateCopies),
+    /// Another database keeps them, none, or it has come further.
+    StateDatabase(Option<StateDatabase>),
     /// The line for people is another one.
     #[cfg(feature = "next-level")]
     Noted(String),

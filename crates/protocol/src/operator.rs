@@ -163,6 +163,9 @@ pub enum OperatorCommand {
         /// In hexadecimal.
         state: String,
     },
+    /// Keep states on the voters' disks from now on, and no longer in a database.
+    #[serde(rename = "state adopt")]
+    AdoptBuiltInStore,
     /// Keep a line in the directory, or show it.
     #[cfg(feature = "next-level")]
     Note {

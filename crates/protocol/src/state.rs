@@ -129,6 +129,15 @@ pub enum StateRequest {
     },
 }
 
+impl StateRequest {
+    /// The name that it is about.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        let (Self::Load { name, .. } | Self::Save(StateSave { name, .. }) | Self::Read { name }) = self;
+        name
+    }
+}
+
 /// What a copy answers to a [`StateRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -173,6 +182,50 @@ pub struct StateRecord {
     pub save: Option<StateSave>,
     /// The state's size; a list leaves the state itself out.
     pub bytes: u64,
+}
+
+/// The database that keeps a convention's states in place of its hosts; part of the directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateDatabase {
+    /// Drawn when its tables were made, and anew when it is adopted.
+    pub id: u64,
+    /// Raised in the database, then here, while states are saved: a database with a lower one was set back.
+    pub mark: u64,
+    /// For people: server and database, no password.
+    pub label: String,
+}
+
+/// Durable actors of one type whose last save failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnsavedStates {
+    /// Their type.
+    pub type_name: String,
+    /// How many.
+    pub count: u64,
+    /// The bytes of their states.
+    pub bytes: u64,
+    /// For how long the first of them has not been saved.
+    pub seconds: u64,
+    /// Why that one is not.
+    pub why: String,
+}
+
+impl UnsavedStates {
+    /// Adds up those of each type.
+    pub fn by_type(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut sums = std::collections::BTreeMap::<String, Self>::new();
+        for one in all {
+            let Some(sum) = sums.get_mut(&one.type_name) else {
+                sums.insert(one.type_name.clone(), one);
+                continue;
+            };
+            (sum.count, sum.bytes) = (sum.count.saturating_add(one.count), sum.bytes.saturating_add(one.bytes));
+            if one.seconds > sum.seconds {
+                (sum.seconds, sum.why) = (one.seconds, one.why);
+            }
+        }
+        sums.into_values().collect()
+    }
 }
 
 #[cfg(test)]

@@ -197,7 +197,8 @@ impl Systemd {
 fn failure(error: &StartError) -> CommandFailure {
     let code = match error {
         StartError::Config(_) => ExitStatus::Usage,
-        StartError::Convention(
+        StartError::States(_)
+        | StartError::Convention(
             convention::ConventionStartError::Refused(_)
             | convention::ConventionStartError::NotFounder(_)
             | convention::ConventionStartError::Superseded(_)

@@ -43,6 +43,9 @@ pub(crate) async fn status(client: &AgentClient, as_json: bool) -> CommandOutcom
 
 /// Who keeps the states of durable actors, and what that bears.
 fn kept_states(states: &Value) -> String {
+    if let Some(database) = states["database"].as_str() {
+        return format!("in {database}");
+    }
     let names = |key: &str| states[key].as_array().map_or(0, Vec::len);
     let hosts = output::cell(&states["hosts"]);
     let kept = match (names("hosts"), states["may_lose"].as_u64()) {

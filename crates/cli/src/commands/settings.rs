@@ -39,6 +39,7 @@ struct File {
     worker: Texts,
     #[serde(alias = "worker-listen")]
     worker_listen: Texts,
+    state: Option<String>,
     witness: Option<bool>,
     #[serde(alias = "leave-on-stop")]
     leave_on_stop: Option<bool>,
@@ -109,7 +110,9 @@ impl From<SettingValue> for CapabilitySettings {
             return Self { texts: Texts::from(written).0, misplaced: None };
         };
         let is_misplaced = |(key, value): &(&String, &toml::Value)| {
-            SETTINGS.contains(&&*key.replace('-', "_")) || value.is_array() || value.is_table()
+            // `state` may well be a capability; its URL would show a password to all hosts.
+            let is_store = *key == "state" && value.as_str().is_some_and(|text| text.contains("://"));
+            is_store || SETTINGS.contains(&&*key.replace('-', "_")) || value.is_array() || value.is_table()
         };
         let misplaced = table.iter().find(is_misplaced).map(|(key, _)| key.clone());
         let text = |(key, value): (&String, &toml::Value)| match value {
@@ -142,6 +145,8 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
         Some("off") => config.http = None,
         Some(text) => config.http = Some(Bind::asked(resolve("--http", text, DEFAULT_HTTP_PORT)?)),
     }
+    let state = args.state.or(file.state).map(|url| url.parse()).transpose();
+    config.state = state.map_err(|why| CommandFailure::usage(format!("agent: --state: {why}")))?;
     config.advertise = args.advertise.or(file.advertise);
     config.socket = args.socket.or(file.socket).map(at_home);
     config.bootstrap = args.bootstrap.or(file.bootstrap).unwrap_or(false);
@@ -191,6 +196,7 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
         ("http_token_file", now.http_token_file == new.http_token_file),
         ("worker", now.workers == new.workers),
         ("worker_listen", now.worker_listen == new.worker_listen),
+        ("state", now.state == new.state),
         ("witness", now.witness == new.witness),
     ];
     same.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect()

@@ -1,4 +1,4 @@
-//! `odeon state list | show | export | import | forget`: what is kept of durable actors.
+//! `odeon state list | show | export | import | forget | adopt`: what is kept of durable actors.
 
 use crate::{
     args::StateCommand,
@@ -32,8 +32,23 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
         }
         StateCommand::Export { file } => export(client, &file, as_json).await,
         StateCommand::Import { file } => import(client, &file, as_json).await,
+        StateCommand::Adopt { .. } => {
+            let done = client.admin(OperatorCommand::AdoptBuiltInStore).await?;
+            print_done(&done, as_json, "states are kept on the voters' disks: run every agent without --state");
+            Ok(())
+        }
         StateCommand::Forget { target } => messages::stop(client, &target, true, as_json).await,
     }
+}
+
+/// Needs no agent: none starts with another convention's database.
+pub(crate) async fn adopt_database(url: &str, as_json: bool) -> CommandOutcome {
+    let url: odeon_node::PostgresUrl =
+        url.parse().map_err(|why| CommandFailure::usage(format!("state adopt: {why}")))?;
+    url.adopt().await.map_err(CommandFailure::failed)?;
+    let text = format!("the next convention that uses {url} goes on with the states in it");
+    print_done(&json!({ "adopted": url.to_string() }), as_json, &text);
+    Ok(())
 }
 
 /// Calls for each state that is kept.

@@ -68,6 +68,7 @@ impl Directory {
                 self.state.private.tokens.remove(id);
             }
             Change::LevelRaised(level) => self.state.level = self.state.level.max(*level),
+            Change::StateDatabase(database) => self.state.database.clone_from(database),
             Change::StatesMoved(copies) => self.state.states.clone_from(copies),
             #[cfg(feature = "next-level")]
             Change::Noted(text) => self.state.note.clone_from(text),

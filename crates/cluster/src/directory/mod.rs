@@ -40,7 +40,11 @@ use imbl::{OrdMap, OrdSet};
 use members::MemberStart;
 #[cfg(feature = "next-level")]
 use odeon_protocol::level::{added, is_default};
-use odeon_protocol::{Boot, NodeId, level::added as read_added, state::StateCopies};
+use odeon_protocol::{
+    Boot, NodeId,
+    level::added as read_added,
+    state::{StateCopies, StateDatabase},
+};
 use requests::AnsweredRequests;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{collections::BTreeMap, sync::Arc};
@@ -70,6 +74,8 @@ struct DirectoryState {
     /// Written always: what may follow has its place behind it.
     #[serde(deserialize_with = "read_added")]
     states: StateCopies,
+    #[serde(deserialize_with = "read_added")]
+    database: Option<StateDatabase>,
     #[cfg(feature = "next-level")]
     #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
     note: String,
@@ -157,6 +163,7 @@ impl Directory {
             Command::RaiseLevel { level, voters } => self.raise_level(*level, voters),
             Command::Forget { name, epoch } => Ok(self.forget(name, *epoch)),
             Command::KeepStates { number, on } => self.keep_states(*number, on),
+            Command::KeepStatesIn { database, adopts } => self.keep_states_in(database.as_ref(), *adopts),
             Command::StatesFilled { node, number } => self.states_filled(*node, *number),
             #[cfg(feature = "next-level")]
             Command::Note { text } => self.take_note(text),

@@ -8,8 +8,12 @@
 //!
 //! [`crate::states`] says why nothing is lost meanwhile.
 
-use super::{Change, Command, Decision, Denied, Directory, Role, Standing};
-use odeon_protocol::{NodeId, state::StateCopies};
+use super::{Change, Command, Decision, Denied, Directory, Role, Standing, names::check_size};
+use odeon_protocol::{
+    NodeId,
+    limits::DIAL_BYTES_MAX,
+    state::{StateCopies, StateDatabase},
+};
 use std::collections::BTreeSet;
 
 /// Copies of all states, at most.
@@ -20,6 +24,22 @@ impl Directory {
     #[must_use]
     pub fn state_copies(&self) -> &StateCopies {
         &self.state.states
+    }
+
+    /// The database that keeps them in place of these hosts.
+    #[must_use]
+    pub fn state_database(&self) -> Option<&StateDatabase> {
+        self.state.database.as_ref()
+    }
+
+    pub(super) fn keep_states_in(&self, database: Option<&StateDatabase>, adopts: bool) -> Result<Decision, Denied> {
+        check_size("the database's name", database.map_or(0, |database| database.label.len()), DIAL_BYTES_MAX)?;
+        let changes = match (self.state_database(), database) {
+            (Some(known), Some(said)) if known.id == said.id => said.mark > known.mark,
+            (None, Some(_)) => adopts || self.state.states.number == 0,
+            _ => adopts,
+        };
+        Ok(Decision::done(changes.then(|| Change::StateDatabase(database.cloned())).into_iter().collect()))
     }
 
     /// What a leader proposes so that the hosts that vote keep the states; nothing where they do, or nobody wants any kept.
@@ -35,7 +55,7 @@ impl Directory {
     pub(super) fn keep_states(&self, number: u64, on: &[NodeId]) -> Result<Decision, Denied> {
         let copies = &self.state.states;
         let is_first = on.is_empty();
-        if number != copies.number || is_first != (number == 0) {
+        if number != copies.number || is_first != (number == 0) || is_first && self.state.database.is_some() {
             return Ok(Decision::done(Vec::new()));
         }
         let next: BTreeSet<NodeId> = on.iter().copied().collect();
@@ -134,6 +154,25 @@ mod tests {
     }
 
     #[test]
+    fn the_first_store_stays_until_another_is_adopted() {
+        let say = |directory: &mut Directory, (id, mark), adopts| {
+            directory.apply(&Command::KeepStatesIn {
+                database: Some(StateDatabase { id, mark, label: "db".into() }),
+                adopts,
+            });
+            directory.state_database().map(|database| (database.id, database.mark))
+        };
+        let (mut fresh, mut used) = (four(), four());
+        for said in [(1, 5), (1, 4), (2, 9)] {
+            assert_eq!(say(&mut fresh, said, false), Some((1, 5)));
+        }
+        let want = Command::KeepStates { number: 0, on: Vec::new() };
+        assert_eq!(fresh.apply(&want).delta, None);
+        used.apply(&want);
+        assert_eq!((say(&mut used, (1, 5), false), say(&mut used, (2, 1), true)), (None, Some((2, 1))));
+    }
+
+    #[test]
     fn what_follows_another_number_changes_nothing() {
         let mut directory = four();
         let unchanged = |directory: &mut Directory, command: Command| assert_eq!(directory.apply(&command).delta, None);
@@ -153,7 +192,7 @@ mod tests {
     fn a_directory_of_an_older_build_is_read_and_has_no_copies() {
         let mut directory = four();
         let bytes = postcard::to_stdvec(&directory).unwrap();
-        let nothing = postcard::to_stdvec(&StateCopies::default()).unwrap();
+        let nothing = postcard::to_stdvec(&(StateCopies::default(), None::<StateDatabase>)).unwrap();
         let older = &bytes[..bytes.len() - nothing.len()];
         assert_eq!(postcard::from_bytes::<Directory>(older).unwrap(), directory);
         directory.apply(&Command::KeepStates { number: 0, on: Vec::new() });

@@ -318,7 +318,7 @@ impl<R> ClientTurn<'_, R> {
                 asked.answered.clear();
                 self.client.bytes += bytes_of(&asked.request) - before;
                 for way in self.client.ways.values_mut() {
-                    way.waiting.retain(|waiting| *waiting != id);
+                    // A copy that has not been asked for the state yet is told the save twice, which does no harm.
                     way.waiting.push_back(id);
                 }
                 return;
@@ -351,7 +351,7 @@ impl<R> ClientTurn<'_, R> {
                     Some(why) => format!("no host keeps states: {why}"),
                     None => "no host keeps states yet: is a majority of the voters reached?".to_owned(),
                 },
-                1 => format!("the host that keeps the states does not answer{why}"),
+                1 => format!("the store of states does not answer{why}"),
                 _ => format!("no majority of the {hosts} hosts that keep the states answers{why}"),
             };
             self.reply(asked.reply, Err(Refusal { reason: Reason::NoQuorum, text }));

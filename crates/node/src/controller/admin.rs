@@ -85,6 +85,7 @@ impl Controller {
             OperatorCommand::Leave => self.leave(reply),
             OperatorCommand::Backup { file, force } => self.backup(file, force, reply),
             OperatorCommand::States { after, whole } => self.state_list(after.as_deref(), whole, reply),
+            OperatorCommand::AdoptBuiltInStore => self.adopt_built_in_store(reply),
             OperatorCommand::ShowState { name } => self.show_state(&name, reply),
             OperatorCommand::ImportState { name, type_name, state } => {
                 self.import_state(&name, &type_name, &state, reply);
@@ -243,10 +244,20 @@ impl Controller {
 
     fn doctor(&self, reply: AdminReply) {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
-        self.begin(looked, move |_, facts| {
-            let facts = serde_json::to_value(facts);
-            reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
-        });
+        let states = self.parts.states.clone();
+        self.begin(
+            async move { tokio::join!(looked, states.database_fault()) },
+            move |controller, (facts, database_fault)| {
+                let facts = doctor::DoctorFacts {
+                    database: controller.state_database(),
+                    database_fault,
+                    unsaved: controller.unsaved(),
+                    ..facts
+                };
+                let facts = serde_json::to_value(facts);
+                reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
+            },
+        );
     }
 
     fn health(&self) -> Value {

@@ -391,6 +391,7 @@ impl Controller {
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
+            ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "a message that this agent does not know"),
         }

@@ -4,7 +4,7 @@
 use super::{Controller, admin::AdminReply, refusal};
 use crate::convention::clock::{unix_now, wall};
 use odeon_cluster::{
-    directory::Directory,
+    directory::{Command, Directory},
     states::{
         ListedState, SaveId, StateCopies, StateOutcome, StateRequest, StateSave, is_agreed, losses_borne, merged,
     },
@@ -14,7 +14,7 @@ use odeon_protocol::{
     address::check_name,
     control::{FromAgent, Refusal},
     peer::{PeerReply, PeerRequest},
-    state::{hex, unhex},
+    state::{UnsavedStates, hex, unhex},
 };
 use serde_json::{Value, json};
 use std::{
@@ -75,12 +75,43 @@ impl Controller {
         self.parts.convention.directory(|directory| directory.state_copies().clone())
     }
 
+    /// The database that keeps states, in words.
+    pub(super) fn state_database(&self) -> Option<String> {
+        let known = self.parts.convention.directory(|directory| Some(directory.state_database()?.label.clone()));
+        known.or_else(|| self.parts.config.state.as_ref().map(ToString::to_string))
+    }
+
+    fn keeps_none(&self) -> bool {
+        self.copies().number == 0 && self.state_database().is_none()
+    }
+
+    pub(super) fn adopt_built_in_store(&self, reply: AdminReply) {
+        self.propose(Command::KeepStatesIn { database: None, adopts: true }, |_, done| {
+            reply(done.map(|_| json!({ "adopted": "built-in" })).map_err(Refusal::from));
+        });
+    }
+
+    pub(super) fn on_unsaved(&mut self, process: WorkerId, mut unsaved: Vec<UnsavedStates>) {
+        if let Some(worker) = self.workers.get_mut(&process) {
+            unsaved.retain(|of| worker.types.iter().any(|info| info.name == of.type_name));
+            worker.unsaved = unsaved;
+        }
+    }
+
+    /// This host's durable actors whose saves fail.
+    pub(super) fn unsaved(&self) -> Vec<UnsavedStates> {
+        UnsavedStates::by_type(self.workers.values().flat_map(|worker| worker.unsaved.clone()))
+    }
+
     pub(super) fn keeps_a_copy(&self) -> bool {
         self.copies().now.contains(&self.me())
     }
 
     /// Who keeps states, and how many of these may be lost; nothing while nobody does.
     pub(super) fn state_copies(&self) -> Value {
+        if let Some(database) = self.state_database() {
+            return json!({ "database": database, "hosts": [], "moving_to": [] });
+        }
         let copies = self.copies();
         if copies.number == 0 {
             return Value::Null;
@@ -91,6 +122,16 @@ impl Controller {
 
     /// Some of what is kept, by the word of enough hosts.
     pub(super) fn state_list(&self, after: Option<&str>, whole: bool, reply: AdminReply) {
+        if let Some(why) = self.parts.states.lacks_database() {
+            return reply(Err(why));
+        }
+        if let Some(database) = self.parts.states.database.clone() {
+            let after = after.unwrap_or_default().to_owned();
+            return self.begin(async move { database.page(&after, whole).await }, |_, states| {
+                let page = |states: Vec<ListedState>| page(&states, states.last().map(|last| &*last.save.name));
+                reply(states.map(page).map_err(|why| refusal(Reason::Unreachable, why)));
+            });
+        }
         let (copies, convention) = (self.copies(), self.parts.convention.clone());
         let after: Option<Arc<str>> = after.map(Into::into);
         let listed = async move {
@@ -110,7 +151,7 @@ impl Controller {
                 return Err(refusal(Reason::NoQuorum, "no majority of the hosts that keep states answers"));
             }
             let (states, next) = merged(pages);
-            Ok(json!({ "states": states.iter().map(entry).collect::<Vec<_>>(), "next": next }))
+            Ok(page(&states, next.as_deref()))
         };
         self.begin(listed, move |_, listed| reply(listed));
     }
@@ -118,7 +159,7 @@ impl Controller {
     pub(super) fn show_state(&self, name: &str, reply: AdminReply) {
         let none =
             refusal(Reason::NoSuchActor, format!("{name}: no state is kept under this name: see `odeon state list`"));
-        if self.copies().number == 0 {
+        if self.keeps_none() {
             return reply(Err(none));
         }
         let shown = move |outcome| {
@@ -167,7 +208,7 @@ impl Controller {
         epoch: u64,
         then: impl FnOnce(&mut Self, Result<(), Refusal>) + Send + 'static,
     ) {
-        if self.copies().number == 0 {
+        if self.keeps_none() {
             return self.begin(std::future::ready(Ok(())), then);
         }
         let epoch = if epoch == 0 { self.parts.convention.directory(Directory::epoch) } else { epoch };
@@ -185,6 +226,10 @@ impl Controller {
 fn by_operator() -> u64 {
     const OPERATORS: u64 = 1 << 62;
     OPERATORS + wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
+}
+
+fn page(states: &[ListedState], next: Option<&str>) -> Value {
+    json!({ "states": states.iter().map(entry).collect::<Vec<_>>(), "next": next })
 }
 
 fn entry(state: &ListedState) -> Value {

@@ -461,6 +461,7 @@ impl Controller {
         self.recent.keep_only(&hosts);
         self.say_who_is_down(&hosts);
         self.sum_messages();
+        *self.parts.metrics.unsaved.lock() = self.unsaved();
         self.look_after_troupes();
         self.look_after_drain();
         self.look_for_listeners();

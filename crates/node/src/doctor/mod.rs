@@ -36,6 +36,12 @@ pub struct DoctorFacts {
     pub missing_links: Vec<MissingLink>,
     /// Who keeps the states of durable actors, by name; nobody where none are kept.
     pub state_hosts: Vec<String>,
+    /// The database that keeps them in their place.
+    pub database: Option<String>,
+    /// Why this host cannot use it now.
+    pub database_fault: Option<String>,
+    /// Durable actors of this host whose saves fail.
+    pub unsaved: Vec<odeon_protocol::state::UnsavedStates>,
     /// What hosts say that dialled this one on request.
     pub dialled_back: Vec<DialBack>,
     /// The agent's UDP socket.

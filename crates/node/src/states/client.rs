@@ -1,12 +1,12 @@
 //! Carries out what [`StateClient`] says: asks the copies, and answers who saves or loads.
 
+use super::StateKeeper;
 use crate::{
-    convention::{ConventionHandle, ProposeError, now},
+    convention::{ProposeError, now},
     metrics::Metrics,
-    queue::Queue,
     task::boxed,
 };
-use odeon_cluster::states::{ClientAction, ClientEvent, StateClient, StateOutcome};
+use odeon_cluster::states::{ClientAction, ClientEvent, StateAnswers, StateClient, StateCopies, StateOutcome};
 use odeon_protocol::{
     control::Refusal,
     directory::Command,
@@ -30,14 +30,19 @@ pub(super) enum ClientMessage {
 }
 
 /// Runs until it is told to stop.
-pub(super) async fn run(convention: ConventionHandle, events: Arc<Queue<ClientMessage>>, metrics: Arc<Metrics>) {
+pub(super) async fn run(keeper: StateKeeper, metrics: Arc<Metrics>) {
+    let StateKeeper { convention, asked: events, database, .. } = &keeper;
     let mut client = StateClient::default();
     loop {
         let batch = match client.is_busy() {
             true => timeout(LOOK, events.take()).await.unwrap_or_default(),
             false => events.take().await,
         };
-        let copies = convention.directory(|directory| directory.state_copies().clone());
+        let copies = match database {
+            // It is asked as the one copy that there is.
+            Some(_) => StateCopies { number: 1, now: vec![convention.me()], ..StateCopies::default() },
+            None => convention.directory(|directory| directory.state_copies().clone()),
+        };
         let mut happened = Vec::with_capacity(batch.len());
         for message in batch {
             match message {
@@ -47,28 +52,35 @@ pub(super) async fn run(convention: ConventionHandle, events: Arc<Queue<ClientMe
         }
         let actions = client.handle(&copies, now(), happened);
         metrics.states_waiting_seconds.set(client.oldest().map_or(0, |since| now().since(since).as_secs()));
-        actions.into_iter().for_each(|action| act(&convention, &events, action));
+        actions.into_iter().for_each(|action| act(&keeper, action));
     }
 }
 
-fn act(convention: &ConventionHandle, events: &Arc<Queue<ClientMessage>>, action: ClientAction<StateReplyTo>) {
+fn act(keeper: &StateKeeper, action: ClientAction<StateReplyTo>) {
     match action {
         ClientAction::Reply { reply, outcome } => reply(outcome),
         ClientAction::Ask { copy, turn, number, requests } => {
-            let (convention, events) = (convention.clone(), events.clone());
+            let keeper = keeper.clone();
             tokio::spawn(boxed(async move {
-                let request = PeerRequest::States { number, requests };
-                let answer = match convention.call(copy, request, ANSWER).await {
-                    Ok(PeerReply::States(answers)) => Ok(answers),
-                    Ok(_) => Err("its answer is to another question".to_owned()),
-                    Err(error) => Err(error.to_string()),
+                let answer = match &keeper.database {
+                    Some(database) => database
+                        .answer(&requests)
+                        .await
+                        .map(|replies| StateAnswers::Replies { is_whole: true, replies }),
+                    None => {
+                        match keeper.convention.call(copy, PeerRequest::States { number, requests }, ANSWER).await {
+                            Ok(PeerReply::States(answers)) => Ok(answers),
+                            Ok(_) => Err("its answer is to another question".to_owned()),
+                            Err(error) => Err(error.to_string()),
+                        }
+                    }
                 };
-                events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
+                keeper.asked.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
             }));
         }
         ClientAction::Want => {
-            let (want, events) = (Command::KeepStates { number: 0, on: Vec::new() }, events.clone());
-            convention.hand_in(want, move |outcome| {
+            let (want, events) = (Command::KeepStates { number: 0, on: Vec::new() }, keeper.asked.clone());
+            keeper.convention.hand_in(want, move |outcome| {
                 if let Err(ProposeError::Denied(denied)) = outcome {
                     events.push(ClientMessage::Event(ClientEvent::Refused { why: denied.to_string() }));
                 }

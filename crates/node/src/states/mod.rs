@@ -3,19 +3,27 @@
 //!
 //! ```text
 //! worker ─▶ controller ─▶ StateKeeper ── client ──┬─▶ other agents that keep a copy
+//!                                                 ├─▶ or Postgres, in place of all copies
 //!                                                 └─▶ this agent: Seam ─▶ StateKeeper ── copy ── store ── states.redb
 //! ```
 
 mod client;
 mod copy;
+mod postgres;
 mod store;
 
 pub(crate) use client::StateReplyTo;
+pub use postgres::PostgresUrl;
 
 use crate::{convention::ConventionHandle, metrics::Metrics, queue::Queue, task::boxed};
 use client::ClientMessage;
 use odeon_cluster::states::{ClientEvent, StateRequest};
-use odeon_protocol::peer::{PeerReply, PeerRequest};
+use odeon_protocol::{
+    Reason,
+    control::Refusal,
+    peer::{PeerReply, PeerRequest},
+};
+use postgres::PostgresStore;
 use std::sync::Arc;
 use store::StateStore;
 
@@ -25,19 +33,55 @@ pub(crate) struct StateKeeper {
     convention: ConventionHandle,
     asked: Arc<Queue<ClientMessage>>,
     store: StateStore,
+    /// Keeps them in place of the copies.
+    pub(crate) database: Option<Arc<PostgresStore>>,
 }
 
 impl StateKeeper {
     /// Begins on the current runtime, as tasks that end with `self`.
-    pub(crate) fn start(convention: &ConventionHandle, metrics: &Arc<Metrics>) -> Self {
+    /// An error is about the database: what, why, what to do.
+    pub(crate) async fn start(
+        convention: &ConventionHandle,
+        metrics: &Arc<Metrics>,
+        url: Option<&PostgresUrl>,
+    ) -> Result<Self, String> {
+        let database = match url {
+            Some(url) => Some(Arc::new(PostgresStore::open(url.clone(), convention.clone()).await?)),
+            None => None,
+        };
         let (asked, store) = (Arc::<Queue<ClientMessage>>::default(), StateStore::new(convention, metrics.clone()));
-        tokio::spawn(boxed(client::run(convention.clone(), asked.clone(), metrics.clone())));
         tokio::spawn(boxed(copy::run(convention.clone(), store.clone())));
-        Self { convention: convention.clone(), asked, store }
+        let keeper = Self { convention: convention.clone(), asked, store, database };
+        tokio::spawn(boxed(client::run(keeper.clone(), metrics.clone())));
+        Ok(keeper)
+    }
+
+    /// Why this agent may use no copies: the states are in a database that it was not told of.
+    pub(crate) fn lacks_database(&self) -> Option<Refusal> {
+        if self.database.is_some() {
+            return None;
+        }
+        let label = self.convention.directory(|directory| Some(directory.state_database()?.label.clone()))?;
+        let text = format!(
+            "this convention's states are in {label}: start the agent of {} with --state",
+            self.convention.name()
+        );
+        Some(Refusal { reason: Reason::Unsupported, text })
+    }
+
+    /// Why the database cannot be used now, if there is one.
+    pub(crate) async fn database_fault(&self) -> Option<String> {
+        match &self.database {
+            Some(database) => database.check().await.err(),
+            None => self.lacks_database().map(|why| why.text),
+        }
     }
 
     /// Saves or loads a state; `reply` is called once with what came of it, on any thread.
     pub(crate) fn ask(&self, request: StateRequest, reply: StateReplyTo) {
+        if let Some(why) = self.lacks_database() {
+            return reply(Err(why));
+        }
         self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply }));
     }
 

@@ -102,6 +102,7 @@ fn spawn(worker: &WorkerCommand, data: &Path) -> io::Result<SpawnedProcess> {
         .env("ODEON_WORKER_FD", "3")
         .env("ODEON_DATA", data)
         .env_remove("ODEON_TOKEN")
+        .env_remove("ODEON_STATE")
         .env_remove("NOTIFY_SOCKET")
         .stdin(Stdio::null())
         .stdout(writer.try_clone()?)

@@ -47,6 +47,7 @@ pub(crate) mod scratch;
 mod tests;
 pub(crate) mod timers;
 pub(crate) mod types;
+pub(crate) mod unsaved;
 pub(crate) mod wire;
 
 pub(crate) use cell::{AnyCell, Cell, CellPtr};

@@ -207,6 +207,7 @@ impl ActorSaves {
     ) {
         let head = cell.head();
         let Some(identity) = &head.identity else { return };
+        let size = written.as_ref().map_or(0, Vec::len);
         let written = written.and_then(|bytes| check_size(head, bytes));
         let mut state = self.state.lock();
         if is_all {
@@ -218,18 +219,19 @@ impl ActorSaves {
             Err(error) => {
                 let owed = state.owed.iter().take_while(|owed| owed.number <= state.number).count();
                 let lost = state.owed.split_off(owed);
-                let is_new = state.unsavable.replace(error.clone()).is_none();
+                state.unsavable = Some(error.clone());
+                head.system.unsaved.note(head, size, &error);
                 drop(state);
-                if is_new {
-                    tracing::error!(actor = %head.label(), %error, "an actor goes on without being saved");
-                }
                 release(lost, Some(&error.clone().having_run(true)));
                 return answer(waiter, &Err(error));
             }
         };
         let hash = hash_of(&bytes);
         let is_held = state.held == Some(hash) && !state.is_under_way();
-        (state.unsavable, state.held) = (None, Some(hash));
+        state.held = Some(hash);
+        if state.unsavable.take().is_some() {
+            head.system.unsaved.forget(head);
+        }
         state.number += 1;
         let number = state.number;
         if is_held {
@@ -276,6 +278,7 @@ impl ActorSaves {
     /// The actor has ended: what no save holds fails. The last one may still be kept.
     pub(crate) fn end(&self, head: &Head) {
         let mut state = self.state.lock();
+        head.system.unsaved.forget(head);
         let number = if state.is_under_way() { state.number } else { 0 };
         let saved = state.release(number);
         let lost = mem::replace(&mut state.owed, saved.into());
@@ -356,6 +359,11 @@ impl SaveReceipt {
         let is_fenced = result.as_ref().is_err_and(|error| error.reason() == Reason::Fenced);
         let mut saves = self.saves.lock();
         if self.number > saves.answered {
+            match (cell.as_ref().map(|cell| cell.head()), &result) {
+                (Some(head), Err(error)) => head.system.unsaved.note(head, self.bytes, error),
+                (Some(head), Ok(())) if saves.failed && saves.unsavable.is_none() => head.system.unsaved.forget(head),
+                _ => {}
+            }
             (saves.answered, saves.failed) = (self.number, result.is_err());
         }
         let owed = match &result {
@@ -371,8 +379,7 @@ impl SaveReceipt {
         drop(saves);
         release(owed, result.as_ref().err().map(|error| error.clone().having_run(true)).as_ref());
         if let Some(cell) = &cell {
-            if let (Err(error), Some(saves)) = (&result, &cell.head().saves) {
-                tracing::warn!(actor = %cell.head().label(), %error, "an actor's state was not saved");
+            if let (Err(_), Some(saves)) = (&result, &cell.head().saves) {
                 saves.may_change();
             }
             match is_fenced {

@@ -204,12 +204,16 @@ async fn report_lazily(link: Arc<Link>) {
     }
 }
 
-/// Tells the agent how much is to do here, whenever that has changed.
+/// Tells the agent how much is to do here, whenever that has changed, and which states are not saved.
 async fn report_load(link: Arc<Link>) {
-    let mut told = (0, 0);
+    let (mut told, mut had_unsaved) = ((0, 0), false);
     loop {
         sleep(LOAD_EVERY).await;
         let Some(system) = link.system() else { continue };
+        let unsaved = system.unsaved.by_type();
+        if std::mem::replace(&mut had_unsaved, !unsaved.is_empty()) || had_unsaved {
+            link.say(&ToAgent::Unsaved(unsaved));
+        }
         let actors = system.registry.len() as u64;
         let cells = if actors <= WEIGHED_MAX { system.registry.all() } else { Vec::new() };
         let waiting = cells.iter().map(|cell| cell.head().load().0 as u64).sum();

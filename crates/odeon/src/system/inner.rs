@@ -10,6 +10,7 @@ use crate::{
         reply::{AskFacts, chain_places},
         scheduler::Scheduler,
         timers::Timers,
+        unsaved::UnsavedActors,
     },
     error::Error,
     outside::{OutgoingAnswer, Outside},
@@ -104,6 +105,7 @@ pub(crate) struct SystemInner {
     pub(crate) hosts: SeenHosts,
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
+    pub(crate) unsaved: UnsavedActors,
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
     /// The fingerprints of what these types reply.
     replied: RwLock<HashMap<TypeId, u64>>,
@@ -196,6 +198,7 @@ impl SystemInner {
             letters: LetterListeners::default(),
             hosts: SeenHosts::default(),
             saving_bytes: AtomicUsize::new(0),
+            unsaved: UnsavedActors::default(),
             types: RwLock::default(),
             replied: RwLock::default(),
             outside: OnceLock::new(),

@@ -21,7 +21,8 @@ pub(super) fn judge(facts: &DoctorFacts) -> Vec<Finding> {
     findings.extend(peers(facts));
     findings.push(missing_links(facts));
     findings.push(advertised(facts));
-    findings.extend(states(&facts.state_hosts));
+    findings.extend(database(facts).or_else(|| states(&facts.state_hosts)));
+    findings.extend(facts.unsaved.iter().map(unsaved));
     findings.push(clocks(&facts.hosts));
     findings.extend(distance(&facts.hosts));
     findings.push(versions(facts));
@@ -159,6 +160,16 @@ fn advertised(facts: &DoctorFacts) -> Finding {
     let why = facts.dialled_back.iter().find_map(|dial| Some(format!("{}: {}", dial.by, dial.failed.as_ref()?)));
     let why = why.unwrap_or_else(|| "no other host answers that could".to_owned());
     Finding::good(what, format!("{address}; not tried: {why}"))
+}
+
+fn database(facts: &DoctorFacts) -> Option<Finding> {
+    let kept = Finding::good("states", format!("those of durable actors are kept in {}", facts.database.as_ref()?));
+    Some(facts.database_fault.as_ref().map_or(kept, |fault| Finding::look("states", fault)))
+}
+
+fn unsaved(of: &odeon_protocol::state::UnsavedStates) -> Finding {
+    let (count, since) = (many(of.count as usize, "actor"), crate::output::span(of.seconds));
+    Finding::look("unsaved states", format!("{count} of type {} not saved for {since}: {}", of.type_name, of.why))
 }
 
 /// What the states of durable actors bear.

@@ -15,6 +15,7 @@ use counts::Said;
 use odeon_protocol::{
     ExitCause, Serial, Time, WorkerId,
     control::{ActorInfo, Hello, TypeInfo, Value},
+    state::UnsavedStates,
 };
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -86,6 +87,7 @@ pub(super) struct WorkerProcess {
     /// Of these, those whose state is kept, and those that have none.
     pub(super) durable: Vec<String>,
     pub(super) stateless: Vec<String>,
+    pub(super) unsaved: Vec<UnsavedStates>,
     pub(super) capabilities: Vec<(String, Value)>,
     pub(super) actors: u64,
     pub(super) waiting: u64,
@@ -138,6 +140,7 @@ impl WorkerProcess {
             types: hello.types.clone(),
             durable: Vec::new(),
             stateless: Vec::new(),
+            unsaved: Vec::new(),
             capabilities: hello.capabilities.clone(),
             actors: 0,
             waiting: 0,

@@ -379,7 +379,9 @@ fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
         Command::CreateToken { token, .. } => {
             is_in && (token.role != Role::Voter || proposer.is_some_and(|member| member.role == Role::Voter))
         }
-        Command::Evict { .. } | Command::RevokeToken { .. } | Command::Forget { .. } => is_in,
+        Command::Evict { .. } | Command::RevokeToken { .. } | Command::Forget { .. } | Command::KeepStatesIn { .. } => {
+            is_in
+        }
         _ => true,
     }
 }
@@ -394,6 +396,7 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::CreateToken { .. } => true,
         // Others only say that states are to be kept, or that what they keep is to be read again.
         Command::KeepStates { on, .. } => on.is_empty() || on.contains(&from),
+        Command::KeepStatesIn { .. } => true,
         Command::StatesFilled { node, .. } => *node == from,
         #[cfg(feature = "next-level")]
         Command::Note { .. } => true,

@@ -1,0 +1,102 @@
+//! States in Postgres: `cargo test --workspace --test scenarios postgres -- --ignored`, where its server is installed.
+
+pub(crate) mod server;
+
+use crate::{
+    boards::{self, Game, score, worker},
+    harness::{Agent, Convention, executable, wait_for},
+};
+use server::Postgres;
+
+#[track_caller]
+fn doctor_says(agent: &Agent, text: &str) {
+    wait_for(text, || agent.odeon(&["doctor"]).out.contains(text).then_some(()));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn states_outlive_a_host_and_a_server_that_fails_over() {
+    let primary = Postgres::new();
+    let second = primary.stand_by();
+    let url = format!("postgres://odeon:hush@{},{}/postgres", second.address, primary.address);
+    let args = ["--worker", &worker(1), "--state", &url];
+    let mut convention = boards::start(&args);
+    boards::survive(&mut convention, "kill on Postgres", |convention| boards::kill_fullest(convention, &args));
+    let game = Game::begin(&convention, "probe.board", 20, 200);
+    primary.crash();
+    second.run("pg_ctl", &["-D", "data", "promote"]);
+    boards::kill_fullest(&mut convention, &args);
+    assert_eq!(game.finish(&convention, "failover of Postgres")["lost"], 0);
+    assert!(!convention.agents[0].data.join("states.redb").exists() && !convention.agents[0].log().contains("hush"));
+    doctor_says(boards::host(&convention), "start the agent of h4 with --state");
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn states_leave_by_a_file_and_come_back() {
+    let (server, probe) = (Postgres::new(), executable("probe"));
+    crate::states::export_and_import(&Convention::start(
+        3,
+        &["--worker", probe.to_str().expect("UTF-8"), "--state", &server.url()],
+    ));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn wrong_settings_and_another_conventions_database_are_refused_at_start() {
+    let server = Postgres::new();
+    let url = server.url();
+    let args = ["--worker", &worker(1), "--state", &url];
+    let first = Convention::one(&args);
+    for board in ["probe.board/other", "probe.board/a"] {
+        score(&first.agents[0], board, 0);
+    }
+    drop(first);
+    let key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "data/server.key"];
+    server.run("openssl", &[&["req", "-x509", "-subj", "/CN=db", "-out", "data/server.crt"], &key[..]].concat());
+    server.set("ssl = on");
+    for (url, text) in [
+        (url.replace("hush", "wrong"), "mend user and password"),
+        (format!("{url}2"), "createdb"),
+        (format!("{url}?sslmode=verify-full"), "certificate"),
+        (format!("{url}?sslmode=require"), "odeon state adopt"),
+    ] {
+        let data = tempfile::tempdir().expect("a folder");
+        let ran = Agent::fails("h1", "127.0.0.1", data.path(), &["--bootstrap", "--state", &url]);
+        assert!(ran.code == 6 && ran.err.contains(text), "{ran:?}");
+    }
+    assert_eq!(crate::harness::odeon(&["state", "adopt", &url]).code, 0);
+    assert_eq!(score(&Convention::one(&args).agents[0], "probe.board/a", 0)["scores"], 2);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables() {
+    let server = Postgres::new();
+    let convention = Convention::one(&["--worker", &worker(1), "--state", &server.url()]);
+    let (agent, board) = (&convention.agents[0], "probe.board.lazy/a");
+    let mut scores = 0;
+    let mut is_borne = |breaks: &dyn Fn(), text: &str, mends: &dyn Fn()| {
+        score(agent, board, 0);
+        breaks();
+        scores += 2;
+        assert_eq!(score(agent, board, 0)["scores"], scores, "it goes on");
+        doctor_says(agent, text);
+        mends();
+        wait_for("it to be saved", || {
+            let shown = agent.odeon(&["state", "show", board]);
+            (shown.code == 0 && shown.json()["scores"] == scores).then_some(())
+        });
+    };
+    let adopt = || assert_eq!(agent.odeon(&["state", "adopt", &server.url()]).code, 0);
+    is_borne(&|| server.crash(), "1 actor of type probe.board.lazy not saved", &|| server.start());
+    let read_only = |is: bool| server.set(&format!("default_transaction_read_only = {is}"));
+    is_borne(&|| read_only(true), "it is read-only", &|| read_only(false));
+    is_borne(&|| server.sql("UPDATE odeon_store SET mark = 0"), "it was set back", &adopt);
+    is_borne(&|| server.sql("DROP TABLE odeon_states"), "restore the tables", &adopt);
+    // As after a load by a newer instance.
+    score(agent, "probe.board/b", 0);
+    server.sql("UPDATE odeon_states SET promised = 1000");
+    let refused = agent.odeon(&["ask", "probe.board/b", "Score", r#"{"player": "ann", "points": 1}"#]);
+    assert!(refused.err.contains("a newer instance (epoch 1000)"), "{refused:?}");
+}
