@@ -38,6 +38,8 @@ pub enum Fault {
     AnswerBeforeSave,
     /// An actor moves or stops without a last save.
     NoLastSave,
+    /// A fence ends before answers that wait for a save.
+    FenceBeforeSave,
 }
 
 /// Those of the path of a message.

@@ -53,7 +53,11 @@ async fn references_and_streams_outlive_the_agent() {
     assert!(matches!(next(&mut hosts).await, HostChange::Here(_)));
 
     agent.stop().await;
-    assert!(matches!(next(&mut hosts).await, HostChange::Unreachable(_)));
+    let mut change = next(&mut hosts).await;
+    while matches!(&change, HostChange::Here(host) if host.draining) {
+        change = next(&mut hosts).await;
+    }
+    assert!(matches!(change, HostChange::Unreachable(_)), "{change:?}");
     assert_eq!(counter.ask(Count).await.unwrap_err().kind(), "unreachable");
     let (agent, _) = start(data.path()).await;
     let begun = Instant::now();

@@ -5,11 +5,12 @@
 //!   did. Of the automatic ones the next is begun when the one before has been answered.
 //! - **SV-3.** Of an actor that is saved `always`, answers and settled reports leave once a save has been kept that was written
 //!   after them. Where none can be any more, they fail, and say that the message may have run.
+//! - **SV-4.** A fence ends after them: its sender takes for lost what has not ended before it.
 
 use super::{
     cell::{self, AnyCell, Head},
     clock,
-    envelope::MessageOrigin,
+    envelope::{Envelope, MessageOrigin},
     timers::Expire,
 };
 use crate::{
@@ -77,6 +78,9 @@ struct SavesState {
     owed: VecDeque<Owed>,
     /// Messages handled when it was last looked at for being idle.
     handled: Option<u64>,
+    /// Receipts that send what was owed just now, outside the lock, and the fences that wait for them.
+    releasing: u32,
+    fences: Vec<Envelope>,
 }
 
 /// What leaves once that save is kept.
@@ -85,6 +89,8 @@ struct Owed {
     answer: Option<LateAnswer>,
     /// Dropped, it reports the message settled.
     _origin: MessageOrigin,
+    /// They came after it, and end by being dropped.
+    fences: Vec<Envelope>,
 }
 
 /// Answers, or fails with that error.
@@ -267,12 +273,23 @@ impl ActorSaves {
         let mut state = self.state.lock();
         let number = state.number + u64::from(self.changed.load(Ordering::Relaxed));
         if (number > state.answered || state.failed) && !planted::is(Fault::AnswerBeforeSave) {
-            return state.owed.push_back(Owed { number, answer, _origin: origin });
+            return state.owed.push_back(Owed { number, answer, _origin: origin, fences: Vec::new() });
         }
         let error = state.unsavable.clone().map(|error| error.having_run(true));
         drop(state);
         answer.into_iter().for_each(|answer| answer(error.clone()));
         drop(origin);
+    }
+
+    /// A fence has had its turn (SV-4).
+    #[cold]
+    pub(crate) fn end_fence(&self, fence: Envelope) {
+        let mut state = self.state.lock();
+        if let Some(last) = state.owed.back_mut().filter(|_| !planted::is(Fault::FenceBeforeSave)) {
+            last.fences.push(fence);
+        } else if state.releasing > 0 {
+            state.fences.push(fence);
+        }
     }
 
     /// The actor has ended: what no save holds fails. The last one may still be kept.
@@ -376,8 +393,15 @@ impl SaveReceipt {
         if result.is_err() {
             saves.held = None;
         }
+        saves.releasing += 1;
         drop(saves);
         release(owed, result.as_ref().err().map(|error| error.clone().having_run(true)).as_ref());
+        let fences = {
+            let mut saves = self.saves.lock();
+            saves.releasing -= 1;
+            (saves.releasing == 0).then(|| mem::take(&mut saves.fences))
+        };
+        drop(fences);
         if let Some(cell) = &cell {
             if let (Err(_), Some(saves)) = (&result, &cell.head().saves) {
                 saves.may_change();

@@ -284,8 +284,10 @@ impl RunningCell<'_> {
             return batch.pop_front().map_or(NextStep::Go, |entry| self.take(entry));
         };
         if envelope.is_fence() {
-            // What came before it has ended.
-            drop(batch.pop_front());
+            // What came before it has ended, unless that waits for a save.
+            if let (Some(MailboxEntry::Message(fence)), Some(saves)) = (batch.pop_front(), &self.head.saves) {
+                saves.end_fence(fence);
+            }
             return NextStep::Go;
         }
         let envelope: *mut Envelope = envelope;
