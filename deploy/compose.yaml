@@ -2,7 +2,7 @@
 #   docker-compose -f deploy/compose.yaml up -d --build
 #   docker-compose -f deploy/compose.yaml up -d --scale agent=5
 # Works with Compose 1.29 and 2. ODEON_IMAGE names an image that is there already, ODEON_WORKER the program in it that runs
-# your actors: docker/worker.Dockerfile makes such an image.
+# your actors: docker/worker.Dockerfile makes such an image. With ODEON_WORKER=off they wait for `odeon deploy`.
 x-agent: &agent
   image: ${ODEON_IMAGE:-odeon}
   init: true

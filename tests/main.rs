@@ -7,7 +7,9 @@ mod builds;
 mod capabilities;
 mod clocks;
 mod counters;
+mod deployments;
 mod doctor;
+mod figures;
 #[expect(dead_code, reason = "the scenarios in namespaces use the rest")]
 mod harness;
 mod joining;

@@ -1,8 +1,12 @@
 //! The poll service under three agents, over HTTP.
 
-use crate::harness::{Agent, Convention, executable, http, wait_for};
+use crate::{
+    boards::{names_on, runs},
+    deployments::says,
+    harness::{Agent, Convention, executable, http, wait_for},
+};
 use serde_json::Value;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 /// Three hosts with the poll, the archive on the first, and the addresses of their fronts.
 fn poll_on_three(environment: &str) -> (Convention, Vec<String>) {
@@ -61,4 +65,74 @@ fn every_response_is_counted_once_though_questions_wander() {
     let epochs = names.as_array().expect("a list").iter().filter_map(|name| name["epoch"].as_u64());
     // Each start is a grant, and takes the convention's next epoch: six questions have stopped 20 times and more.
     assert!(epochs.max() > Some(6 * 20), "{names}");
+}
+
+/// Three hosts that the poll was deployed to.
+fn deployed_poll() -> Convention {
+    let convention = Convention::start(3, &ARCHIVE);
+    let poll = executable("poll").display().to_string();
+    says(
+        &convention.agents[0].odeon(&["deploy", "poll", &poll, "--listen", "poll=127.0.0.1:0"]),
+        true,
+        "version 1 runs",
+    );
+    convention
+}
+
+const ARCHIVE: [&str; 2] = ["--capability", "archive=true"];
+
+/// Begins an open-loop load on the fronts of these hosts, and waits until it runs.
+fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
+    let front = |agent: &Agent| {
+        let workers = agent.json(&["workers"]);
+        Some(workers[0]["listeners"]["poll"].as_str()?.to_owned())
+    };
+    let fronts: Vec<_> = agents.map(|agent| wait_for("a front", || front(agent))).collect();
+    let watched = || http(&fronts[0], "GET /analytics/load,%20watched%200", "");
+    let (before, mut command) = (watched(), Command::new(executable("poll")));
+    command
+        .args(["load", "--json", "--polls", "100"])
+        .args(words.split(' '))
+        .args(fronts.iter().map(|front| format!("--url=http://{front}")));
+    let load = command.stdout(Stdio::piped()).spawn().expect("poll starts");
+    wait_for("the load to begin", || (watched() != before).then_some(()));
+    load
+}
+
+/// Requests that failed, and responses that are counted without having been answered 201. None that was may be missing.
+#[expect(clippy::print_stdout, reason = "the figures are what a long run is for")]
+fn ledger(load: Child) -> (u64, u64) {
+    let measured: Value = serde_json::from_slice(&load.wait_with_output().expect("it ends").stdout).expect("JSON");
+    println!("{measured}");
+    let [failures, counted, accepted, opened] =
+        ["failures", "counted", "accepted", "opened"].map(|key| measured[key].as_u64().expect("a number"));
+    (failures, counted.checked_sub(accepted + opened).expect("all that was answered is counted"))
+}
+
+/// `POLL_NEXT` is another build, `POLL_RATE` the responses a second.
+#[test]
+fn a_new_version_takes_the_fronts_over_without_a_failed_request() {
+    let convention = deployed_poll();
+    let next = std::env::var("POLL_NEXT").unwrap_or_else(|_| executable("poll").display().to_string());
+    let rate = std::env::var("POLL_RATE").unwrap_or_else(|_| "500".to_owned());
+    for command in [&["deploy", "poll", &next, "--env", "VERSION=2"][..], &["rollback", "poll"]] {
+        let load = load(convention.agents.iter(), &format!("--rate {rate} --seconds 10 --no-retries"));
+        says(&convention.agents[0].odeon(command), true, "names moved");
+        assert_eq!(ledger(load), (0, 0));
+    }
+}
+
+#[test]
+fn what_was_answered_outlives_the_host_with_most_questions() {
+    let mut convention = deployed_poll();
+    for _ in 0..runs(1) {
+        let agents = &mut convention.agents;
+        let load = load(agents.iter(), "--rate 500 --seconds 2");
+        let victim = (0..3).max_by_key(|at| names_on(&agents[0], &agents[*at].name)).unwrap();
+        agents[victim].kill();
+        let (failures, unanswered) = ledger(load);
+        assert!(unanswered <= failures);
+        agents[victim].again(&ARCHIVE);
+        agents[victim].ready();
+    }
 }

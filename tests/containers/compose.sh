@@ -89,4 +89,23 @@ wait_for "the new host to be let in" 90 healthy agent
 [ "$(convention)" = "$before" ] || { echo "it was $before before, and is $(convention) now"; exit 1; }
 wait_for "every tally to be right again" 60 agrees
 compose exec -T seed1 /odeon status
-echo "containers: all tallies right before and after the kill, and after down and up"
+
+echo "one seed after the other is replaced"
+bears_a_loss() { [[ $(compose exec -T "$1" /odeon status) =~ failover\ +yes ]]; }
+for seed in seed1 seed2 seed3; do
+  compose up -d --no-build --no-deps --force-recreate $seed
+  wait_for "$seed to be healthy" 90 healthy $seed
+  wait_for "failover" 60 bears_a_loss $seed
+done
+wait_for "every tally to be right after it" 60 agrees
+
+echo "agents without a worker, and two versions deployed into them"
+compose stop agent
+compose down -t 20
+ODEON_WORKER=off compose up -d --no-build seed1 seed2 seed3
+for seed in seed1 seed2 seed3; do wait_for "$seed to be healthy without a worker" 90 healthy $seed; done
+for version in 1 2; do
+  compose exec -T seed2 /odeon deploy poll - --env VERSION=$version <"$work/poll"
+  wait_for "every tally to be right in version $version" 60 agrees
+done
+echo "containers: all tallies right after a kill, down and up, a rolling restart and two deployments"

@@ -20,11 +20,12 @@ use tempfile::TempDir;
 /// How long a condition may take before the test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// An executable that the workspace's tests have built beside this one.
+/// An executable that the workspace's tests have built beside this one, or that of the folder `ODEON_BUILT`.
 pub(crate) fn executable(name: &str) -> PathBuf {
     // target/PROFILE/deps/scenarios-… → target/PROFILE
     let own = std::env::current_exe().expect("the test has a path");
-    let path = own.parent().and_then(Path::parent).expect("target/PROFILE/deps").join(name);
+    let beside = own.parent().and_then(Path::parent).expect("target/PROFILE/deps");
+    let path = std::env::var_os("ODEON_BUILT").map_or_else(|| beside.to_owned(), PathBuf::from).join(name);
     assert!(path.exists(), "{} is missing: run `cargo test --workspace`, which builds it", path.display());
     path
 }
@@ -261,6 +262,15 @@ impl Agent {
         self.child.id().into()
     }
 
+    /// Its worker processes, also those that have not greeted it yet.
+    pub(crate) fn children(&self) -> Vec<u64> {
+        let pids = std::fs::read_dir("/proc")
+            .expect("Linux")
+            .flatten()
+            .filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid| status_of(*pid, "PPid:") == Some(self.pid())).collect()
+    }
+
     /// Ends it at once, as a crash would.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("it can be killed");
@@ -400,4 +410,10 @@ pub(crate) fn hang_up(pid: u64) {
 fn signal(pid: u64, signal: rustix::process::Signal) {
     let pid = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw).expect("a process id");
     rustix::process::kill_process(pid, signal).expect("it can be sent");
+}
+
+/// A number that the kernel has of a process.
+pub(crate) fn status_of(pid: u64, field: &str) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse().ok())
 }

@@ -1,5 +1,7 @@
 //! The command line, as data. What it means is in `commands/`.
 
+pub(crate) mod deploy;
+
 use clap::{Args, Parser, Subcommand, builder::BoolishValueParser};
 use clap_complete::Shell;
 use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
@@ -87,6 +89,29 @@ pub(crate) enum Command {
         /// Its arguments.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
+    },
+    /// Have every host that fits run this executable, in place of the version before; global names go on with their states.
+    Deploy(Box<deploy::DeployArgs>),
+    /// The deployments, their versions, and how far each host is.
+    Deployments,
+    /// Deploy the version before the present one again.
+    Rollback {
+        /// The deployment.
+        name: String,
+        #[command(flatten)]
+        rollout: deploy::RolloutArgs,
+    },
+    /// Deploy what a TOML file declares.
+    Apply {
+        /// A table for each deployment: `path`, and optionally `requires`, `args`, `env`, `listen`, `memory`.
+        file: PathBuf,
+        #[command(flatten)]
+        rollout: deploy::RolloutArgs,
+    },
+    /// Stop a deployment's workers on all hosts. Its global names and their states stay.
+    Undeploy {
+        /// The deployment.
+        name: String,
     },
     /// Run agents on this machine, joined, with these workers, until Ctrl-C.
     Dev(DevArgs),
@@ -349,7 +374,7 @@ pub(crate) struct AgentArgs {
     /// What this host can do; a bool, number or string [env: ODEON_CAPABILITY, several with commas between them].
     #[arg(long, value_name = "K=V")]
     pub(crate) capability: Vec<String>,
-    /// A worker executable to run, with its arguments.
+    /// A worker executable to run, with its arguments; `off` for none.
     #[arg(long, value_name = "'PATH [ARGS]'", env = "ODEON_WORKER")]
     pub(crate) worker: Vec<String>,
     /// A listening socket that the agent binds and its workers inherit.
@@ -403,8 +428,7 @@ pub(crate) struct DevArgs {
     /// What a host can do, for requirements: of all, or of one (`h1:archive=true`).
     #[arg(long, value_name = "[HOST:]K=V")]
     pub(crate) capability: Vec<String>,
-    /// The workers' executables.
-    #[arg(required = true)]
+    /// The workers' executables; none for hosts to deploy to.
     pub(crate) paths: Vec<String>,
 }
 

@@ -15,8 +15,8 @@ use args::{Cli, Command, Global, StateCommand};
 use clap::{CommandFactory, FromArgMatches};
 use client::AgentClient;
 use commands::{
-    agent, bench, capability, dead_letters, demo, dev, doctor, drain, hosts, lists, manual, membership, messages,
-    recovery, state, token, worker,
+    agent, bench, capability, dead_letters, demo, deploy, dev, doctor, drain, hosts, lists, manual, membership,
+    messages, recovery, state, token, worker,
 };
 use failure::{CommandFailure, CommandOutcome};
 use odeon_node::identity;
@@ -92,6 +92,9 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::State(StateCommand::Adopt { store }) if store != "built-in" => {
             state::adopt_database(&store, json).await
         }
+        Command::Deploy(args) => deploy::deploy(&system(&global).await?, *args, json).await,
+        Command::Rollback { name, rollout } => deploy::one(system(&global).await?.rollback(name), &rollout, json).await,
+        Command::Apply { file, rollout } => deploy::apply(&system(&global).await?, &file, &rollout, json).await,
         Command::DeadLetters => dead_letters::run(&socket(&global), json).await,
         Command::Hosts { watch: true, .. } => hosts::watch(&socket(&global), json).await,
         other => talk(&connect(&global).await?, other, json).await,
@@ -133,6 +136,8 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
         }
         Command::Undrain { name } => drain::undrain(client, name, json).await,
         Command::Move { target, to } => drain::move_name(client, target, to, json).await,
+        Command::Deployments => deploy::list(client, json).await,
+        Command::Undeploy { name } => deploy::undeploy(client, name, json).await,
         Command::Leave => membership::leave(client, json).await,
         Command::Backup { file, force } => recovery::backup(client, &file, force, json).await,
         Command::Health => membership::health(client, json).await,
@@ -145,6 +150,9 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
         | Command::Doctor
         | Command::Recover { .. }
         | Command::Restore { .. }
+        | Command::Deploy(_)
+        | Command::Rollback { .. }
+        | Command::Apply { .. }
         | Command::DeadLetters
         | Command::Completions { .. }
         | Command::Man { .. }
@@ -155,6 +163,13 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
 async fn connect(global: &Global) -> Result<AgentClient, CommandFailure> {
     let path = socket(global);
     AgentClient::connect(&path).await.map_err(|failure| explain(failure, global, &path))
+}
+
+async fn system(global: &Global) -> Result<odeon::System, CommandFailure> {
+    let path = socket(global);
+    odeon::System::connect_once(&path)
+        .await
+        .map_err(|error| explain(CommandFailure::unconnected(&error), global, &path))
 }
 
 /// Says more of an agent that does not answer, where more is known.

@@ -44,6 +44,8 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// #[actor("..", durable, within = "200ms")]         sooner
 /// #[actor("..", durable = "always")]                before a message is answered: who has an answer never finds it undone
 /// #[actor("..", durable, idle = "10m")]             rests after so long without a message; the next one brings it back
+/// #[actor("..", durable, upgrade_from = Old)]       also reads states that were saved as `Old`, by `From<Old>`
+/// #[actor("..", stateless)]                         loses nothing by beginning anew, so that it moves as a durable one does
 /// ```
 ///
 /// In the block these names are reserved, each `fn` or `async fn`:

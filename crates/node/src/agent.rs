@@ -1,6 +1,7 @@
 //! One agent from its start to its end.
 
 use crate::{
+    builds::BuildStore,
     clients,
     config::{AgentConfig, ConfigError},
     controller::{Controller, Parts, Seam, refusal},
@@ -185,6 +186,7 @@ impl Agent {
         let states = keep_states(&convention, &metrics, &config).await?;
         let parts = Parts {
             states: states.clone(),
+            builds: BuildStore::new(&config.data, !machine.has_files),
             config: config.clone(),
             convention: convention.clone(),
             router: router.clone(),

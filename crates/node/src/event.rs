@@ -112,4 +112,6 @@ pub(crate) struct HelloAnswer {
     pub(crate) name: String,
     /// The listening sockets, in the order of `welcome.listeners`.
     pub(crate) descriptors: Vec<OwnedFd>,
+    /// It is not to serve yet.
+    pub(crate) is_staged: bool,
 }

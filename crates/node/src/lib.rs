@@ -16,6 +16,7 @@
 //! | [`doctor`] | what an agent finds when it looks at itself |
 
 mod agent;
+mod builds;
 mod clients;
 pub mod config;
 mod controller;

@@ -87,7 +87,10 @@ pub use sending::{Ask, Call, Tell};
 pub use shape::ShapeWriter;
 pub use state::{Durable, Keepable};
 pub use supervision::{ChildExited, OnStop, Options, Restart, Returned, Troupe};
-pub use system::{Capability, Create, Creation, DeadLetters, Host, HostChange, Hosts, ReturnedMessages, Stats, System};
+pub use system::{
+    Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, ReturnedMessages, Rollout,
+    Stats, System,
+};
 pub use worker::Worker;
 
 /// The examples of README, book and macros, compiled.
@@ -105,6 +108,10 @@ mod book {
     struct Troupes;
     #[doc = include_str!("../../../docs/state.md")]
     struct State;
+    #[doc = include_str!("../../../docs/versions.md")]
+    struct Versions;
+    #[doc = include_str!("../../../docs/deploying.md")]
+    struct Deploying;
     #[doc = include_str!("../../../docs/timers.md")]
     struct Timers;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]

@@ -31,6 +31,7 @@ use odeon_protocol::{
     Address, Counts, DeadLetter, Direct, ExitCause, Reason, Serial,
     control::{Placed, Refusal, Spec, Value},
     frame::Codec,
+    operator::OperatorCommand,
     state::{StateBytes, StateSave},
 };
 use std::{path::Path, sync::Arc, task::Waker};
@@ -169,6 +170,12 @@ pub(crate) trait Outside: Send + Sync + 'static {
 
     /// Somebody in this process wants to hear of hosts from now on: `SystemInner::hosts` is to be told.
     fn watch_hosts(&self) {}
+
+    /// Has the agent do what an operator may ask of it; its answer is JSON.
+    fn operate(&self, _command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
+        let text = "that needs an agent, and this program runs alone".to_owned();
+        Box::pin(std::future::ready(Err(Refusal { reason: Reason::Unsupported, text })))
+    }
 
     /// Gives this host a capability, or takes it away.
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;

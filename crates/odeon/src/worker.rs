@@ -15,7 +15,7 @@ use crate::{
     },
     log,
     outside::Outside,
-    system::{Capability, System, SystemConfig, SystemInner, end_all},
+    system::{Capability, ServicePhase, System, SystemConfig, SystemInner, end_all},
 };
 use odeon_protocol::{
     Reason,
@@ -171,7 +171,7 @@ impl Worker {
     pub async fn run_in(self, socket: Socket) -> Result {
         let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
         let state = link.watch();
-        match until_end(state, &mut served).await {
+        match until_end(&system, state, &mut served).await {
             WorkerEnd::Stop => {
                 stop(&system, &link, served).await;
                 Ok(())
@@ -195,7 +195,7 @@ impl Worker {
         let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
         let (running, state) = (system.clone(), link.watch());
         tokio::spawn(async move {
-            match until_end(state, &mut served).await {
+            match until_end(&running, state, &mut served).await {
                 WorkerEnd::Stop => stop(&running, &link, served).await,
                 WorkerEnd::Served(result) => {
                     if let Err(error) = result {
@@ -220,7 +220,7 @@ impl Worker {
         };
         tracing::info!(host = system.host(), "runs as a worker of the agent");
         let end = tokio::select! {
-            end = until_end(link.watch(), &mut served) => end,
+            end = until_end(&system, link.watch(), &mut served) => end,
             _ = terminate.recv() => WorkerEnd::Stop,
         };
         match end {
@@ -261,8 +261,12 @@ impl Worker {
         }
         let link = greeted.link.clone();
         link.declare_types(self.types());
+        if greeted.admitted.is_staged {
+            system.inner.service.send_replace(ServicePhase::Staged);
+        }
         greeted.begin(&system.inner);
-        let served = self.serve.filter(|_| !dedicated).map(|serve| system.spawn(serve(system.clone())));
+        let served =
+            self.serve.filter(|_| !dedicated).map(|serve| system.spawn(serve_when_told(serve, system.clone())));
         link.say(&ToAgent::Listening);
         Ok((system, link, served))
     }
@@ -323,6 +327,12 @@ impl Worker {
     }
 }
 
+async fn serve_when_told(serve: ServeFn, system: System) -> Result {
+    let phase =
+        system.inner.service.subscribe().wait_for(|phase| *phase != ServicePhase::Staged).await.map(|phase| *phase);
+    if matches!(phase, Ok(ServicePhase::Serving)) { serve(system).await } else { Ok(()) }
+}
+
 /// Why a worker ends.
 enum WorkerEnd {
     Stop,
@@ -330,7 +340,11 @@ enum WorkerEnd {
     Lost(String),
 }
 
-async fn until_end(mut state: watch::Receiver<LinkState>, served: &mut Option<JoinHandle<Result>>) -> WorkerEnd {
+async fn until_end(
+    system: &System,
+    mut state: watch::Receiver<LinkState>,
+    served: &mut Option<JoinHandle<Result>>,
+) -> WorkerEnd {
     let told = async {
         match state.wait_for(|state| !matches!(state, LinkState::Up)).await.as_deref() {
             Ok(LinkState::Lost(why)) => WorkerEnd::Lost(why.clone()),
@@ -338,9 +352,17 @@ async fn until_end(mut state: watch::Receiver<LinkState>, served: &mut Option<Jo
             Err(_) => WorkerEnd::Lost("the link to the agent is gone".to_owned()),
         }
     };
+    let served = async {
+        let result = finished(served).await;
+        if *system.inner.service.borrow() == ServicePhase::Retired {
+            // Its actors go on until the agent says stop.
+            std::future::pending::<()>().await;
+        }
+        result
+    };
     tokio::select! {
         end = told => end,
-        result = finished(served) => WorkerEnd::Served(result),
+        result = served => WorkerEnd::Served(result),
     }
 }
 
@@ -357,9 +379,9 @@ async fn finished(served: &mut Option<JoinHandle<Result>>) -> Result {
 /// Stops gracefully: a service that waits for [`System::stopping`] answers what it has taken, actors run `stopping`, then the agent
 /// is told.
 async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Result>>) {
-    if let Some(served) = served.filter(|served| !served.is_finished() && system.inner.stopping.receiver_count() > 0) {
+    if let Some(served) = served.filter(|served| !served.is_finished() && system.inner.service.receiver_count() > 0) {
         link.say(&ToAgent::Leaving);
-        system.inner.stopping.send_replace(true);
+        system.inner.service.send_replace(ServicePhase::Retired);
         drop(timeout(STOP_GRACE / 5, served).await);
     }
     system.stop().await;

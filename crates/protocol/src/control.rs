@@ -15,6 +15,7 @@ use crate::{
     address::{Address, Direct},
     counts::Counts,
     dead_letter::DeadLetter,
+    deployment::ShapeSample,
     frame::Codec,
     host::HostInfo,
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
@@ -177,6 +178,20 @@ pub enum ToAgent {
     },
     /// The worker's durable actors whose saves fail: said each second while there are any, and once when there are none again.
     Unsaved(Vec<UnsavedStates>),
+    /// The answer to [`FromAgent::Describe`].
+    Described {
+        /// From the question.
+        request: u64,
+        /// All that the worker's types write.
+        samples: Vec<ShapeSample>,
+    },
+    /// The answer to [`FromAgent::Compare`].
+    Compared {
+        /// From the question.
+        request: u64,
+        /// The first that the worker cannot read: type, field, and why.
+        unfit: Option<String>,
+    },
 }
 
 /// What an agent says to a worker or client.
@@ -321,6 +336,22 @@ pub enum FromAgent {
         /// Nothing if no agent knows it.
         shape: Option<Vec<u8>>,
     },
+    /// Say what the worker's types write. Answered by [`ToAgent::Described`].
+    Describe {
+        /// Comes back with the answer.
+        request: u64,
+    },
+    /// Say whether they can read this. Answered by [`ToAgent::Compared`].
+    Compare {
+        /// Comes back with the answer.
+        request: u64,
+        /// Of another version.
+        samples: Vec<ShapeSample>,
+    },
+    /// A worker that was staged begins to serve.
+    Serve,
+    /// Another version serves in this one's place. Its actors go on.
+    Retire,
 }
 
 /// A lifecycle signal to one actor, the body of a frame of kind `Signal`.

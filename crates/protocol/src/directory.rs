@@ -11,6 +11,7 @@ mod names;
 
 use crate::{
     address::Direct,
+    deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
     level::{FIRST_LEVEL, STATES_LEVEL},
     state::{StateCopies, StateDatabase},
@@ -180,6 +181,15 @@ pub enum Command {
         /// Whatever was kept elsewhere is left behind.
         adopts: bool,
     },
+    /// Changes a deployment.
+    Deploy {
+        /// Which.
+        name: String,
+        /// The rollout that it begins, or is about.
+        attempt: u64,
+        /// How.
+        step: DeployStep,
+    },
     /// Keeps a line for people in the directory, in place of the one before.
     #[cfg(feature = "next-level")]
     Note {
@@ -209,9 +219,11 @@ impl Command {
             | Self::GivenUp { .. }
             | Self::RaiseLevel { .. }
             | Self::Forget { .. } => FIRST_LEVEL,
-            Self::KeepStates { .. } | Self::StatesFilled { .. } | Self::KeepStatesIn { .. } | Self::HandOver { .. } => {
-                STATES_LEVEL
-            }
+            Self::KeepStates { .. }
+            | Self::StatesFilled { .. }
+            | Self::KeepStatesIn { .. }
+            | Self::Deploy { .. }
+            | Self::HandOver { .. } => STATES_LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::level::FEATURE_LEVEL,
         }
@@ -532,6 +544,8 @@ pub enum Change {
     StatesMoved(StateCopies),
     /// Another database keeps them, none, or it has come further.
     StateDatabase(Option<StateDatabase>),
+    /// The deployment of that name is new, other than before, or gone.
+    Deployment(String, Option<Arc<DeploymentRecord>>),
     /// The line for people is another one.
     #[cfg(feature = "next-level")]
     Noted(String),

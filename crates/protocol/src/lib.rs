@@ -27,6 +27,7 @@ pub mod capability;
 pub mod control;
 pub mod counts;
 pub mod dead_letter;
+pub mod deployment;
 pub mod directory;
 pub mod fast_hash;
 pub mod frame;

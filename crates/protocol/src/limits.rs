@@ -131,6 +131,17 @@ pub const COMES_BACK_FOR: Duration = Duration::from_secs(600);
 /// Flows that an agent remembers, of which it sent messages back since their name was elsewhere.
 pub const BOUNCED_KEPT: usize = 64 << 10;
 
+/// Deployments of one convention.
+pub const DEPLOYMENTS_MAX: usize = 256;
+/// One command about a deployment: its settings and hosts, its types, or why it failed.
+pub const DEPLOY_STEP_BYTES_MAX: usize = 192 << 10;
+/// An executable that is deployed.
+pub const BUILD_BYTES_MAX: u64 = 1 << 30;
+/// Bytes of one that travel at a time: leases and heartbeats share their connection.
+pub const BUILD_CHUNK_BYTES: usize = 256 << 10;
+/// Names of one type whose saved states and arguments a new version is checked against, spread over their ages.
+pub const SAMPLED_NAMES_MAX: usize = 64;
+
 /// Workers of one agent.
 pub const WORKERS_MAX: usize = 1024;
 /// Clients of one agent.

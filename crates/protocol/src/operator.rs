@@ -121,6 +121,22 @@ pub enum OperatorCommand {
         /// Where to.
         host: String,
     },
+    /// The next bytes of an executable that is to be deployed.
+    Upload {
+        /// As the answer to its first bytes said.
+        upload: Option<u32>,
+        /// In hexadecimal.
+        bytes: String,
+    },
+    /// Begin a rollout. Answered at once; [`Deployments`](Self::Deployments) says how it goes on.
+    Deploy(Box<crate::deployment::DeployRequest>),
+    /// All deployments, and how far each host is with them.
+    Deployments,
+    /// Stop a deployment's workers, and forget it.
+    Undeploy {
+        /// Which.
+        name: String,
+    },
     /// Remove a host for good.
     Evict {
         /// Which one.

@@ -6,10 +6,11 @@ use crate::{
     address::{Address, Direct},
     control::{ActorInfo, Placed, Refusal, Spec, TypeInfo},
     dead_letter::DeadLetter,
+    deployment::BuildId,
     directory::{Answer, Command, Declaration, NameRecord},
     id::{Boot, NodeId, WorkerId},
     reason::ExitCause,
-    state::{StateAnswers, StateRecord, StateRequest},
+    state::{StateAnswers, StateBytes, StateRecord, StateRequest},
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -126,6 +127,8 @@ pub enum PeerRequest {
     Shape(u64),
     /// What an operator wants of the asked host's actors. Answered by [`PeerReply::Report`].
     Order(HostOrder),
+    /// Some bytes of an executable, from that offset. Answered by [`PeerReply::Build`].
+    Build(BuildId, u64),
 }
 
 /// The answer to a [`PeerRequest`].
@@ -181,6 +184,8 @@ pub enum PeerReply {
     Shape(Option<Vec<u8>>),
     /// JSON for an operator.
     Report(String),
+    /// Some bytes of an executable; nothing if the host does not have it.
+    Build(Option<StateBytes>),
 }
 
 /// What an operator may want of a host through any other.
@@ -202,6 +207,8 @@ pub enum HostOrder {
         /// Its next host.
         to: NodeId,
     },
+    /// Say how far each deployment is there.
+    DeploymentReport,
 }
 
 /// A name to be started on the asked host.

@@ -201,3 +201,18 @@ fn each_planted_fault_of_durable_actors_is_found() {
         println!("{fault:?}: found by seed {seed}: {}", found.what);
     }
 }
+
+#[test]
+fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::deployments, |found| found.story.len(), first);
+    println!("{} seeds: {} asks answered", reports.len(), reports.iter().map(|run| run.answered).sum::<u64>());
+    assert!(reports.iter().all(|run| run.answered > 5));
+}
+
+#[test]
+fn a_fence_that_passes_answers_is_found() {
+    let (seed, found) = seeds::first_to_find(planted::Fault::FenceBeforeSave, convention::deployments);
+    assert!(found.what.contains("was lost with its process"), "{seed}: {}", found.what);
+}

@@ -5,6 +5,7 @@ pub(crate) mod bench;
 pub(crate) mod capability;
 pub(crate) mod dead_letters;
 pub(crate) mod demo;
+pub(crate) mod deploy;
 pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod drain;

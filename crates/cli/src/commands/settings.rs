@@ -172,6 +172,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.worker_host = args.worker_host;
     config.workers = or_else(args.worker, file.worker.0)
         .iter()
+        .filter(|worker| *worker != "off")
         .map(|text| {
             WorkerCommand::parse(text).map_err(|error| CommandFailure::usage(format!("agent: --worker: {error}")))
         })
@@ -263,7 +264,7 @@ fn read_file(path: &Path) -> Result<File, CommandFailure> {
 }
 
 /// `~/x` as a shell has it; in `--data=~/x` it leaves that to the program.
-fn at_home(path: PathBuf) -> PathBuf {
+pub(super) fn at_home(path: PathBuf) -> PathBuf {
     let home = path.strip_prefix("~").ok().zip(from_environment::<PathBuf>("HOME")).map(|(rest, home)| home.join(rest));
     home.unwrap_or(path)
 }
@@ -310,7 +311,7 @@ fn capabilities(texts: &[String]) -> Result<BTreeMap<String, Value>, CommandFail
     texts.iter().map(parse).collect()
 }
 
-fn bare(value: &toml::Value) -> String {
+pub(super) fn bare(value: &toml::Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 

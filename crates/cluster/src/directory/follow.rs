@@ -69,6 +69,8 @@ impl Directory {
             }
             Change::LevelRaised(level) => self.state.level = self.state.level.max(*level),
             Change::StateDatabase(database) => self.state.database.clone_from(database),
+            Change::Deployment(name, Some(record)) => drop(self.state.deployments.insert(name.clone(), record.clone())),
+            Change::Deployment(name, None) => drop(self.state.deployments.remove(name)),
             Change::StatesMoved(copies) => self.state.states.clone_from(copies),
             #[cfg(feature = "next-level")]
             Change::Noted(text) => self.state.note.clone_from(text),

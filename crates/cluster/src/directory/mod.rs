@@ -16,6 +16,7 @@
 //! A clone shares its names with the directory that it was made of, until they change: it takes as long with a million
 //! names as with none.
 
+mod deployments;
 mod follow;
 mod levels;
 mod members;
@@ -31,6 +32,7 @@ mod tokens;
 #[cfg(test)]
 mod tests;
 
+pub use deployments::DeployDuty;
 pub use follow::{Feed, Gap};
 pub use odeon_protocol::directory::*;
 pub use parts::{DirectoryPart, Draft};
@@ -42,6 +44,7 @@ use members::MemberStart;
 use odeon_protocol::level::{added, is_default};
 use odeon_protocol::{
     Boot, NodeId,
+    deployment::DeploymentRecord,
     level::added as read_added,
     state::{StateCopies, StateDatabase},
 };
@@ -76,6 +79,8 @@ struct DirectoryState {
     states: StateCopies,
     #[serde(deserialize_with = "read_added")]
     database: Option<StateDatabase>,
+    #[serde(deserialize_with = "read_added")]
+    deployments: BTreeMap<String, Arc<DeploymentRecord>>,
     #[cfg(feature = "next-level")]
     #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
     note: String,
@@ -164,6 +169,7 @@ impl Directory {
             Command::Forget { name, epoch } => Ok(self.forget(name, *epoch)),
             Command::KeepStates { number, on } => self.keep_states(*number, on),
             Command::KeepStatesIn { database, adopts } => self.keep_states_in(database.as_ref(), *adopts),
+            Command::Deploy { name, attempt, step } => self.deploy(name, *attempt, step),
             Command::StatesFilled { node, number } => self.states_filled(*node, *number),
             #[cfg(feature = "next-level")]
             Command::Note { text } => self.take_note(text),

@@ -192,7 +192,8 @@ mod tests {
     fn a_directory_of_an_older_build_is_read_and_has_no_copies() {
         let mut directory = four();
         let bytes = postcard::to_stdvec(&directory).unwrap();
-        let nothing = postcard::to_stdvec(&(StateCopies::default(), None::<StateDatabase>)).unwrap();
+        let nothing =
+            postcard::to_stdvec(&(StateCopies::default(), None::<StateDatabase>, directory.deployments())).unwrap();
         let older = &bytes[..bytes.len() - nothing.len()];
         assert_eq!(postcard::from_bytes::<Directory>(older).unwrap(), directory);
         directory.apply(&Command::KeepStates { number: 0, on: Vec::new() });

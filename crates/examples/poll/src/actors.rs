@@ -94,7 +94,7 @@ impl Translator {
 pub struct Cast {
     heat: HashMap<ActorRef<Question>, f64>,
 }
-#[actor("poll.cast")]
+#[actor("poll.cast", stateless)]
 impl Cast {
     fn started(&mut self, ctx: &mut Context<Self>) {
         ctx.every(settings::heartbeat(), Heartbeat);

@@ -8,7 +8,7 @@ use crate::tally::Answers;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
@@ -159,12 +159,13 @@ impl Client {
             }
         };
         let status = answer.status();
+        let is_kept = answer.headers().get(CONNECTION).is_none_or(|wish| wish != "close");
         let body = match answer.into_body().collect().await {
             Ok(body) => body.to_bytes(),
             Err(_) if status == StatusCode::CREATED => return Ok((status, Bytes::new())),
             Err(error) => return Err(Failure::Unknown(error.to_string())),
         };
-        self.connection = Some((sender, host));
+        self.connection = is_kept.then_some((sender, host));
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             return Err(refusal(status, &body));
         }

@@ -8,6 +8,7 @@ pub mod actors;
 pub mod archive;
 pub mod client;
 pub mod expected;
+mod front;
 pub mod http;
 pub mod load;
 pub mod replay;
@@ -39,10 +40,7 @@ pub fn worker() -> odeon::Worker {
 
 async fn serve(system: System) -> odeon::Result {
     let entry = system.create::<Translator>(()).await?; // once; kept for every request
-    axum::serve(system.listener("poll")?, http::routes(entry))
-        .with_graceful_shutdown(system.stopping())
-        .await
-        .map_err(Error::other)
+    front::serve(&system, system.listener("poll")?, http::routes(entry)).await.map_err(Error::other)
 }
 
 /// The book's page on web servers, compiled here since it needs axum.

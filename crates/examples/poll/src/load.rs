@@ -37,11 +37,13 @@ pub struct Options {
     pub seconds: u64,
     /// Keep-alive connections, all together.
     pub connections: usize,
+    /// Whether a request is sent again where that is harmless.
+    pub retries: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { rate: 1000, polls: 500, seconds: 10, connections: 64 }
+        Self { rate: 1000, polls: 500, seconds: 10, connections: 64, retries: true }
     }
 }
 
@@ -64,6 +66,10 @@ pub struct Measured {
     pub post_p50_ms: f64,
     /// Of a hundred posts one took longer.
     pub post_p99_ms: f64,
+    /// Of half of the polls the slowest post took no longer.
+    pub silence_p50_ms: f64,
+    /// The same, exceeded by one poll of a hundred.
+    pub silence_p99_ms: f64,
     /// Half of the analytics took no longer.
     pub get_p50_ms: f64,
     /// Of a hundred analytics one took longer.
@@ -111,6 +117,8 @@ pub async fn load(
     (measured.post_p50_ms, measured.post_p99_ms) = parts.post_latencies.percentiles();
     (measured.get_p50_ms, measured.get_p99_ms) = parts.get_latencies.percentiles();
     (measured.freshness_p50_ms, measured.freshness_p99_ms) = parts.freshness.percentiles();
+    let slowest = polls.slowest.iter().map(|micros| micros.load(Ordering::Relaxed) as u32);
+    (measured.silence_p50_ms, measured.silence_p99_ms) = Latencies(slowest.collect()).percentiles();
     measured.counted = polls.total(urls).await? - before;
     Ok(measured)
 }
@@ -119,13 +127,19 @@ pub async fn load(
 struct Polls {
     titles: Vec<String>,
     answers: Vec<Response>,
+    /// The slowest post of each, in microseconds.
+    slowest: Vec<AtomicU64>,
 }
 
 impl Polls {
     fn new(count: usize) -> Result<Self, Failure> {
         let answers =
             survey::responses(survey::ANES96.as_bytes(), 1).map_err(|e| Failure::NotAccepted(e.to_string()))?;
-        Ok(Self { titles: (0..count.max(1)).map(|n| format!("load {n}")).collect(), answers })
+        Ok(Self {
+            titles: (0..count.max(1)).map(|n| format!("load {n}")).collect(),
+            answers,
+            slowest: (0..count.max(1)).map(|_| AtomicU64::new(0)).collect(),
+        })
     }
 
     fn count(&self) -> usize {
@@ -169,14 +183,15 @@ async fn run(
     let gets = Schedule::new(begun, GETS_PER_SECOND, seconds);
     let progress = Arc::new(progress);
     let mut running = JoinSet::new();
+    let client = |n| if options.retries { Client::new(urls, n) } else { Client::new(urls, n).patience(Duration::ZERO) };
     for n in 0..options.connections.saturating_sub(CONNECTIONS_MIN - 1).max(1) {
-        running.spawn(post(Client::new(urls, n), Arc::clone(polls), Arc::clone(&posts), Arc::clone(&progress)));
+        running.spawn(post(client(n), Arc::clone(polls), Arc::clone(&posts), Arc::clone(&progress)));
     }
     for n in 0..GET_CONNECTIONS {
-        running.spawn(get(Client::new(urls, n), Arc::clone(polls), Arc::clone(&gets)));
+        running.spawn(get(client(n), Arc::clone(polls), Arc::clone(&gets)));
     }
     for n in 0..WATCHED {
-        let (poster, looker) = (Client::new(urls, n), Client::new(urls, n + 1));
+        let (poster, looker) = (client(n), client(n + 1));
         let due = Schedule::new(begun, WATCHED_PER_SECOND, seconds);
         running.spawn(watch(poster, looker, format!("load, watched {n}"), due));
     }
@@ -260,6 +275,7 @@ async fn post(mut client: Client, polls: Arc<Polls>, due: Arc<Schedule>, progres
             Ok(()) => {
                 part.posts.accepted += 1;
                 part.post_latencies.since(at);
+                polls.slowest[n % polls.count()].fetch_max(at.elapsed().as_micros() as u64, Ordering::Relaxed);
             }
             Err(failure) => part.posts.failed(&failure),
         }

@@ -79,6 +79,9 @@ struct Load {
     /// For how long.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
+    /// Count a request as failed also where sending it again is harmless.
+    #[arg(long)]
+    no_retries: bool,
     /// Where the service is; repeat it for every host.
     #[arg(long = "url", default_value = "http://127.0.0.1:8080")]
     urls: Vec<String>,
@@ -179,7 +182,7 @@ impl Load {
     async fn run(self) -> Done {
         let bar = bar(self.rate * self.seconds);
         let Self { rate, polls, seconds, .. } = self;
-        let options = load::Options { rate, polls, seconds, ..load::Options::default() };
+        let options = load::Options { rate, polls, seconds, retries: !self.no_retries, ..load::Options::default() };
         let progress = bar.clone();
         let measured = load::load(&self.urls, options, move |done| progress.set_position(done)).await?;
         bar.finish_and_clear();
@@ -191,6 +194,7 @@ impl Load {
             let m = &measured;
             writeln!(out, "accepted   {} of {} sent, {:.0}/s", m.accepted, m.sent, m.accepted_per_second)?;
             writeln!(out, "POST       p50 {:.2} ms, p99 {:.2} ms", m.post_p50_ms, m.post_p99_ms)?;
+            writeln!(out, "silence    p50 {:.2} ms, p99 {:.2} ms", m.silence_p50_ms, m.silence_p99_ms)?;
             writeln!(out, "GET        p50 {:.2} ms, p99 {:.2} ms", m.get_p50_ms, m.get_p99_ms)?;
             writeln!(out, "freshness  p50 {:.2} ms, p99 {:.2} ms", m.freshness_p50_ms, m.freshness_p99_ms)?;
             writeln!(out, "counted    {} (of them {} to open the polls)", m.counted, m.opened)?;

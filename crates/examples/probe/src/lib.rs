@@ -27,6 +27,7 @@ mod crasher;
 mod crowd;
 mod diary;
 mod echo;
+pub mod flawed;
 mod namer;
 mod pace;
 mod parent;
@@ -35,6 +36,7 @@ mod relay;
 mod saved;
 mod sequence;
 mod steward;
+pub mod updater;
 mod watch;
 mod witness;
 

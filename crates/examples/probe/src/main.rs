@@ -1,9 +1,14 @@
 //! The worker on its own: under an agent a worker, else a process by itself.
 
 fn main() -> odeon::Result {
+    if let Some(millis) = std::env::var("PROBE_START_MS").ok().and_then(|millis| millis.parse().ok()) {
+        std::thread::park_timeout(std::time::Duration::from_millis(millis));
+    }
     match std::env::args().nth(1).as_deref() {
         Some("board-v1") => probe::board::v1::worker().run(),
         Some("board-v2") => probe::board::v2::worker().run(),
+        Some("board-flawed") => probe::flawed::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
+        Some("updater") => odeon::worker![probe::updater::Updater].run(),
         _ => probe::worker().run(),
     }
 }

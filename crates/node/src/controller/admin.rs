@@ -82,6 +82,10 @@ impl Controller {
             }
             OperatorCommand::Undrain { host } => self.order_host(&host, HostOrder::Undrain, reply),
             OperatorCommand::Move { target, host } => self.move_name(&target, &host, reply),
+            OperatorCommand::Upload { upload, bytes } => self.upload(upload, bytes, reply),
+            OperatorCommand::Deploy(request) => self.deploy(*request, reply),
+            OperatorCommand::Deployments => self.deployment_list(reply),
+            OperatorCommand::Undeploy { name } => self.undeploy(name, reply),
             OperatorCommand::Leave => self.leave(reply),
             OperatorCommand::Backup { file, force } => self.backup(file, force, reply),
             OperatorCommand::States { after, whole } => self.state_list(after.as_deref(), whole, reply),
@@ -205,8 +209,8 @@ impl Controller {
             let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
             json!({
                 "id": WorkerId(*id).to_string(),
-                "name": worker.map_or_else(|| unit.command.name(), |worker| worker.name.clone()),
-                "path": unit.command.path,
+                "name": worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
+                "path": unit.launch.command.path,
                 "state": unit.state.word(),
                 "pid": (unit.pid != 0).then_some(unit.pid),
                 "actors": worker.map_or(0, |worker| worker.actors),
@@ -297,6 +301,14 @@ impl Controller {
         // Agents of before had another letter for some.
         let number: u32 = id.strip_prefix(['w', 'u']).and_then(|number| number.parse().ok()).ok_or_else(unknown)?;
         let unit = self.unit_numbered(number).ok_or_else(unknown)?;
+        if let Some(unit) = self
+            .units
+            .get(&unit)
+            .filter(|unit| unit.deployed.is_some() && unit.is_offered() && order == UnitOrder::Stop)
+        {
+            let text = format!("{id} is deployed, and would be started again: `odeon undeploy {}`", unit.launch.name);
+            return Err(refusal(Reason::Unsupported, text));
+        }
         if self.order(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
     }
 

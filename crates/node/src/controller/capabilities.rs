@@ -84,7 +84,7 @@ impl Controller {
 
     /// What its workers say.
     fn said(&self) -> Map {
-        let admitted = self.workers.values().filter(|worker| worker.is_admitted());
+        let admitted = self.workers.values().filter(|worker| worker.is_admitted() && !self.is_staged(worker.unit));
         admitted.flat_map(|worker| worker.capabilities.clone()).collect()
     }
 

@@ -220,7 +220,7 @@ impl Controller {
             return then(self, Ok(worker));
         }
         let command =
-            self.workers.get(&worker).and_then(|worker| self.units.get(&worker.unit)).map(|unit| unit.command.clone());
+            self.workers.get(&worker).and_then(|worker| self.units.get(&worker.unit)).map(|unit| unit.launch.clone());
         let Some(command) = command else {
             return then(self, Err(refusal(Reason::NoSuchType, "its worker is stopping")));
         };

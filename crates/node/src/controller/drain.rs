@@ -7,17 +7,13 @@ use super::{CALL_WAIT, Controller, admin::AdminReply, moves::MovePlan, refusal};
 use crate::convention::ConventionHandle;
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
-    control::{Refusal, Signal, encode},
+    control::Refusal,
     level::STATES_LEVEL,
     limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STOP_GRACE},
     peer::{Adoption, HostOrder, PeerReply, PeerRequest},
 };
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::info;
 
@@ -32,15 +28,6 @@ pub(super) struct Drain {
     within: Duration,
     /// Moves that had ended before it began.
     moved_before: u64,
-    /// Actors without a name that were told to stop.
-    stopped: BTreeSet<Serial>,
-}
-
-impl Drain {
-    /// An actor has ended: whether it did for the drain.
-    pub(super) fn has_ended(&mut self, serial: Serial) -> bool {
-        self.stopped.remove(&serial)
-    }
 }
 
 /// On the host concerned.
@@ -52,12 +39,13 @@ impl Controller {
     pub(super) fn follow_order(&mut self, order: HostOrder, reply: AdminReply) {
         match order {
             HostOrder::Move { name, to } => return self.move_held(name, to, Instant::now(), reply),
+            HostOrder::DeploymentReport => return reply(Ok(self.deployment_report())),
             HostOrder::DrainReport => {}
             HostOrder::Drain { within_ms } => {
                 info!("this host is drained: its actors leave it");
                 let (began, within) = (Instant::now(), Duration::from_millis(within_ms.into()));
-                let stopped = self.drain.take().map(|drain| drain.stopped).unwrap_or_default();
-                self.drain = Some(Drain { began, within, moved_before: self.moves.ended, stopped });
+
+                self.drain = Some(Drain { began, within, moved_before: self.moves.ended });
                 self.look_after_drain();
             }
             HostOrder::Undrain => {
@@ -71,19 +59,10 @@ impl Controller {
 
     /// Has those leave that may by now: they were starting, or no other host did fit.
     pub(super) fn look_after_drain(&mut self) {
-        let Some(mut drain) = self.drain.take() else { return };
-        let waited = drain.began.elapsed();
-        for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none()) {
-            let is_due = record.troupe().is_some() || waited >= drain.within;
-            if is_due && drain.stopped.insert(*serial) {
-                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Stop));
-            } else if waited >= drain.within + STOP_GRACE {
-                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Kill));
-            }
-        }
+        let Some(&Drain { began, within, .. }) = self.drain.as_ref() else { return };
+        self.end_nameless(|_| true, began + within);
         // However short the drain, each has the time to be saved.
-        let plan = MovePlan { to: None, within: drain.within.max(CALL_WAIT) };
-        self.drain = Some(drain);
+        let plan = MovePlan { to: None, within: within.max(CALL_WAIT) };
         self.plan_moves(self.records.named().map(|(serial, _)| *serial).collect::<Vec<_>>(), plan);
     }
 
@@ -159,7 +138,7 @@ impl Controller {
     }
 }
 
-async fn send(convention: &ConventionHandle, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
+pub(super) async fn send(convention: &ConventionHandle, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
     let member = convention.directory(|directory| directory.member(node).cloned());
     if let Some(old) = member.filter(|member| member.level < STATES_LEVEL) {
         return Err(refusal(

@@ -44,7 +44,10 @@ impl Controller {
         let Some(mut record) = self.records.remove(serial) else { return };
         self.parts.metrics.records.set(self.records.len() as u64);
         let place = self.place(serial);
-        let is_drained = self.drain.as_mut().is_some_and(|drain| drain.has_ended(serial));
+        let is_drained = self.moves.drained.remove(&serial);
+        if !ending.not_found {
+            self.note_crash(&record, &cause);
+        }
         let cause = match cause {
             ExitCause::Stopped | ExitCause::Killed if is_drained => ExitCause::Drained,
             cause => record.cause(cause),
@@ -143,6 +146,7 @@ impl Controller {
             controller.is_here(parent) && controller.parts.router.process_of(parent).is_none()
         };
         for (serial, record) in lost {
+            self.moves.drained.remove(&serial);
             let place = self.place(serial);
             if !gone(record.parent, self) {
                 self.child_exited(record.parent, record.address(place), cause.clone());

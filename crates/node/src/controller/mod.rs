@@ -16,6 +16,7 @@ mod capabilities;
 mod children;
 mod choosing;
 mod create;
+mod deployments;
 mod drain;
 mod ends;
 mod hosts;
@@ -96,6 +97,7 @@ pub(crate) struct Parts {
     pub(crate) convention: convention::ConventionHandle,
     pub(crate) router: router::RouterHandle,
     pub(crate) states: StateKeeper,
+    pub(crate) builds: crate::builds::BuildStore,
     pub(crate) kit: workers::Kit,
     pub(crate) metrics: Arc<Metrics>,
     /// Of this machine.
@@ -126,6 +128,7 @@ pub(crate) struct Controller {
     shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
+    deployments: deployments::HostDeployments,
     moves: moves::Moves,
     drain: Option<drain::Drain>,
     troupes: troupes::Troupes,
@@ -243,6 +246,7 @@ impl Controller {
             names: names::HostNames::default(),
             moves: moves::Moves::default(),
             drain: None,
+            deployments: deployments::HostDeployments::default(),
             troupes: troupes::Troupes::default(),
             dedicated: create::Dedicated::default(),
             waiting_for_host: choosing::WaitingCreations::default(),
@@ -263,6 +267,7 @@ impl Controller {
         for command in controller.parts.config.clone().workers.clone() {
             controller.start_unit(command, false);
         }
+        controller.begin_deployments();
         controller.report_registered();
         // Workers may come later, or not at all.
         controller.publish_facts();
@@ -392,6 +397,9 @@ impl Controller {
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
             ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
+            ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
+                self.on_worker_answer(process, request, message)
+            }
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "a message that this agent does not know"),
         }

@@ -11,7 +11,7 @@ use odeon_cluster::{
 use odeon_protocol::{
     ExitCause, NodeId, Reason, Serial,
     control::{Refusal, Signal, encode},
-    limits::MOVES_AT_ONCE,
+    limits::{MOVES_AT_ONCE, STOP_GRACE},
     peer::{Adoption, PeerReply, PeerRequest},
 };
 use std::{
@@ -41,6 +41,8 @@ pub(super) struct Moves {
     offers: BTreeMap<NodeId, Vec<Adoption>>,
     avoided: BTreeMap<NodeId, Instant>,
     is_looked_after: bool,
+    /// Actors without a name that were told to stop: they cannot move.
+    pub(super) drained: BTreeSet<Serial>,
     /// Moves that have ended.
     pub(super) ended: u64,
 }
@@ -117,6 +119,18 @@ impl Controller {
         }
     }
 
+    /// Stops such actors that have no name: members of troupes now, others at that time.
+    pub(super) fn end_nameless(&mut self, such: impl Fn(&ActorRecord) -> bool, at: Instant) {
+        let now = Instant::now();
+        for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none() && such(record)) {
+            if (record.troupe().is_some() || now >= at) && self.moves.drained.insert(*serial) {
+                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Stop));
+            } else if now >= at + STOP_GRACE {
+                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Kill));
+            }
+        }
+    }
+
     /// The host for an actor that leaves this one: that one, or any.
     pub(super) fn next_host(
         &mut self,
@@ -157,6 +171,9 @@ impl Controller {
             let lives = self.records.get(serial).is_some();
             if !lives && !self.names.is_busy(&running.name) {
                 self.moves.ended += 1;
+                if let Some(since) = running.silent_since {
+                    self.note_silence(&running.name, now - since);
+                }
                 self.parts.metrics.names_moved.add(1);
                 return false;
             }
@@ -177,7 +194,11 @@ impl Controller {
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
         let knows_next = self.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
         let told = if knows_next { Signal::Next } else { Signal::Stop };
-        let to = self.next_host(serial, plan.to, hosts).ok()?;
+        let to = match plan.to.filter(|to| *to == self.me()) {
+            // To another version: not while that is down.
+            Some(here) => self.runs_type(&record.type_name).then_some(here)?,
+            None => self.next_host(serial, plan.to, hosts).ok()?,
+        };
         if serial.is_troupe() {
             self.move_troupe(serial, to);
         } else {

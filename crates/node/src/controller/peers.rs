@@ -97,6 +97,13 @@ impl Controller {
                     Box::new(move |done| drop(reply.send(done.map_or_else(PeerReply::Refused, said)))),
                 );
             }
+            PeerRequest::Build(build, offset) => {
+                let builds = self.parts.builds.clone();
+                self.begin(
+                    async move { drop(reply.send(PeerReply::Build(builds.chunk(build, offset).await))) },
+                    |_, ()| {},
+                );
+            }
             PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.worker_infos()))),
             PeerRequest::Types => drop(reply.send(PeerReply::Types(self.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),

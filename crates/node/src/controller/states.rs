@@ -81,7 +81,7 @@ impl Controller {
         known.or_else(|| self.parts.config.state.as_ref().map(ToString::to_string))
     }
 
-    fn keeps_none(&self) -> bool {
+    pub(super) fn keeps_none(&self) -> bool {
         self.copies().number == 0 && self.state_database().is_none()
     }
 

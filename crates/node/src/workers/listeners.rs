@@ -3,7 +3,7 @@
 //! A connection that arrives while a worker restarts waits in the kernel's queue for the next one.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs},
     os::fd::{AsFd, OwnedFd},
 };
@@ -13,7 +13,20 @@ use tracing::info;
 struct Bound {
     socket: TcpListener,
     address: SocketAddr,
-    unit: u32,
+    name: String,
+    /// The address as it was asked for or declared.
+    wanted: String,
+    /// Several while two versions of a deployment run.
+    units: Vec<u32>,
+}
+
+/// What a worker's deployment has to do with its listeners.
+#[derive(Debug, Default)]
+pub(crate) struct DeployedListeners {
+    /// The units of its other versions, whose sockets it shares.
+    pub(crate) siblings: Vec<u32>,
+    /// Addresses by name, in place of the declared ones.
+    pub(crate) addresses: BTreeMap<String, String>,
 }
 
 /// All listening sockets of this agent's workers.
@@ -21,18 +34,27 @@ struct Bound {
 pub(crate) struct Listeners {
     asked: BTreeMap<String, String>,
     host: Option<Ipv4Addr>,
-    bound: HashMap<String, Bound>,
+    bound: Vec<Bound>,
 }
 
 impl Listeners {
     /// `asked` replaces declared addresses by name; `host` is where declared loopback addresses are bound.
     pub(crate) fn new(asked: BTreeMap<String, String>, host: Option<Ipv4Addr>) -> Self {
-        Self { asked, host, bound: HashMap::new() }
+        Self { asked, host, bound: Vec::new() }
     }
 
     /// The sockets that a unit's worker declares, bound now or before. An error is one line: what, why, what to do.
-    pub(crate) fn take(&mut self, unit: u32, declared: &[(String, String)]) -> Result<Vec<OwnedFd>, String> {
-        declared.iter().map(|(name, default)| self.one(unit, name, default)).collect()
+    pub(crate) fn take(
+        &mut self,
+        unit: u32,
+        declared: &[(String, String)],
+        deployed: &DeployedListeners,
+    ) -> Result<Vec<OwnedFd>, String> {
+        let names: Vec<&String> = declared.iter().map(|(name, _)| name).collect();
+        if let Some(unknown) = deployed.addresses.keys().find(|name| !names.contains(name)) {
+            return Err(format!("it has no listener {unknown:?}; it has {names:?}"));
+        }
+        declared.iter().map(|(name, default)| self.one(unit, (name, default), deployed)).collect()
     }
 
     /// Names and addresses of a unit's sockets.
@@ -40,43 +62,58 @@ impl Listeners {
         let mut own: Vec<_> = self
             .bound
             .iter()
-            .filter(|(_, bound)| bound.unit == unit)
-            .map(|(name, bound)| (name.clone(), bound.address.to_string()))
+            .filter(|bound| bound.units.contains(&unit))
+            .map(|bound| (bound.name.clone(), bound.address.to_string()))
             .collect();
         own.sort();
         own
     }
 
-    /// The unit runs no more: its sockets are closed.
+    /// The unit runs no more: its sockets are closed, unless another version has them.
     pub(crate) fn release(&mut self, unit: u32) {
-        self.bound.retain(|_, bound| bound.unit != unit);
+        self.bound.retain_mut(|bound| {
+            bound.units.retain(|other| *other != unit);
+            !bound.units.is_empty()
+        });
     }
 
-    fn one(&mut self, unit: u32, name: &str, default: &str) -> Result<OwnedFd, String> {
-        if let Some(bound) = self.bound.get(name) {
-            if bound.unit != unit {
+    fn one(
+        &mut self,
+        unit: u32,
+        (name, default): (&str, &str),
+        deployed: &DeployedListeners,
+    ) -> Result<OwnedFd, String> {
+        let wanted = self.asked.get(name).or(deployed.addresses.get(name)).map_or(default, String::as_str);
+        for bound in self.bound.iter_mut().filter(|bound| bound.name == name) {
+            if bound.units.contains(&unit) {
+                return copy(&bound.socket, name);
+            }
+            if !bound.units.iter().all(|other| deployed.siblings.contains(other)) {
                 let address = bound.address;
                 return Err(format!(
                     "listener {name:?}: another worker listens on it ({address}): give one of them another name"
                 ));
             }
-            return copy(&bound.socket, name);
+            if bound.wanted == wanted {
+                bound.units.push(unit);
+                return copy(&bound.socket, name);
+            }
         }
         let socket = match self.asked.get(name) {
             Some(asked) => bind(asked).map_err(|why| {
                 format!("listener {name:?} on {asked}: {why}: give another address with --worker-listen {name}=ADDR")
             })?,
-            None => self.bind_default(name, default)?,
+            None => self.bind_default(name, wanted, !deployed.addresses.contains_key(name))?,
         };
         let address = socket.local_addr().map_err(|error| format!("listener {name:?}: {error}"))?;
         info!(listener = name, %address, "listening");
         let passed = copy(&socket, name);
-        self.bound.insert(name.to_owned(), Bound { socket, address, unit });
+        self.bound.push(Bound { socket, address, name: name.to_owned(), wanted: wanted.to_owned(), units: vec![unit] });
         passed
     }
 
     /// A declared port that is taken moves to a free one.
-    fn bind_default(&self, name: &str, default: &str) -> Result<TcpListener, String> {
+    fn bind_default(&self, name: &str, default: &str, may_move: bool) -> Result<TcpListener, String> {
         let fault = |why: String| {
             format!("listener {name:?} on {default}: {why}: give an address with --worker-listen {name}=ADDR")
         };
@@ -87,6 +124,9 @@ impl Listeners {
             address.set_ip(host.into());
         }
         TcpListener::bind(address).or_else(|taken| {
+            if !may_move {
+                return Err(fault(taken.to_string()));
+            }
             let socket = TcpListener::bind((address.ip(), 0)).map_err(|error| fault(error.to_string()))?;
             info!(listener = name, %address, why = %taken, "the declared port is taken, another one is used");
             Ok(socket)
@@ -122,28 +162,35 @@ mod tests {
     #[test]
     fn a_socket_is_kept_for_the_next_worker_of_the_unit() {
         let mut listeners = listeners(&[]);
-        listeners.take(1, &declared("127.0.0.1:0")).unwrap();
+        listeners.take(1, &declared("127.0.0.1:0"), &DeployedListeners::default()).unwrap();
         let address = listeners.of(1);
-        listeners.take(1, &declared("127.0.0.1:0")).unwrap();
+        listeners.take(1, &declared("127.0.0.1:0"), &DeployedListeners::default()).unwrap();
         assert_eq!(listeners.of(1), address);
-        assert!(listeners.take(2, &declared("127.0.0.1:0")).unwrap_err().contains("another worker"));
+        assert!(
+            listeners
+                .take(2, &declared("127.0.0.1:0"), &DeployedListeners::default())
+                .unwrap_err()
+                .contains("another worker")
+        );
         listeners.release(1);
-        assert!(listeners.take(2, &declared("127.0.0.1:0")).is_ok());
+        assert!(listeners.take(2, &declared("127.0.0.1:0"), &DeployedListeners::default()).is_ok());
     }
 
     #[test]
     fn a_declared_port_moves_and_an_asked_one_does_not() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap().to_string();
-        assert!(listeners(&[]).take(1, &declared(&address)).is_ok());
-        let refused = listeners(&[("http", &address)]).take(1, &declared("127.0.0.1:0")).unwrap_err();
+        assert!(listeners(&[]).take(1, &declared(&address), &DeployedListeners::default()).is_ok());
+        let refused = listeners(&[("http", &address)])
+            .take(1, &declared("127.0.0.1:0"), &DeployedListeners::default())
+            .unwrap_err();
         assert!(refused.contains("--worker-listen"), "{refused}");
     }
 
     #[test]
     fn a_declared_loopback_address_is_bound_on_the_hosts_own() {
         let mut listeners = Listeners::new(BTreeMap::new(), Some(Ipv4Addr::new(127, 0, 0, 2)));
-        listeners.take(1, &declared("127.0.0.1:0")).unwrap();
+        listeners.take(1, &declared("127.0.0.1:0"), &DeployedListeners::default()).unwrap();
         assert!(listeners.of(1)[0].1.starts_with("127.0.0.2:"));
     }
 }

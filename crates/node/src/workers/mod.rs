@@ -21,6 +21,7 @@ use backoff::Backoff;
 use odeon_protocol::{
     ExitCause, PROTOCOL_VERSION, WorkerId,
     control::{FromAgent, ToAgent, decode, encode},
+    deployment::WorkerVersion,
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::{HELLO_WAIT, STOP_GRACE},
 };
@@ -68,6 +69,22 @@ impl Kit {
     }
 }
 
+/// How a unit's processes are started.
+#[derive(Clone, Debug)]
+pub(crate) struct WorkerLaunch {
+    /// What it is called in the log.
+    pub(crate) name: String,
+    pub(crate) command: WorkerCommand,
+    /// Of a deployment, whose name it has.
+    pub(crate) version: Option<Arc<WorkerVersion>>,
+}
+
+impl From<WorkerCommand> for WorkerLaunch {
+    fn from(command: WorkerCommand) -> Self {
+        Self { name: command.name(), command, version: None }
+    }
+}
+
 /// Which build a worker is of: when its executable was written, and the file's number. The later one is the newer.
 pub(crate) type Build = (i64, u64);
 
@@ -92,10 +109,9 @@ pub(crate) struct ProcessEnd {
 }
 
 /// Starts a unit's task; orders go into the channel.
-pub(crate) fn start(kit: &Kit, unit: u32, command: WorkerCommand) -> mpsc::Sender<UnitOrder> {
+pub(crate) fn start(kit: &Kit, unit: u32, launch: WorkerLaunch) -> mpsc::Sender<UnitOrder> {
     let (orders, queue) = mpsc::channel(16);
-    let task =
-        UnitTask { kit: kit.clone(), unit, name: command.name(), command, orders: queue, after: None, admitted: None };
+    let task = UnitTask { kit: kit.clone(), unit, launch, orders: queue, after: None, admitted: None };
     tokio::spawn(boxed(task.run()));
     orders
 }
@@ -103,8 +119,7 @@ pub(crate) fn start(kit: &Kit, unit: u32, command: WorkerCommand) -> mpsc::Sende
 struct UnitTask {
     kit: Kit,
     unit: u32,
-    name: String,
-    command: WorkerCommand,
+    launch: WorkerLaunch,
     orders: mpsc::Receiver<UnitOrder>,
     /// What is to be done once the process has ended, if that was ordered.
     after: Option<UnitOrder>,
@@ -119,7 +134,7 @@ impl UnitTask {
             (self.after, self.admitted) = (None, None);
             let why = self.run_once().await.err();
             if let Some(why) = &why {
-                warn!(worker = self.name, "worker {}: {why}", self.command.path.display());
+                warn!(worker = self.launch.name, "worker {}: {why}", self.launch.command.path.display());
             }
             let for_good = matches!(self.after, Some(UnitOrder::Stop));
             let ran = self.admitted.map_or(Duration::ZERO, |admitted| admitted.elapsed());
@@ -134,7 +149,7 @@ impl UnitTask {
     /// Waits before the next start; false if there is to be none.
     async fn rest(&mut self, why: Option<String>, wait: Duration) -> bool {
         if !wait.is_zero() {
-            info!(worker = self.name, "starts again in {} ms", wait.as_millis());
+            info!(worker = self.launch.name, "starts again in {} ms", wait.as_millis());
         }
         self.kit.events.push(ControllerEvent::UnitWaits { unit: self.unit, why });
         let until = Instant::now() + wait;
@@ -154,7 +169,7 @@ impl UnitTask {
     async fn run_once(&mut self) -> Result<(), String> {
         let id = self.kit.next_id();
         let tail = Tail::default();
-        let started = self.kit.spawner.start_process(&self.command, (&self.name, &tail)).await;
+        let started = self.kit.spawner.start_process(&self.launch, &tail).await;
         let mut process = started.map_err(|error| start_fault(&error))?;
         let pid = process.pid();
         let build = process.build();
@@ -227,7 +242,7 @@ impl UnitTask {
             tokio::select! {
                 cause = process.wait() => return ProcessEnd { cause, asked: self.after.is_some_and(|order| order != UnitOrder::Kill) },
                 () = deadline => {
-                    warn!(worker = self.name, "did not stop within {} s and is killed", STOP_GRACE.as_secs());
+                    warn!(worker = self.launch.name, "did not stop within {} s and is killed", STOP_GRACE.as_secs());
                     process.kill();
                     grace = None;
                 }
@@ -256,12 +271,16 @@ impl UnitTask {
     fn look_at(&self, process: &WatchedProcess, since: &mut Option<Instant>) {
         if !process.is_stopped() {
             if since.take().is_some() {
-                info!(worker = self.name, "goes on");
+                info!(worker = self.launch.name, "goes on");
                 self.kit.events.push(ControllerEvent::UnitStopped { unit: self.unit, why: None });
             }
         } else if let Some(since) = since {
             if since.elapsed() >= STOPPED_FOR {
-                warn!(worker = self.name, "was stopped by a signal for {} s and is killed", STOPPED_FOR.as_secs());
+                warn!(
+                    worker = self.launch.name,
+                    "was stopped by a signal for {} s and is killed",
+                    STOPPED_FOR.as_secs()
+                );
                 process.kill();
             }
         } else {
@@ -271,7 +290,7 @@ impl UnitTask {
                 process.pid(),
                 STOPPED_FOR.as_secs()
             );
-            warn!(worker = self.name, "{why}");
+            warn!(worker = self.launch.name, "{why}");
             self.kit.events.push(ControllerEvent::UnitStopped { unit: self.unit, why: Some(why) });
         }
     }
@@ -325,7 +344,7 @@ async fn admit(
     let (reply, answer) = oneshot::channel();
     kit.events.push(ControllerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
-    let HelloAnswer { welcome, name, descriptors } = match admission {
+    let HelloAnswer { welcome, name, descriptors, is_staged } = match admission {
         Ok(admission) => admission,
         Err(why) => {
             refuse(&mut socket, &why).await;
@@ -334,6 +353,8 @@ async fn admit(
     };
     let blocks = [welcome.block, welcome.placed_block];
     let frame = control_frame(&FromAgent::Welcome(*welcome));
+    let frame = frame
+        .with_header(Header { flags: frame.header.flags | if is_staged { flags::STAGED } else { 0 }, ..frame.header });
     let passed: Vec<_> = descriptors.iter().map(AsFd::as_fd).collect();
     let sent = match time::timeout(HELLO_WAIT, socket.send_first(frame.bytes(), &passed)).await {
         Ok(sent) => sent.map_err(|error| format!("its socket: {error}")),

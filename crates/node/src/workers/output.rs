@@ -53,9 +53,20 @@ pub(super) async fn follow(output: OwnedFd, name: String, tail: Tail) -> io::Res
             5 | 6 => info!(target: "worker", worker = name, "{text}"),
             _ => debug!(target: "worker", worker = name, "{text}"),
         }
-        tail.push(text.to_owned());
+        if !is_of_backtrace(text) {
+            tail.push(text.to_owned());
+        }
     })
     .await
+}
+
+/// Such lines would push what a panic says out of the last ones.
+fn is_of_backtrace(line: &str) -> bool {
+    let first = line.split_whitespace().next().unwrap_or_default();
+    let is_frame = first == "at" || first.strip_suffix(':').is_some_and(|number| number.parse::<u32>().is_ok());
+    line.starts_with("  ") && is_frame
+        || line == "stack backtrace:"
+        || first == "note:" && line.contains("RUST_BACKTRACE")
 }
 
 /// The level of a line, from 0 for the worst to 7, and what it says.

@@ -6,12 +6,14 @@
 #![expect(unsafe_code, reason = "pre_exec and the registration of a pidfd; each says why it is sound")]
 
 use super::{
+    WorkerLaunch,
     output::Tail,
     process::{SpawnSimulated, WatchedProcess},
 };
-use crate::config::WorkerCommand;
 use command_fds::{CommandFdExt, FdMapping};
-use rustix::process::{PidfdFlags, Signal, getpid, getppid, pidfd_open, set_parent_process_death_signal};
+use rustix::process::{
+    PidfdFlags, Resource, Rlimit, Signal, getpid, getppid, pidfd_open, set_parent_process_death_signal, setrlimit,
+};
 use std::{
     io::{self, PipeReader},
     os::{
@@ -43,7 +45,7 @@ pub(super) struct SpawnedProcess {
 /// A process to be started.
 #[derive(Debug)]
 pub(crate) struct Job {
-    command: WorkerCommand,
+    launch: WorkerLaunch,
     reply: oneshot::Sender<io::Result<SpawnedProcess>>,
 }
 
@@ -63,26 +65,22 @@ impl Spawner {
         thread::Builder::new().name("odeon-spawner".to_owned()).spawn(move || {
             for job in queue {
                 // Nobody waits any more: the agent is ending, and the process ends with its socket.
-                let _ = job.reply.send(spawn(&job.command, &data));
+                let _ = job.reply.send(spawn(&job.launch, &data));
             }
         })?;
         Ok(Self::Thread(jobs))
     }
 
-    /// Starts a worker's executable; what it writes goes into the log, under that name, and the last of it is kept.
-    pub(super) async fn start_process(
-        &self,
-        command: &WorkerCommand,
-        (name, tail): (&str, &Tail),
-    ) -> io::Result<WatchedProcess> {
+    /// Starts a worker's executable; what it writes goes into the log, under its name, and the last of it is kept.
+    pub(super) async fn start_process(&self, launch: &WorkerLaunch, tail: &Tail) -> io::Result<WatchedProcess> {
         let jobs = match self {
             Self::Thread(jobs) => jobs,
-            Self::Simulated(spawn) => return Ok(WatchedProcess::simulated(spawn.0(command))),
+            Self::Simulated(spawn) => return Ok(WatchedProcess::simulated(spawn.0(&launch.command))),
         };
         let (reply, answer) = oneshot::channel();
         let gone = |_| io::Error::other("the agent is stopping");
-        jobs.try_send(Job { command: command.clone(), reply }).map_err(|_| io::ErrorKind::WouldBlock)?;
-        WatchedProcess::new(answer.await.map_err(gone)??, name, tail)
+        jobs.try_send(Job { launch: launch.clone(), reply }).map_err(|_| io::ErrorKind::WouldBlock)?;
+        WatchedProcess::new(answer.await.map_err(gone)??, &launch.name, tail)
     }
 }
 
@@ -92,13 +90,17 @@ pub(super) fn watch(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     unsafe { AsyncFd::register(pidfd) }.map_err(io::Error::from)
 }
 
-fn spawn(worker: &WorkerCommand, data: &Path) -> io::Result<SpawnedProcess> {
+fn spawn(launch: &WorkerLaunch, data: &Path) -> io::Result<SpawnedProcess> {
     let (socket, theirs) = UnixStream::pair()?;
     let (output, writer) = io::pipe()?;
     let parent = getpid();
-    let mut command = Command::new(&worker.path);
+    let mut command = Command::new(&launch.command.path);
+    if let Some(version) = &launch.version {
+        command.arg0(&launch.name).envs(&version.settings.env);
+    }
+    let memory = launch.version.as_ref().map(|version| version.settings.memory).filter(|bytes| *bytes > 0);
     command
-        .args(&worker.args)
+        .args(&launch.command.args)
         .env("ODEON_WORKER_FD", "3")
         .env("ODEON_DATA", data)
         .env_remove("ODEON_TOKEN")
@@ -112,11 +114,14 @@ fn spawn(worker: &WorkerCommand, data: &Path) -> io::Result<SpawnedProcess> {
         .fd_mappings(vec![FdMapping { parent_fd: theirs.into(), child_fd: SOCKET_FD }])
         .map_err(io::Error::other)?;
     let die_with_parent = move || {
+        if memory.is_some() {
+            setrlimit(Resource::Data, Rlimit { current: memory, maximum: memory })?;
+        }
         set_parent_process_death_signal(Some(Signal::KILL))?;
         // The parent may have ended before the line above: then nobody would send the signal.
         if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     };
-    // SAFETY: the closure makes two system calls and allocates nothing.
+    // SAFETY: the closure makes three system calls and allocates nothing.
     unsafe { command.pre_exec(die_with_parent) };
     let mut child = command.spawn()?;
     // Where memory runs out a worker goes, which is started again, and not the agent, with which all go. It may not be allowed.

@@ -19,6 +19,7 @@ use crate::{
 use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, Serial,
     control::{Placed, Refusal, Role, Spec, Value},
+    operator::OperatorCommand,
     state::{StateBytes, StateSave},
 };
 use parking_lot::RwLock;
@@ -134,6 +135,7 @@ impl Outside for Rejoining {
         fn answer(&self, answer: OutgoingAnswer);
         fn answered_elsewhere(&self, asker: Direct, correlation: u64);
         fn lease(&self);
+        fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
         fn close(&self) -> BoxFuture<'static, ()>;
         fn closed(&self);
         fn sent(&self) -> Option<BoxFuture<'static, ()>>;

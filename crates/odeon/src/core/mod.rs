@@ -40,6 +40,7 @@ pub(crate) mod reply;
 pub(crate) mod reply_to;
 pub(crate) mod restarts;
 pub(crate) mod run;
+mod samples;
 pub(crate) mod saves;
 pub(crate) mod scheduler;
 pub(crate) mod scratch;

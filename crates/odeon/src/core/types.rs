@@ -13,7 +13,7 @@ use crate::{
     error::{Error, Result},
     message::Message,
     schema::Schema,
-    shape::{self, WrittenAs},
+    shape::{self, ShapeWriter, WrittenAs},
     state::{AnyDurable, Durable, StatePolicy},
     supervision::Options,
     system::SystemInner,
@@ -39,7 +39,8 @@ pub(crate) struct ActorType {
     pub(crate) options: Options,
     handlers: HashMap<u64, HandlerEntry, FastHash>,
     make: Make,
-    durable: Option<(Box<dyn AnyDurable>, StatePolicy)>,
+    pub(super) args_shape: fn() -> ShapeWriter,
+    pub(super) durable: Option<(Box<dyn AnyDurable>, StatePolicy)>,
     args_look_first: fn() -> bool,
 }
 
@@ -82,6 +83,7 @@ impl ActorType {
             durable,
             handlers,
             make: make::<A>,
+            args_shape: ShapeWriter::written::<A::Args>,
             args_look_first: looks_first::<A::Args>,
         };
         TYPES.write().entry(TypeId::of::<A>()).or_insert_with(|| Box::leak(Box::new(made)))
@@ -184,6 +186,8 @@ pub(crate) struct HandlerEntry {
     /// The fingerprint of its reply; nothing for `()`.
     pub(crate) reply: Option<u64>,
     pub(crate) reply_type: TypeId,
+    pub(super) shape: fn() -> ShapeWriter,
+    pub(super) reply_shape: fn() -> ShapeWriter,
     read: Read,
     remote: Remote,
     /// Whether the message or its reply does; see [`looks_first`].
@@ -214,6 +218,8 @@ impl HandlerEntry {
             ask,
             reply,
             reply_type: TypeId::of::<M::Reply>(),
+            shape: ShapeWriter::written::<M>,
+            reply_shape: ShapeWriter::written::<M::Reply>,
             read: read::<A, M>,
             remote: remote::<M>,
             looks_first,

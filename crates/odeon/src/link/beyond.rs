@@ -25,9 +25,8 @@ use std::{
 /// The link behind the core's trait, so that its methods have an `Arc` of it.
 pub(crate) struct Beyond(pub(crate) Arc<Link>);
 
-impl Beyond {
-    /// Has the agent do what an operator may ask of it, too.
-    fn admin(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
+impl Outside for Beyond {
+    fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
         let json = serde_json::to_string(command).unwrap_or_default();
         let answer = self.0.request(|request| ToAgent::Admin { request, json });
         Box::pin(async move {
@@ -37,9 +36,7 @@ impl Beyond {
             }
         })
     }
-}
 
-impl Outside for Beyond {
     fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor> {
         let found = self.0.names.read().look_up(name);
         let Lookup::Here(serial) = found else { return None };
@@ -80,7 +77,7 @@ impl Outside for Beyond {
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let target = Address::named(name, false).to_string();
-        let answer = self.admin(&OperatorCommand::Stop { target, forget: true });
+        let answer = self.operate(&OperatorCommand::Stop { target, forget: true });
         let is_free =
             |said: String| serde_json::from_str(&said).is_ok_and(|said: serde_json::Value| said["free"] == true);
         Box::pin(async move { answer.await.map(is_free) })
@@ -216,7 +213,7 @@ impl Outside for Beyond {
             Some(value) => (vec![format!("{key}={value}")], Vec::new()),
             None => (Vec::new(), vec![key]),
         };
-        let answer = self.admin(&OperatorCommand::ChangeCapabilities { set, unset });
+        let answer = self.operate(&OperatorCommand::ChangeCapabilities { set, unset });
         Box::pin(async move { answer.await.map(drop) })
     }
 

@@ -14,7 +14,7 @@ use crate::{
     },
     error::Error,
     supervision::{ChildExited, Returned, ReturnedBody},
-    system::SystemInner,
+    system::{ServicePhase, SystemInner},
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
@@ -178,31 +178,35 @@ impl Link {
                 self.lost(&gone, blocks.is_empty());
             }
             FromAgent::Lease { pause_at, .. } => self.run_until(pause_at),
-            FromAgent::DeadLettersWanted { wanted } => {
-                if let Some(system) = self.system() {
-                    system.letters.want(wanted);
-                }
-            }
-            FromAgent::DeadLetter(letter) => {
-                if let Some(system) = self.system() {
-                    system.letters.hear(&letter);
-                }
-            }
-            FromAgent::Host(host) => {
-                if let Some(system) = self.system() {
-                    system.hosts.known(*host);
-                }
-            }
-            FromAgent::HostGone { node } => {
-                if let Some(system) = self.system() {
-                    system.hosts.gone(node);
-                }
-            }
             FromAgent::PlacesLost { places, .. } => {
                 let places = BTreeSet::from_iter(places);
                 self.lost(&|at| places.contains(&at), true);
             }
             FromAgent::Refused { text } => self.break_off(&text),
+            other => {
+                if let Some(system) = self.system() {
+                    self.told_system(&system, other);
+                }
+            }
+        }
+    }
+
+    fn told_system(&self, system: &SystemInner, message: FromAgent) {
+        match message {
+            FromAgent::DeadLettersWanted { wanted } => system.letters.want(wanted),
+            FromAgent::DeadLetter(letter) => system.letters.hear(&letter),
+            FromAgent::Host(host) => system.hosts.known(*host),
+            FromAgent::HostGone { node } => system.hosts.gone(node),
+            FromAgent::Describe { request } => {
+                let samples = system.kinds().into_iter().flat_map(|kind| kind.samples()).collect();
+                self.say(&ToAgent::Described { request, samples });
+            }
+            FromAgent::Compare { request, samples } => {
+                let unfit = samples.iter().find_map(|sample| system.kind(&sample.type_name)?.unfit(sample));
+                self.say(&ToAgent::Compared { request, unfit });
+            }
+            FromAgent::Serve => _ = system.service.send_replace(ServicePhase::Serving),
+            FromAgent::Retire => _ = system.service.send_replace(ServicePhase::Retired),
             other => tracing::debug!(?other, "the agent says something that this version has no use for"),
         }
     }

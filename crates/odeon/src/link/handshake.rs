@@ -21,6 +21,8 @@ pub(crate) struct Admitted {
     pub(crate) is_wide: bool,
     /// The agent knows of durable actors, shapes and moves.
     pub(crate) keeps_states: bool,
+    /// See [`flags::STAGED`].
+    pub(crate) is_staged: bool,
 }
 
 /// A `Hello` without types and listeners.
@@ -67,7 +69,7 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello) -> Result<Admit
     match control::decode::<FromAgent>(&frame.body()).map_err(|error| wrong(error.to_string()))? {
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
-            Ok(Admitted { welcome, listeners, is_wide, keeps_states })
+            Ok(Admitted { welcome, listeners, is_wide, keeps_states, is_staged: frame.header.has(flags::STAGED) })
         }
         FromAgent::Welcome(welcome) => {
             Err(wrong(format!("{} listeners named, {} passed", welcome.listeners.len(), listeners.len())))

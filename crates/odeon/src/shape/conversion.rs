@@ -51,6 +51,24 @@ impl Conversion {
         Self::between(written, own)
     }
 
+    /// Fails if the writer has a variant that the reader has not.
+    pub(crate) fn check_variants(&self) -> Result<(), String> {
+        match self {
+            Self::Same | Self::Number(_) | Self::Skip(_) => Ok(()),
+            Self::IntoOption(inner) | Self::OutOfOption(inner) | Self::Option(inner) => inner.check_variants(),
+            Self::List(inner) | Self::Array(_, inner) | Self::Leading(inner) => inner.check_variants(),
+            Self::Map(entry) => entry.0.check_variants().and(entry.1.check_variants()),
+            Self::Tuple(items) => items.iter().try_for_each(Self::check_variants),
+            Self::Struct(steps) => steps.iter().try_for_each(|step| match step {
+                FieldStep::Read { name, conversion, .. } => {
+                    conversion.check_variants().map_err(|why| format!("field `{name}`: {why}"))
+                }
+                _ => Ok(()),
+            }),
+            Self::Enum(variants) => variants.iter().try_for_each(|variant| variant.as_ref()?.1.check_variants()),
+        }
+    }
+
     /// For a value that others may follow.
     pub(crate) fn between(written: &Shape, own: &Shape) -> Result<Self, String> {
         let inner = |written, own| Self::between(written, own).map(Box::new);

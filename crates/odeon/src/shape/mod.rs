@@ -122,7 +122,16 @@ impl ShapeWriter {
         NamedShape { fingerprint: T::FINGERPRINT, shape: Self::of::<T>() }
     }
 
-    fn written<T: Schema>() -> Self {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    /// Nothing if it is too deep.
+    pub(crate) fn into_shape(self) -> Option<Shape> {
+        ShapeBytes { defaults: self.defaults, ..ShapeBytes::new(&self.bytes) }.shape(0)
+    }
+
+    pub(crate) fn written<T: Schema>() -> Self {
         let mut shape = Self::default();
         T::shape(&mut shape);
         if shape.is_full() {
@@ -314,8 +323,7 @@ impl fmt::Display for Shape {
 impl Shape {
     /// The shape of one of this program's types, with the defaults of its fields.
     pub(crate) fn of<T: Schema>() -> Self {
-        let ShapeWriter { bytes, defaults } = ShapeWriter::written::<T>();
-        ShapeBytes { defaults, ..ShapeBytes::new(&bytes) }.shape(0).unwrap_or(Self::Opaque(T::FINGERPRINT))
+        ShapeWriter::written::<T>().into_shape().unwrap_or(Self::Opaque(T::FINGERPRINT))
     }
 
     /// Nothing if it is none.

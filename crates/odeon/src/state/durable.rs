@@ -140,8 +140,27 @@ impl<A> fmt::Debug for Durable<A> {
 }
 
 /// A [`Durable`], whatever its actor.
-pub(crate) trait AnyDurable: Any + Send + Sync {}
-impl<A: 'static> AnyDurable for Durable<A> {}
+pub(crate) trait AnyDurable: Any + Send + Sync {
+    /// A saved state without values.
+    fn sample(&self) -> Vec<u8>;
+    /// Whether states of that one's shape can be read.
+    fn check(&self, saved: &[u8]) -> Result<(), String>;
+}
+
+impl<A: 'static> AnyDurable for Durable<A> {
+    fn sample(&self) -> Vec<u8> {
+        let own = self.access.layout();
+        own.write(&own.blanks(), &[])
+    }
+
+    fn check(&self, saved: &[u8]) -> Result<(), String> {
+        let (saved, own) = (fields::read(saved).map_err(|error| error.text())?, self.access.layout());
+        if self.upgrades.iter().any(|old| old.layout.check(&saved, &[]).is_ok()) {
+            return Ok(());
+        }
+        own.check(&saved, &own.blanks())
+    }
+}
 
 trait StateAccess<A>: Send + Sync {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;

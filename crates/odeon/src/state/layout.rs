@@ -61,6 +61,16 @@ impl StateLayout {
         conversion.read(&bytes).map_err(|why| why.to_string())
     }
 
+    /// An empty value for each field.
+    pub(super) fn blanks(&self) -> Vec<Vec<u8>> {
+        vec![Vec::new(); self.fields.len()]
+    }
+
+    /// Whether [`join`](Self::join) can read fields of these shapes.
+    pub(super) fn check(&self, saved: &[SavedField], begun: &[Vec<u8>]) -> Result<(), String> {
+        self.joined(saved, begun)?.0.check_variants()
+    }
+
     fn joined(&self, saved: &[SavedField], begun: &[Vec<u8>]) -> Result<(Conversion, Vec<u8>), String> {
         let find = |name: &str| saved.iter().find(|field| field.name == name);
         let shape_of = |field: &SavedField| Shape::read(&field.shape).ok_or("a shape in it is damaged");
@@ -68,7 +78,7 @@ impl StateLayout {
             let whole = find("").ok_or_else(|| format!("it was written as a struct and is {} here", self.shape))?;
             return Ok((Conversion::of_whole(&shape_of(whole)?, &self.shape)?, whole.value.clone()));
         };
-        if let Some(whole) = find("").filter(|whole| !whole.value.is_empty()) {
+        if let Some(whole) = find("").filter(|whole| !shape_of(whole).is_ok_and(|shape| shape.fields().is_some())) {
             return Err(format!("it was written as {} and is a struct here", shape_of(whole)?));
         }
         let (mut steps, mut bytes) = (Vec::new(), Vec::new());

@@ -100,6 +100,7 @@ pub(crate) struct SystemInner {
     pub(crate) capabilities: RwLock<BTreeMap<String, Value>>,
     pub(crate) listeners: Mutex<HashMap<String, TcpListener>>,
     pub(crate) stopping: watch::Sender<bool>,
+    pub(crate) service: watch::Sender<ServicePhase>,
     pub(crate) returns: Returns,
     pub(crate) letters: LetterListeners,
     pub(crate) hosts: SeenHosts,
@@ -120,6 +121,16 @@ pub(crate) struct SystemInner {
     has_rejoined: AtomicBool,
     /// Only types that were listed before may be started by their names, as under an agent.
     pub(crate) types_are_listed: AtomicBool,
+}
+
+/// Whether what a worker serves beside its actors is to run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServicePhase {
+    /// Not yet: the worker is a new version that is being checked.
+    Staged,
+    Serving,
+    /// No more: another version serves, or the worker is about to stop. Its actors go on.
+    Retired,
 }
 
 /// Numbers for new actors.
@@ -194,6 +205,7 @@ impl SystemInner {
             capabilities: RwLock::default(),
             listeners: Mutex::default(),
             stopping: watch::Sender::new(false),
+            service: watch::Sender::new(ServicePhase::Serving),
             returns: Returns::default(),
             letters: LetterListeners::default(),
             hosts: SeenHosts::default(),
@@ -264,6 +276,13 @@ impl SystemInner {
     /// The fingerprint of a type that a known actor type replies; else 0.
     pub(crate) fn reply_fingerprint(&self, reply: TypeId) -> u64 {
         self.replied.read().get(&reply).copied().unwrap_or(0)
+    }
+
+    /// All that are known, by name.
+    pub(crate) fn kinds(&self) -> Vec<&'static ActorType> {
+        let mut kinds: Vec<_> = self.types.read().values().copied().collect();
+        kinds.sort_by_key(|kind| kind.name);
+        kinds
     }
 
     /// The actor type of that name.

@@ -1,14 +1,16 @@
 //! A program's way to its actors: alone in its process, or as part of a convention.
 
 mod creation;
+mod deploy;
 mod hosts;
 mod inner;
 mod letters;
 mod returns;
 
 pub use creation::{Create, Creation};
+pub use deploy::{Deploy, Deployed, Rollout};
 pub use hosts::{Host, HostChange, Hosts};
-pub(crate) use inner::{SystemConfig, SystemInner, own_serial};
+pub(crate) use inner::{ServicePhase, SystemConfig, SystemInner, own_serial};
 pub use letters::DeadLetters;
 pub use returns::ReturnedMessages;
 
@@ -190,11 +192,15 @@ impl System {
     }
 
     /// Ready when the system begins to stop; for `with_graceful_shutdown`.
+    /// In a deployed worker it is ready as well once another version serves in its place.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut stopping = self.inner.stopping.subscribe();
+        let (mut stopping, mut service) = (self.inner.stopping.subscribe(), self.inner.service.subscribe());
         async move {
             // An error means that the system is gone, which is even later.
-            let _ = stopping.wait_for(|stopping| *stopping).await;
+            tokio::select! {
+                _ = stopping.wait_for(|stopping| *stopping) => {}
+                _ = service.wait_for(|phase| *phase == ServicePhase::Retired) => {}
+            }
         }
     }
 

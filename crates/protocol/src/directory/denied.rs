@@ -146,6 +146,9 @@ pub enum Denied {
     /// What a host has read of the states of durable actors is of another time.
     #[error("states are kept elsewhere by now: this host reads them again if it is to keep them")]
     StatesMoved,
+    /// Two at once.
+    #[error("another version of {0} is being deployed: wait for it, see `odeon deployments`")]
+    RollingOut(String),
 }
 
 /// A host whose agent is of too low a feature level.
@@ -178,6 +181,7 @@ impl Denied {
             Self::BootOver { .. } | Self::LeaseOver { .. } | Self::TooLate | Self::StatesMoved => Reason::Fenced,
             Self::TooBig { .. } => Reason::TooBig,
             Self::TooMany { .. } => Reason::Full,
+            Self::RollingOut(_) => Reason::Taken,
             Self::NoActors(_) => Reason::NoHost,
             Self::OnlyVoter(_) => Reason::NoQuorum,
             _ => Reason::Protocol,

@@ -114,6 +114,8 @@ pub mod flags {
     pub const WIDE: u16 = 1 << 7;
     /// Of a greeting and of the agent's answer: whoever says it knows of durable actors, shapes and moves.
     pub const KEEPS_STATES: u16 = 1 << 8;
+    /// Of the agent's answer to a greeting: the worker is a new version that is being checked, and serves nobody yet.
+    pub const STAGED: u16 = 1 << 9;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

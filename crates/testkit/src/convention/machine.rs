@@ -46,6 +46,8 @@ pub(super) struct SimulatedHost {
     /// Its agent was asked to stop.
     pub(super) stops: bool,
     pub(super) programs: Programs,
+    /// Its durable actors come by a deployment.
+    pub(super) deploys: bool,
     data: PathBuf,
     /// How often it has lost its disk; each time it got another key.
     wiped: u64,
@@ -99,6 +101,7 @@ impl SimulatedHost {
             workers_stand: false,
             stops: false,
             programs: Programs::default(),
+            deploys: false,
             data,
             wiped: 0,
             monotonic: Time::ZERO + Duration::from_secs(1000 * number),
@@ -151,7 +154,7 @@ impl SimulatedHost {
         };
         let origin = (runtime.block_on(async { Instant::now() }), self.monotonic);
         self.keep_time(origin);
-        let spawn = programs::spawn(&self.programs);
+        let spawn = programs::spawn(&self.programs, self.deploys);
         let agent = Arc::new(runtime.block_on(Agent::start_simulated(config, simulated, spawn))?);
         // Where a file would be: without it a voter does not start again.
         std::fs::write(self.data.join("directory.redb"), "is on the simulated disk").expect("an own directory");

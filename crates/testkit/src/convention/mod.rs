@@ -174,6 +174,14 @@ pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::durable_actors)
 }
 
+/// Durable actors on three hosts get new versions; in some phase of the last rollout a worker, an agent or the leader is killed.
+///
+/// # Errors
+/// What does not hold.
+pub fn deployments(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::deployments)
+}
+
 /// Runs one seed with so many hosts, of which not all vote.
 ///
 /// # Errors

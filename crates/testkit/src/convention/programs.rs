@@ -47,6 +47,8 @@ pub(super) type Programs = Arc<Mutex<Vec<WorkerProgram>>>;
 #[derive(Debug)]
 pub(super) struct WorkerProgram {
     pub(super) pid: u32,
+    /// The arguments of its version, if it is deployed.
+    pub(super) args: Vec<String>,
     process: Arc<SimulatedWorker>,
     pipe: Arc<ProgramPipe>,
     users: Arc<Mutex<Vec<ActorRef<User>>>>,
@@ -71,14 +73,21 @@ struct ProgramPipe {
     stopped: AtomicBool,
 }
 
-/// Starts processes among these.
-pub(super) fn spawn(programs: &Programs) -> SpawnSimulated {
+/// Starts processes among these. One with arguments is deployed, and has the durable actors; else the agent's own one has them.
+pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
     let programs = programs.clone();
-    SpawnSimulated(Arc::new(move |_| {
+    SpawnSimulated(Arc::new(move |command| {
+        let mut worker = odeon::Worker::new();
+        if command.args.is_empty() {
+            worker = worker.register::<Bearer>().register::<Member>().register::<User>().register::<Child>();
+        }
+        if command.args.is_empty() != deploys {
+            worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
+        }
         let (socket, theirs) = Socket::memory();
         let (kill, (ended, end), pid) = (CancellationToken::new(), watch::channel(None), stage::number() as u32);
         let killed = kill.clone();
-        tokio::spawn(join(programs.clone(), theirs, (pid, kill.clone(), ended)));
+        tokio::spawn(join(programs.clone(), theirs, (worker, command.args.clone()), (pid, kill.clone(), ended)));
         SimulatedProcess { pid, socket, kill: killed, ended: end }
     }))
 }
@@ -86,10 +95,9 @@ pub(super) fn spawn(programs: &Programs) -> SpawnSimulated {
 async fn join(
     programs: Programs,
     mut socket: Socket,
+    (worker, args): (odeon::Worker, Vec<String>),
     (pid, kill, ended): (u32, CancellationToken, watch::Sender<Option<ExitCause>>),
 ) {
-    let worker = odeon::Worker::new().register::<Bearer>().register::<Member>().register::<User>().register::<Child>();
-    let worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
     let joining = async {
         sleep(START).await;
         SimulatedWorker::join(&mut socket, worker, Handle::current()).await
@@ -105,7 +113,9 @@ async fn join(
     let mut tasks = JoinSet::new();
     tasks.spawn(read(reader, pipe.clone()));
     tasks.spawn(write(writer, pipe.clone()));
-    tasks.spawn(create_users(process.clone(), users.clone()));
+    if args.is_empty() {
+        tasks.spawn(create_users(process.clone(), users.clone()));
+    }
     let (stopping, told) = (process.clone(), pipe.clone());
     tasks.spawn(async move {
         stopping.stop_when_told().await;
@@ -113,6 +123,7 @@ async fn join(
     });
     programs.lock().push(WorkerProgram {
         pid,
+        args,
         process,
         pipe,
         users,
@@ -123,6 +134,8 @@ async fn join(
         beside: Duration::ZERO,
         by_fault: false,
     });
+    // The agent's own one first.
+    programs.lock().sort_by_key(|program| !program.args.is_empty());
 }
 
 async fn read(mut reader: SocketReader, pipe: Arc<ProgramPipe>) {

@@ -2,6 +2,7 @@
 
 mod admission;
 mod breaking;
+mod deploying;
 mod disks;
 mod durable;
 mod ends;

@@ -19,13 +19,14 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { hello, keeps_states }: ProcessHello,
+        ProcessHello { mut hello, keeps_states }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
         }
         let (block, placed_block) = (self.new_block(), self.new_block());
         let (mut listeners, mut descriptors, mut dedicated) = (Vec::new(), Vec::new(), false);
+        let mut is_staged = false;
         match (hello.role, greeting) {
             (Role::Worker, ProcessGreeting::Worker { unit, .. }) => {
                 // Of a process that has ended nobody would be told again.
@@ -38,7 +39,9 @@ impl Controller {
                 Types::check(&hello.types)?;
                 dedicated = self.units.get(&unit).is_some_and(|unit| unit.dedicated);
                 if !dedicated {
-                    descriptors = self.listeners.take(unit, &hello.listeners)?;
+                    let deployed = self.admit_deployed(unit, &mut hello, keeps_states)?;
+                    is_staged = self.units.get(&unit).is_some_and(|unit| !unit.is_offered());
+                    descriptors = self.listeners.take(unit, &hello.listeners, &deployed)?;
                     listeners = hello.listeners.iter().map(|(name, _)| name.clone()).collect();
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
@@ -53,18 +56,7 @@ impl Controller {
             (Role::Worker, _) => {
                 return Err("workers are started by their agent: use `odeon run PATH` or --worker".to_owned());
             }
-            _ => {
-                if self.clients.len() >= CLIENTS_MAX {
-                    return Err(format!("this agent has {CLIENTS_MAX} clients, the limit: close some"));
-                }
-                let client = ClientProcess {
-                    name: hello.name.clone(),
-                    pid: hello.pid,
-                    said: Said::default(),
-                    has_children: false,
-                };
-                self.clients.insert(id, client);
-            }
+            _ => self.admit_client(id, &hello)?,
         }
         let welcome = Welcome {
             convention: self.parts.convention.id(),
@@ -78,7 +70,17 @@ impl Controller {
             capabilities: self.capabilities().clone().into_iter().collect(),
             dedicated,
         };
-        Ok(HelloAnswer { welcome: Box::new(welcome), name: hello.name, descriptors })
+        Ok(HelloAnswer { welcome: Box::new(welcome), name: hello.name, descriptors, is_staged })
+    }
+
+    fn admit_client(&mut self, id: WorkerId, hello: &odeon_protocol::control::Hello) -> Result<(), String> {
+        if self.clients.len() >= CLIENTS_MAX {
+            return Err(format!("this agent has {CLIENTS_MAX} clients, the limit: close some"));
+        }
+        let client =
+            ClientProcess { name: hello.name.clone(), pid: hello.pid, said: Said::default(), has_children: false };
+        self.clients.insert(id, client);
+        Ok(())
     }
 
     pub(in crate::controller) fn on_admitted(&mut self, id: WorkerId) {
@@ -98,8 +100,17 @@ impl Controller {
             self.capabilities_changed();
             return self.dedicated_ready(unit, id);
         }
-        let build = self.units.get(&unit).map_or_else(Build::default, |unit| unit.build);
-        self.types.add((id, build), &types);
+        if self.units.get(&unit).is_none_or(|unit| unit.is_offered()) {
+            self.offer_types(id);
+        }
+        self.look_after_deployments();
+    }
+
+    /// From now on the worker takes the new actors of its types.
+    pub(in crate::controller) fn offer_types(&mut self, id: WorkerId) {
+        let Some(worker) = self.workers.get(&id) else { return };
+        let build = self.units.get(&worker.unit).map_or_else(Build::default, |unit| unit.build);
+        self.types.add((id, build), &worker.types);
         self.say_outdated();
         self.capabilities_changed();
         self.report_registered();
@@ -112,7 +123,7 @@ impl Controller {
             let types = unit.worker.map(|worker| self.types.outdated(worker).join(", ")).unwrap_or_default();
             let why = (!types.is_empty()).then(|| format!("a newer build on this host starts new actors of: {types}"));
             if why != unit.outdated {
-                why.iter().for_each(|why| warn!(worker = unit.command.name(), pid = unit.pid, "{why}"));
+                why.iter().for_each(|why| warn!(worker = unit.launch.name.clone(), pid = unit.pid, "{why}"));
                 unit.outdated = why;
             }
         }

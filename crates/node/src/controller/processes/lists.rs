@@ -18,7 +18,7 @@ impl Controller {
             let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
             WorkerInfo {
                 worker: WorkerId(*id),
-                name: worker.map_or_else(|| unit.command.name(), |worker| worker.name.clone()),
+                name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
                 pid: unit.pid,
                 actors: worker.map_or(0, |worker| worker.actors),
                 types: worker

@@ -6,10 +6,7 @@ mod lists;
 mod loss;
 mod units;
 
-use crate::{
-    config::WorkerCommand,
-    workers::{Build, UnitOrder},
-};
+use crate::workers::{Build, UnitOrder, WorkerLaunch};
 pub(super) use counts::Messages;
 use counts::Said;
 use odeon_protocol::{
@@ -32,7 +29,9 @@ const LINK_WAIT: Duration = Duration::from_secs(2);
 /// A worker executable that is kept running.
 #[derive(Debug)]
 pub(super) struct WorkerUnit {
-    pub(super) command: WorkerCommand,
+    pub(super) launch: WorkerLaunch,
+    /// Set if it runs a version of a deployment, and not only one actor of it.
+    pub(super) deployed: Option<super::deployments::DeployedUnit>,
     pub(super) orders: mpsc::Sender<UnitOrder>,
     pub(super) worker: Option<WorkerId>,
     pub(super) pid: u32,
@@ -71,9 +70,15 @@ impl UnitState {
 }
 
 impl WorkerUnit {
+    /// Whether its worker takes the new actors of its types.
+    pub(super) fn is_offered(&self) -> bool {
+        !self.dedicated
+            && self.deployed.as_ref().is_none_or(|deployed| deployed.role == super::deployments::VersionRole::Offered)
+    }
+
     /// Whether a worker that runs the type will be registered again without anybody's doing.
     pub(super) fn brings(&self, type_name: &str) -> bool {
-        !self.dedicated && self.state != UnitState::Stopping && self.types.iter().any(|known| known == type_name)
+        self.is_offered() && self.state != UnitState::Stopping && self.types.iter().any(|known| known == type_name)
     }
 }
 

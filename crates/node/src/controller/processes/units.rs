@@ -2,23 +2,24 @@
 
 use super::{UnitState, WorkerUnit};
 use crate::{
-    config::WorkerCommand,
     controller::Controller,
-    workers::{self, Build, UnitOrder},
+    workers::{self, Build, UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::WorkerId;
 
 impl Controller {
     /// Starts a worker executable; `dedicated` to one actor, or for every actor of its types.
-    pub(in crate::controller) fn start_unit(&mut self, command: WorkerCommand, dedicated: bool) -> u32 {
+    pub(in crate::controller) fn start_unit(&mut self, launch: impl Into<WorkerLaunch>, dedicated: bool) -> u32 {
+        let launch = launch.into();
         // Of the numbers of processes: one that is taken for the other's is nobody's.
         let unit = self.parts.kit.next_id().0;
-        let orders = workers::start(&self.parts.kit, unit, command.clone());
+        let orders = workers::start(&self.parts.kit, unit, launch.clone());
         self.units.insert(
             unit,
             WorkerUnit {
-                command,
+                launch,
+                deployed: None,
                 orders,
                 worker: None,
                 pid: 0,
@@ -45,6 +46,9 @@ impl Controller {
 
     pub(in crate::controller) fn on_unit_waits(&mut self, unit: u32, why: Option<String>) {
         let Some(state) = self.units.get_mut(&unit) else { return };
+        if let (Some(deployed), Some(why)) = (&mut state.deployed, &why) {
+            deployed.fault.get_or_insert_with(|| why.clone());
+        }
         let did_not_start = state.state != UnitState::Running && why.is_some();
         (state.state, state.worker, state.why) = (UnitState::Waiting, None, why);
         if did_not_start {
@@ -66,6 +70,7 @@ impl Controller {
     pub(in crate::controller) fn on_unit_ended(&mut self, unit: u32) {
         self.listeners.release(unit);
         self.units.remove(&unit);
+        self.look_after_deployments();
         self.dedicated_failed(unit, "it was stopped");
         self.report_registered();
         self.on_name(NameEvent::WorkersChanged);
@@ -102,11 +107,12 @@ impl Controller {
 
     /// Says whether every configured worker runs, or what is waited for.
     pub(in crate::controller) fn report_registered(&self) {
-        let missing = self.units.values().find(|unit| !unit.dedicated && unit.state != UnitState::Running);
+        let missing = self.units.values().find(|unit| unit.is_offered() && unit.state != UnitState::Running);
         let waiting = missing.map(|unit| match &unit.why {
-            Some(why) => format!("worker {}: {why}", unit.command.path.display()),
-            None => format!("worker {}: it starts", unit.command.path.display()),
+            Some(why) => format!("worker {}: {why}", unit.launch.command.path.display()),
+            None => format!("worker {}: it starts", unit.launch.command.path.display()),
         });
+        let waiting = waiting.or_else(|| self.deployments.awaited.clone());
         self.parts.registered.send_if_modified(|state| {
             let changed = *state != waiting;
             state.clone_from(&waiting);

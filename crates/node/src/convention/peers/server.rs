@@ -22,6 +22,7 @@ use odeon_cluster::{
 use odeon_protocol::{
     Boot, NodeId, Reason,
     control::{Refusal, encode},
+    deployment::DeployStep,
     limits::{BATCH_MAX, LOG_BYTES},
     peer::{PeerReply, PeerRequest},
 };
@@ -376,6 +377,10 @@ async fn propose(shared: &ConventionCore, from: NodeId, address: SocketAddr, mut
 fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
     let is_in = proposer.is_some_and(|member| member.standing == Standing::In && member.role.is_host());
     match command {
+        // Who deploys runs code on the voters, which have the authority's key.
+        Command::Deploy { step: DeployStep::Begin(_) | DeployStep::Remove, .. } => {
+            is_in && proposer.is_some_and(|member| member.role == Role::Voter)
+        }
         Command::CreateToken { token, .. } => {
             is_in && (token.role != Role::Voter || proposer.is_some_and(|member| member.role == Role::Voter))
         }
@@ -396,7 +401,8 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::CreateToken { .. } => true,
         // Others only say that states are to be kept, or that what they keep is to be read again.
         Command::KeepStates { on, .. } => on.is_empty() || on.contains(&from),
-        Command::KeepStatesIn { .. } => true,
+        Command::Deploy { step: DeployStep::Checked(node, _) | DeployStep::Done(node), .. } => *node == from,
+        Command::Deploy { .. } | Command::KeepStatesIn { .. } => true,
         Command::StatesFilled { node, .. } => *node == from,
         #[cfg(feature = "next-level")]
         Command::Note { .. } => true,

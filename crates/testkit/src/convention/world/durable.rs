@@ -77,7 +77,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    fn put(&self, asker: usize, key: u64) {
+    pub(super) fn put(&self, asker: usize, key: u64) {
         let machine = &self.machines[asker];
         machine.within(|_| machine.programs.lock().first_mut().map(|program| program.put(key)));
     }

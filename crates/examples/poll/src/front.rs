@@ -1,0 +1,67 @@
+//! Serves HTTP, and makes way for the next version without failing a request.
+//!
+//! A server that closes a kept connection fails the request that is just being written to it. So this one first leaves new connections
+//! to its successor, which has the same socket, and tells its clients with each answer to close.
+
+use axum::{
+    Router,
+    http::{HeaderValue, header::CONNECTION},
+    middleware::map_response,
+    response::Response,
+    serve::Listener,
+};
+use odeon::System;
+use std::{
+    future::{pending, ready},
+    io,
+    net::SocketAddr,
+    time::Duration,
+};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    time::sleep,
+};
+
+/// A connection without a request for so long is taken for idle, and closed.
+const PARTING: Duration = Duration::from_millis(500);
+
+pub(crate) async fn serve(system: &System, socket: TcpListener, routes: Router) -> io::Result<()> {
+    let ((part, parts), stopping) = (watch::channel(false), system.stopping());
+    let listener = PartingListener { socket, parts: parts.clone() };
+    let routes = routes.layer(map_response(move |mut response: Response| {
+        if *parts.borrow() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        ready(response)
+    }));
+    let parted = async move {
+        stopping.await;
+        part.send_replace(true);
+        sleep(PARTING).await;
+    };
+    axum::serve(listener, routes).with_graceful_shutdown(parted).await
+}
+
+struct PartingListener {
+    socket: TcpListener,
+    parts: watch::Receiver<bool>,
+}
+
+impl Listener for PartingListener {
+    type Io = TcpStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
+        tokio::select! {
+            biased;
+            _ = self.parts.wait_for(|parts| *parts) => {}
+            accepted = Listener::accept(&mut self.socket) => return accepted,
+        }
+        pending().await
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+}

@@ -1,0 +1,26 @@
+//! `probe.updater`: a message says where new code is, and the whole convention runs it.
+
+use odeon::prelude::*;
+
+/// Answered with the version's number once all hosts run it.
+#[message(reply = u64)]
+#[derive(Debug)]
+pub struct NewCode {
+    /// The deployment.
+    pub name: String,
+    /// The executable, on the updater's host.
+    pub path: String,
+    /// Its arguments.
+    pub args: Vec<String>,
+}
+
+/// The actor.
+#[derive(Debug, Default)]
+pub struct Updater;
+
+#[actor("probe.updater", stateless)]
+impl Updater {
+    async fn update(&mut self, code: NewCode, ctx: &mut Context<Self>) -> odeon::Result<u64> {
+        Ok(ctx.system().deploy(code.name, code.path).args(code.args).await?.version)
+    }
+}

@@ -1,0 +1,38 @@
+//! Whether a file is a whole executable, and for which processor.
+
+use std::{fs::File, os::unix::fs::FileExt};
+
+/// `e_machine`, with Rust's word for it.
+const MACHINES: [(u64, &str); 7] = [
+    (3, "x86"),
+    (21, "powerpc64"),
+    (40, "arm"),
+    (62, "x86_64"),
+    (183, "aarch64"),
+    (243, "riscv64"),
+    (258, "loongarch64"),
+];
+
+/// The processor that a file of so many bytes is for, if it is a known one. An error says why it cannot run anywhere.
+pub(super) fn machine(file: &File, bytes: u64) -> Result<Option<&'static str>, String> {
+    let mut head = [0; 64];
+    file.read_at(&mut head, 0).map_err(|error| error.to_string())?;
+    if head.starts_with(b"#!") {
+        return Err(
+            "the file is a script, and what it starts would not reach other hosts: deploy the worker's executable"
+                .to_owned(),
+        );
+    }
+    if !head.starts_with(b"\x7fELF") {
+        return Err("the file is no Linux executable: deploy what `cargo build --release` makes on Linux".to_owned());
+    }
+    let number =
+        |at: usize, length: usize| head[at..at + length].iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte));
+    // Linkers put the table of sections last. Only 64-bit little-endian files are looked into.
+    let end =
+        if head[4..6] == [2, 1] { number(40, 8).saturating_add(number(58, 2) * number(60, 2)) } else { 0 }.max(64);
+    if bytes < end {
+        return Err(format!("the file is cut off, it has {bytes} of {end} bytes: build or copy it again"));
+    }
+    Ok(MACHINES.iter().find(|(known, _)| *known == number(18, 2)).map(|(_, name)| *name))
+}

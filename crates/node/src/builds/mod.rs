@@ -1,0 +1,176 @@
+//! The executables of deployments: `builds/HASH` in the data directory, uploaded by an operator or fetched from any host that has one.
+//!
+//! - **B-1.** A file has its name only once all of it is on disk, and is run only after its hash was checked in this start.
+
+mod elf;
+
+use crate::convention::{ConventionHandle, clock::random};
+use odeon_cluster::Liveness;
+use odeon_protocol::{
+    NodeId,
+    deployment::BuildId,
+    limits::{BUILD_BYTES_MAX, BUILD_CHUNK_BYTES},
+    peer::{PeerReply, PeerRequest},
+    state::{StateBytes, hex},
+};
+use std::{
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+/// For one chunk from another host.
+const CHUNK_WAIT: Duration = Duration::from_secs(5);
+/// A file that nobody needs stays for so long: it may be an upload, or about to be deployed.
+const KEPT_FOR: Duration = Duration::from_secs(120);
+
+/// See the module's head. Errors are one line: what, why, what to do.
+#[derive(Clone)]
+pub(crate) struct BuildStore {
+    folder: PathBuf,
+    /// A simulation has one thread, and no disk to wait for.
+    is_simulated: bool,
+}
+
+impl BuildStore {
+    pub(crate) fn new(data: &Path, is_simulated: bool) -> Self {
+        Self { folder: data.join("builds"), is_simulated }
+    }
+
+    pub(crate) fn path(&self, build: BuildId) -> PathBuf {
+        self.folder.join(hex(&build.hash))
+    }
+
+    fn part(&self, upload: u32) -> PathBuf {
+        self.folder.join(format!("{upload}.part"))
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let store = self.clone();
+        let done = match self.is_simulated {
+            true => work(&store),
+            false => tokio::task::spawn_blocking(move || work(&store)).await.unwrap_or_else(|error| Err(error.into())),
+        };
+        done.map_err(|error| match error.kind() {
+            io::ErrorKind::Other => error.to_string(),
+            io::ErrorKind::StorageFull => format!("{}: {error}: make room there", self.folder.display()),
+            _ => format!("{}: {error}", self.folder.display()),
+        })
+    }
+
+    /// Appends to an upload, or begins one; answers its number.
+    pub(crate) async fn append(&self, upload: Option<u32>, bytes: StateBytes) -> Result<u32, String> {
+        let number = upload.unwrap_or_else(|| random() as u32);
+        self.on_disk(move |store| {
+            fs::create_dir_all(&store.folder)?;
+            let mut file =
+                File::options().append(true).create_new(upload.is_none()).mode(0o700).open(store.part(number))?;
+            let written = match file.metadata()?.len() + bytes.0.len() as u64 > BUILD_BYTES_MAX {
+                true => Err(io::Error::other(format!("the file has more than {BUILD_BYTES_MAX} bytes: `strip` it"))),
+                false => file.write_all(&bytes.0),
+            };
+            // The directory's log needs the room.
+            written.map(|()| number).inspect_err(|_| drop(fs::remove_file(store.part(number))))
+        })
+        .await
+    }
+
+    /// Keeps a whole upload under its hash, if it is an executable.
+    pub(crate) async fn keep(&self, upload: u32) -> Result<BuildId, String> {
+        self.on_disk(move |store| {
+            let part = store.part(upload);
+            let (build, _) = examine(&part).inspect_err(|_| drop(fs::remove_file(&part)))?;
+            let sync = |path: &Path| if store.is_simulated { Ok(()) } else { File::open(path)?.sync_all() };
+            sync(&part)?;
+            fs::rename(part, store.path(build))?;
+            sync(&store.folder).map(|()| build)
+        })
+        .await
+    }
+
+    /// For another host.
+    pub(crate) async fn chunk(&self, build: BuildId, offset: u64) -> Option<StateBytes> {
+        let read = self.on_disk(move |store| {
+            let (mut file, mut chunk) = (File::open(store.path(build))?, Vec::with_capacity(BUILD_CHUNK_BYTES));
+            file.seek(SeekFrom::Start(offset))?;
+            file.take(BUILD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map(|_| chunk.into())
+        });
+        read.await.ok()
+    }
+
+    /// Sees to it that the build is here and whole, counting its bytes. Answers the processor that it is for, if that is known.
+    pub(crate) async fn fetch(
+        &self,
+        convention: &ConventionHandle,
+        build: BuildId,
+        fetched: &AtomicU64,
+    ) -> Result<Option<&'static str>, String> {
+        let mut hosts = convention.hosts();
+        hosts.retain(|host| host.node != convention.me() && host.liveness != Liveness::Down);
+        // Not all from the same one.
+        hosts.sort_by_cached_key(|_| random());
+        loop {
+            if let Ok((found, machine)) = self.on_disk(move |store| examine(&store.path(build))).await
+                && found == build
+            {
+                return Ok(machine);
+            }
+            let host =
+                hosts.pop().ok_or_else(|| format!("no host that is up has build {build}: deploy its file again"))?;
+            self.fetch_from(convention, host.node, build, fetched).await?;
+        }
+    }
+
+    /// Fails only where this host's disk does.
+    async fn fetch_from(
+        &self,
+        convention: &ConventionHandle,
+        host: NodeId,
+        build: BuildId,
+        fetched: &AtomicU64,
+    ) -> Result<(), String> {
+        let (mut upload, mut offset) = (None, 0);
+        while offset < build.bytes
+            && let Ok(PeerReply::Build(Some(chunk))) =
+                convention.call(host, PeerRequest::Build(build, offset), CHUNK_WAIT).await
+            && !chunk.0.is_empty()
+        {
+            offset += chunk.0.len() as u64;
+            upload = Some(self.append(upload, chunk).await?);
+            fetched.store(offset, Ordering::Relaxed);
+        }
+        match upload {
+            Some(upload) if offset == build.bytes => self.keep(upload).await.map(drop),
+            Some(upload) => self.on_disk(move |store| fs::remove_file(store.part(upload))).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Removes all but these.
+    pub(crate) async fn sweep(&self, needed: Vec<BuildId>) {
+        let swept = self.on_disk(move |store| {
+            for file in fs::read_dir(&store.folder)?.flatten() {
+                let is_old = file.metadata()?.modified()?.elapsed().is_ok_and(|age| age > KEPT_FOR);
+                if is_old && needed.iter().all(|build| store.path(*build) != file.path()) {
+                    fs::remove_file(file.path())?;
+                }
+            }
+            Ok(())
+        });
+        // There may be no folder; what stays is tried again.
+        drop(swept.await);
+    }
+}
+
+fn examine(path: &Path) -> io::Result<(BuildId, Option<&'static str>)> {
+    let file = File::open(path)?;
+    let bytes = file.metadata()?.len();
+    let machine = elf::machine(&file, bytes).map_err(io::Error::other)?;
+    Ok((BuildId { hash: blake3::Hasher::new().update_reader(file)?.finalize().into(), bytes }, machine))
+}

@@ -1,0 +1,142 @@
+//! Durable actors are asked while their worker is deployed anew: undisturbed, and with a process killed in some phase.
+
+use super::{AGREES, ConventionWorld};
+use crate::convention::{checks::Trouble, savers::SAVERS};
+use odeon_cluster::{capability::Map, directory::DeployDuty};
+use odeon_protocol::{
+    deployment::{DeployRequest, DeploymentRecord, RolloutStage},
+    operator::OperatorCommand,
+    state::hex,
+};
+use std::{sync::Arc, time::Duration};
+
+const NAME: &str = "savers";
+
+impl ConventionWorld {
+    pub(in crate::convention) fn deployments(&mut self) -> Result<(), String> {
+        self.quiet = true;
+        self.machines.iter_mut().for_each(|machine| machine.deploys = true);
+        self.form()?;
+        self.idle_for(300)?;
+        let (last, sync) = (2 + u64::from(self.random.chance(25)), Duration::from_millis(1 + self.random.below(20)));
+        self.machines.iter().for_each(|machine| machine.states.set_sync(sync));
+        for version in 1..last {
+            self.deploy(version);
+            self.put_until(if version == 1 { 0 } else { 40 }, |world| world.is_rolled_out(version))?;
+            if let Some(error) = &self.record(0).error {
+                return Err(format!("nothing is broken, and version {version} fails: {error}"));
+            }
+        }
+        self.deploy(last);
+        let (host, phase) = (self.random.below(3) as usize, self.random.below(4));
+        self.put_until(5, |world| world.phase(host, last) >= Some(phase))?;
+        let longest = self.random.one(&[30, 100, 600]).unwrap_or(1);
+        let until = self.now + Duration::from_millis(self.random.below(longest));
+        self.put_until(20, |world| world.now >= until)?;
+        self.checks.saved.trouble = Trouble::Crash(self.now);
+        self.kill_one(host, last)?;
+        self.put_until(2, |world| world.is_rolled_out(last))?;
+        self.until_agreed(AGREES)?;
+        self.until_savers_answer()
+    }
+
+    fn deploy(&mut self, version: u64) {
+        self.tell(format!("version {version} is deployed"));
+        let machine = &self.machines[self.random.below(3) as usize];
+        let Some(agent) = machine.process.as_ref().map(|process| process.agent.clone()) else { return };
+        let bytes = hex(&[&b"\x7fELF"[..], &[0; 60], &version.to_le_bytes()].concat());
+        let deployed = async move {
+            let taken = agent.operate(OperatorCommand::Upload { upload: None, bytes }).await?;
+            let (upload, args) =
+                (taken["upload"].as_u64().map(|upload| upload as u32), Some(vec![version.to_string()]));
+            agent
+                .operate(OperatorCommand::Deploy(
+                    DeployRequest { name: NAME.into(), upload, args, ..DeployRequest::default() }.into(),
+                ))
+                .await
+        };
+        machine.within(|_| tokio::spawn(deployed));
+    }
+
+    /// The old worker, the new one, the agent, or the leader.
+    fn kill_one(&mut self, host: usize, version: u64) -> Result<(), String> {
+        let leader = self.machines.iter().position(|machine| Some(machine.name()) == self.leader).unwrap_or(host);
+        let victim = self.random.below(4);
+        self.tell(format!(
+            "{} is killed; h{} is concerned",
+            ["its agent", "the leader", "its old worker", "its new worker"][victim as usize],
+            host + 1
+        ));
+        if let Some(host) = [host, leader].get(victim as usize) {
+            self.kill(*host);
+            return self.start(*host, false);
+        }
+        self.machines[host]
+            .programs
+            .lock()
+            .iter_mut()
+            .filter(|program| program.args == [(version + victim - 3).to_string()])
+            .for_each(|program| program.kill());
+        Ok(())
+    }
+
+    /// In each step a durable actor is asked with that chance.
+    fn put_until(&mut self, percent: u64, is_over: impl Fn(&Self) -> bool) -> Result<(), String> {
+        let until = self.now + AGREES;
+        while !is_over(self) {
+            if self.now > until {
+                return Err(format!(
+                    "a deployment does not go on: {:?}; hosts run {:?}",
+                    self.record(0),
+                    [0, 1, 2].map(|host| self.versions(host))
+                ));
+            }
+            let (asker, key) =
+                (self.random.below(3) as usize, SAVERS.start + self.random.below(SAVERS.end - SAVERS.start));
+            // Not those that retire after each message: they would not keep up.
+            if self.random.chance(percent) && key % 3 != 2 {
+                self.put(asker, key);
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    fn record(&self, host: usize) -> Arc<DeploymentRecord> {
+        self.machines[host]
+            .within(|handle| handle.directory(|directory| directory.deployments().get(NAME).cloned()))
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    fn versions(&self, host: usize) -> Vec<String> {
+        self.machines[host]
+            .programs
+            .lock()
+            .iter()
+            .filter(|program| !program.is_killed())
+            .flat_map(|program| program.args.clone())
+            .collect()
+    }
+
+    /// It prepares, waits for its turn, steps over, is done.
+    fn phase(&self, host: usize, attempt: u64) -> Option<u64> {
+        let record = Some(self.record(host)).filter(|record| record.attempts == attempt)?;
+        let duty = DeployDuty::of(&record, self.machines[host].within(|handle| handle.me())?, &Map::new());
+        Some(match duty.stage {
+            Some(RolloutStage::Preparing) => 0,
+            Some(RolloutStage::Checked) => 1 + u64::from(duty.staged.is_none()),
+            _ => 3,
+        })
+    }
+
+    /// That rollout is over, and every host runs the current version and no other.
+    fn is_rolled_out(&self, attempt: u64) -> bool {
+        (0..3).all(|host| {
+            let record = self.record(host);
+            record.attempts == attempt
+                && record.rollout.is_none()
+                && record.current.as_ref().is_some_and(|current| current.settings.args == self.versions(host))
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! The figures of `docs/benchmarks.md` on states and deployments. Nothing is asked of them but a ledger that is right.
+#![expect(clippy::print_stdout, reason = "the figures are what they are for")]
+
+use crate::{
+    boards::{self, Game, worker},
+    deployments::{deploy, deployed, says},
+    harness::{Agent, Convention, status_of, wait_for},
+};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// How long each row is measured.
+const SPAN: Duration = Duration::from_secs(3);
+
+fn memory(convention: &Convention, when: &str) {
+    let mib = |pid, field| status_of(pid, field).unwrap_or(0) >> 10;
+    for agent in &convention.agents[..3] {
+        let workers: u64 = agent.children().into_iter().map(|pid| mib(pid, "VmRSS:")).sum();
+        println!(
+            "{when}: agent {} MiB (at most {}), workers {workers} MiB",
+            mib(agent.pid(), "VmRSS:"),
+            mib(agent.pid(), "VmHWM:")
+        );
+    }
+}
+
+/// The median of first asks to such names, by the command line and without the time of a second ask.
+fn first_ask(convention: &Convention, prefix: &str) -> Duration {
+    let ask = |key: u32| {
+        let began = Instant::now();
+        boards::host(convention).ask(&format!("{prefix}{key}"), "Show", "");
+        began.elapsed()
+    };
+    let mut times: Vec<_> = (0..21).map(|key| ask(key).saturating_sub(ask(key))).collect();
+    times.sort_unstable();
+    times[10]
+}
+
+/// Gives so many boards a state of 1 KiB.
+fn fill(convention: &Convention, prefix: &str, boards: u64, rest: bool) {
+    let game = Game::of(convention, &json!({ "prefix": prefix, "boards": boards, "at_once": 500, "bytes": 1000 }));
+    for part in (0..=boards).step_by(10_000) {
+        wait_for("a score for each", || (game.ask(convention, "Progress", "{}").as_u64() >= Some(part)).then_some(()));
+    }
+    let played = game.ask(convention, "Finish", &json!({ "rest": rest }).to_string());
+    assert!(played["failed"] == 0 && played["lost"] == 0, "{played}");
+}
+
+/// With `ODEON_STATE` set, of that database.
+#[test]
+#[ignore = "a measurement"]
+fn asks_and_saves() {
+    let convention = boards::start(&["--worker", &worker(1)]);
+    for boards in [1, 100, 10_000] {
+        for kind in ["probe.board.plain/", "probe.board.lazy/", "probe.board/"] {
+            let game = Game::of(&convention, &json!({ "prefix": kind, "boards": boards, "at_once": 1, "bytes": 1000 }));
+            std::thread::park_timeout(SPAN);
+            game.finish_whole(&convention, &format!("{boards} of {kind}"));
+        }
+    }
+    println!("a grant: {:?}", first_ask(&convention, "probe.board.plain/idle"));
+    let game =
+        Game::of(&convention, &json!({ "prefix": "probe.board/", "boards": 10_000, "at_once": 1000, "bytes": 1000 }));
+    std::thread::park_timeout(SPAN * 2);
+    println!("a grant among saves: {:?}", first_ask(&convention, "probe.board.plain/busy"));
+    game.finish_whole(&convention, "saves");
+}
+
+#[test]
+#[ignore = "a measurement"]
+fn many_states_of_which_most_rest() {
+    let args = ["--worker", &worker(1)];
+    let mut convention = boards::start(&args);
+    (0..30).for_each(|part| fill(&convention, &format!("probe.board/{part}-"), 10_000, part < 29));
+    memory(&convention, "300,000 kept, 10,000 in memory");
+    println!("a resting one answers after {:?}", first_ask(&convention, "probe.board/3-"));
+    convention.agents[..3].iter_mut().for_each(Agent::kill);
+    let began = Instant::now();
+    convention.agents[..3].iter_mut().for_each(|agent| agent.again(&args));
+    convention.agents[..3].iter_mut().for_each(Agent::ready);
+    assert!(convention.agents[0].ask("probe.board/7-7", "Show", "").as_u64() > Some(0));
+    println!("a restart of all voters, until one answers: {:?}", began.elapsed());
+    memory(&convention, "restarted");
+}
+
+#[test]
+#[ignore = "a measurement"]
+fn many_actors_get_a_new_version() {
+    let convention = deployed();
+    fill(&convention, "probe.board/", 100_000, false);
+    let game = Game::of(
+        &convention,
+        &json!({ "prefix": "probe.board/", "boards": 100_000, "per_second": 500, "bytes": 1000 }),
+    );
+    memory(&convention, "before");
+    let began = Instant::now();
+    says(&deploy(&convention.agents[0], "-- board-v2"), true, "version 2 runs");
+    println!("deployed in {:?}", began.elapsed());
+    memory(&convention, "after");
+    game.finish_whole(&convention, "meanwhile");
+}
