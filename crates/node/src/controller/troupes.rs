@@ -23,6 +23,8 @@ use tracing::{info, warn};
 const RETIRE_AFTER: Duration = Duration::from_secs(3);
 /// After a member did not start, for so long none is added.
 const START_REST: Duration = Duration::from_secs(1);
+/// A creation waits so long at most for the members after the first.
+const IDLE_MEMBERS_WAIT: Duration = Duration::from_millis(500);
 /// How often agents that use a troupe of another host ask for its members.
 const REFRESH: Duration = Duration::from_secs(1);
 
@@ -90,7 +92,7 @@ impl Controller {
         self.is_here(place) && self.troupes.kept.contains_key(&place.serial)
     }
 
-    /// A troupe without a name: it is usable once its first member is placed.
+    /// A troupe without a name: it is usable once its first member is placed, and the other idle ones have had a moment.
     pub(super) fn create_troupe(&mut self, spec: Spec, reply: CreationReply) {
         let serial = self.troupes.next_id();
         let policy = self.policy_of(&spec);
@@ -104,7 +106,9 @@ impl Controller {
                 if first.is_err() {
                     controller.troupes.kept.remove(&serial);
                 }
-                reply(first.map(|()| Placement { placed, place: Direct::NONE, epoch: 0 }));
+                controller.add_idle_members(serial);
+                let created = first.map(|()| Placement { placed, place: Direct::NONE, epoch: 0 });
+                controller.once_grown(serial, Instant::now() + IDLE_MEMBERS_WAIT, Box::new(|| reply(created)));
             }),
         );
     }
@@ -129,7 +133,10 @@ impl Controller {
         self.grow(
             serial,
             Box::new(move |controller, first| match first {
-                Ok(()) => controller.on_name(NameEvent::Started { name, serial, epoch }),
+                Ok(()) => {
+                    controller.add_idle_members(serial);
+                    controller.on_name(NameEvent::Started { name, serial, epoch });
+                }
                 Err(why) => {
                     controller.troupes.kept.remove(&serial);
                     // Else it was stopped meanwhile, and the name may be another's.
@@ -161,6 +168,20 @@ impl Controller {
             info!(name = troupe.name.as_deref(), max = troupe.max, idle = troupe.idle, "a troupe has other sizes");
             self.publish_troupe(serial);
         }
+    }
+
+    /// A burst is shared among the members that there are: those that stay when idle are there from the beginning.
+    fn add_idle_members(&mut self, serial: Serial) {
+        for _ in 1..self.troupes.kept.get(&serial).map_or(0, |troupe| troupe.idle) {
+            self.grow(serial, Box::new(|_, _| {}));
+        }
+    }
+
+    fn once_grown(&self, serial: Serial, until: Instant, then: Box<dyn FnOnce() + Send>) {
+        if Instant::now() >= until || self.troupes.kept.get(&serial).is_none_or(|troupe| troupe.creating == 0) {
+            return then();
+        }
+        self.later(IDLE_MEMBERS_WAIT / 100, move |controller| controller.once_grown(serial, until, then));
     }
 
     /// Adds a member if there is room, then goes on.

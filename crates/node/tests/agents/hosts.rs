@@ -214,8 +214,8 @@ async fn members_of_a_troupe_stop_once_its_keepers_host_is_gone() {
     hosts[0].sees_type("t.troupe").await;
     create(&client, Spec { policy: Some(policy), ..spec("t.troupe", None) }).await.unwrap();
     // Its place is known before its worker has heard of it.
-    far.start(0).await;
-    assert_eq!(far.starts(), 1);
+    far.start(1).await;
+    assert_eq!(far.starts(), 2, "those that stay when idle are there from the beginning");
     let keeper = client.me().node;
     hosts[0].fall_silent().await;
     // There may be no leader for a moment.
