@@ -81,13 +81,13 @@ fn deployed_poll() -> Convention {
 
 const ARCHIVE: [&str; 2] = ["--capability", "archive=true"];
 
+fn front_of(agent: &Agent) -> String {
+    wait_for("a front", || Some(agent.json(&["workers"])[0]["listeners"]["poll"].as_str()?.to_owned()))
+}
+
 /// Begins an open-loop load on the fronts of these hosts, and waits until it runs.
 fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
-    let front = |agent: &Agent| {
-        let workers = agent.json(&["workers"]);
-        Some(workers[0]["listeners"]["poll"].as_str()?.to_owned())
-    };
-    let fronts: Vec<_> = agents.map(|agent| wait_for("a front", || front(agent))).collect();
+    let fronts: Vec<_> = agents.map(front_of).collect();
     let watched = || http(&fronts[0], "GET /analytics/load,%20watched%200", "");
     let (before, mut command) = (watched(), Command::new(executable("poll")));
     command
@@ -119,6 +119,12 @@ fn a_new_version_takes_the_fronts_over_without_a_failed_request() {
         let load = load(convention.agents.iter(), &format!("--rate {rate} --seconds 10 --no-retries"));
         says(&convention.agents[0].odeon(command), true, "names moved");
         assert_eq!(ledger(load), (0, 0));
+        // All polls get the same responses, and the hosts step over at different times.
+        let front = front_of(&convention.agents[0]);
+        let tally =
+            |poll| http(&front, &format!("GET /analytics/load%20{poll}"), "").1.replace(&format!("load {poll}"), "");
+        (1..100).for_each(|poll| assert_eq!(tally(poll), tally(0)));
+        assert!(tally(0).contains("total"));
     }
 }
 
