@@ -9,6 +9,7 @@ mod clocks;
 mod counters;
 mod deployments;
 mod doctor;
+mod examples;
 mod figures;
 #[expect(dead_code, reason = "the scenarios in namespaces use the rest")]
 mod harness;

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
-cargo package --workspace --exclude odeon-tests --exclude odeon-testkit --no-verify --allow-dirty --quiet --target-dir "$folder/made" 2>/dev/null
+cargo package --workspace --exclude odeon-tests --exclude odeon-testkit --exclude crawl --exclude flights --no-verify --allow-dirty --quiet --target-dir "$folder/made" 2>/dev/null
 # The versions that were tested; whoever installs gets newer ones.
 cp Cargo.lock "$folder"
 {

@@ -71,6 +71,8 @@ pub struct Worker {
     capabilities: Vec<(String, Value)>,
     /// Besides those, where there is no agent.
     alone: Vec<(String, Value)>,
+    /// Where states are kept there.
+    states_if_alone: Option<PathBuf>,
     serve: Option<ServeFn>,
     restless: Option<bool>,
 }
@@ -121,6 +123,18 @@ impl Worker {
         self
     }
 
+    /// Where there is no agent, keeps the states of durable actors in that folder, whatever `ODEON_DATA` says.
+    pub fn keep_states_if_alone(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.states_if_alone = Some(folder.into());
+        self
+    }
+
+    /// Whether an agent has started this program. It starts it again if it ends: a job that is done waits for [`System::stopping`].
+    #[must_use]
+    pub fn is_under_agent() -> bool {
+        std::env::var_os(ENVIRONMENT).is_some_and(|value| value == "3")
+    }
+
     /// Runs a function beside the actors, such as a web server. Its error ends the worker.
     pub fn serve<F, S>(mut self, serve: S) -> Self
     where
@@ -153,7 +167,7 @@ impl Worker {
     }
 
     fn run_here(self) -> Result {
-        let is_under_agent = std::env::var_os(ENVIRONMENT).is_some_and(|value| value == "3");
+        let is_under_agent = Self::is_under_agent();
         log::start(None, "info", if is_under_agent { log::Format::Prefixed } else { log::Format::Text });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let ended = match is_under_agent {
@@ -308,8 +322,8 @@ impl Worker {
         let listens = if bound.is_empty() { String::new() } else { format!(", {}", bound.join(", ")) };
         tracing::info!("runs alone, as no agent started it{listens}");
         let data = std::env::var_os(DATA).filter(|data| !data.is_empty());
-        if let Some(data) = &data {
-            system = system.keep_states_in(PathBuf::from(data).join("states"))?;
+        if let Some(folder) = self.states_if_alone.or(data.map(|data| PathBuf::from(data).join("states"))) {
+            system = system.keep_states_in(folder)?;
         } else if has_durable {
             tracing::info!("states last as long as this program: set {DATA} to a folder to keep them");
         }

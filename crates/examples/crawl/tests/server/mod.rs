@@ -1,0 +1,62 @@
+//! A site on loopback that counts its requests.
+
+use std::{
+    collections::BTreeMap,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
+
+pub(crate) struct TestSite {
+    pub(crate) url: String,
+    requests: Arc<Mutex<BTreeMap<String, usize>>>,
+}
+
+impl TestSite {
+    /// `answer` gets a path and which request for it this is, and gives all that follows `HTTP/1.0 `.
+    pub(crate) fn new(answer: impl Fn(&str, usize) -> String + Clone + Send + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let site =
+            Self { url: format!("http://{}", listener.local_addr().expect("an address")), requests: Arc::default() };
+        let requests = site.requests.clone();
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let (requests, answer) = (requests.clone(), answer.clone());
+                thread::spawn(move || {
+                    let head: Vec<_> = BufReader::new(&stream)
+                        .lines()
+                        .map_while(Result::ok)
+                        .take_while(|line| !line.is_empty())
+                        .collect();
+                    let path = head.first()?.split(' ').nth(1)?;
+                    let count =
+                        *requests.lock().ok()?.entry(path.to_owned()).and_modify(|count| *count += 1).or_insert(1);
+                    write!(stream, "HTTP/1.0 {}", answer(path, count)).ok()
+                });
+            }
+        });
+        site
+    }
+
+    /// So many pages from `/0` on, each with links to ten more, and that slow.
+    pub(crate) fn tree(pages: usize, slow: Duration) -> Self {
+        Self::new(move |path, _| {
+            let Ok(page) = path[1..].parse::<usize>() else { return "404 No\r\n\r\n".to_owned() };
+            thread::park_timeout(slow);
+            html((1..=10).map(|next| ((page * 10 + next) % pages).to_string()))
+        })
+    }
+
+    /// By path.
+    pub(crate) fn requests(&self) -> BTreeMap<String, usize> {
+        self.requests.lock().expect("no panic").clone()
+    }
+}
+
+pub(crate) fn html(links: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    links.into_iter().fold("200 OK\r\nContent-Type: text/html\r\n\r\n".to_owned(), |page, link| {
+        page + "<a href='" + link.as_ref() + "'>"
+    })
+}

@@ -1,0 +1,100 @@
+//! A stream of flights, collated by aircraft. Read `actors` first.
+
+mod actors;
+mod file;
+mod flight;
+mod http;
+#[cfg_attr(not(feature = "kafka"), path = "no_kafka.rs")]
+mod kafka;
+mod reader;
+
+use actors::{Aircraft, Fleet};
+use clap::{Parser, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use odeon::{Error, System};
+use reader::{ReadOn, Reader};
+use std::{process::ExitCode, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// A file that is collated within this is so before the first answer.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+/// Collates flights by aircraft, and answers over HTTP: /totals, /delayed, /aircraft/TAIL?day=2013-01-01.
+#[derive(Parser)]
+#[command(version)]
+struct Arguments {
+    /// Read this CSV file, or these lines of JSON, instead of the topic.
+    #[arg(long)]
+    file: Option<String>,
+    /// Where it answers.
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8090")]
+    http: String,
+    /// Kafka's.
+    #[arg(long, global = true, default_value = "127.0.0.1:9092")]
+    brokers: String,
+    /// Each of its events is a JSON object of a flight's columns.
+    #[arg(long, global = true, default_value = "flights")]
+    topic: String,
+    /// How a date such as 1/2/2013 is meant.
+    #[arg(long, global = true)]
+    dates: Option<flight::DateOrder>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Feeds the topic from a file.
+    Replay { file: String },
+    /// Runs librdkafka's mock of a broker, to try it with; prints its address.
+    MockBroker,
+}
+
+fn main() -> ExitCode {
+    let Err(error) = run(Arguments::parse()) else { return ExitCode::SUCCESS };
+    eprintln!("flights: {error}");
+    ExitCode::FAILURE
+}
+
+fn run(args: Arguments) -> odeon::Result {
+    match &args.command {
+        Some(Command::Replay { file }) => kafka::replay(&file::read(file, args.dates)?, &args.brokers, &args.topic),
+        Some(Command::MockBroker) => kafka::mock_broker(&args.topic),
+        None => {
+            let key = args
+                .file
+                .as_ref()
+                .map(|path| file::read(path, args.dates).map(|flights| reader::key(&flights)))
+                .transpose()?;
+            odeon::worker![Aircraft, Fleet, Reader]
+                .listen("flights", &args.http)
+                .serve(|system| serve(system, args, key))
+                .run()
+        }
+    }
+}
+
+async fn serve(system: System, args: Arguments, reader: Option<String>) -> odeon::Result {
+    let front = axum::serve(system.listener("flights")?, http::routes(system.clone()))
+        .with_graceful_shutdown(system.stopping());
+    if let Some((path, key)) = args.file.zip(reader) {
+        let reading = system.spawn(reader::to_the_end(system.named(key), ReadOn { path, dates: args.dates }));
+        drop(timeout(HEAD_START, reading).await);
+        return Ok(front.await?);
+    }
+    tokio::select! {
+        served = front => Ok(served?),
+        failed = kafka::consume(&system, &args.brokers, &args.topic, args.dates) => failed,
+    }
+}
+
+async fn before_repeating(error: Error) {
+    tracing::warn!("some events are collated once more: {error}");
+    sleep(Duration::from_millis(500)).await;
+}
+
+/// Shows nothing where standard error is no terminal.
+fn bar(events: usize) -> ProgressBar {
+    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} events, {per_sec}");
+    ProgressBar::new(events as u64).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+}

@@ -1,0 +1,20 @@
+//! What a build without the feature `kafka` says.
+
+use crate::flight::{DateOrder, Flight};
+use odeon::{Error, System};
+
+fn missing() -> odeon::Result {
+    Err(Error::other("this build has no Kafka: build it with `--features kafka`, or give --file"))
+}
+
+pub(crate) async fn consume(_: &System, _: &str, _: &str, _: Option<DateOrder>) -> odeon::Result {
+    missing()
+}
+
+pub(crate) fn replay(_: &[Flight], _: &str, _: &str) -> odeon::Result {
+    missing()
+}
+
+pub(crate) fn mock_broker(_: &str) -> odeon::Result {
+    missing()
+}

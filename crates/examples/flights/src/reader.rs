@@ -1,0 +1,58 @@
+//! A file as the source. One actor keeps the offset, as a broker would; every host urges it on, so that it outlives any of them.
+
+use crate::{
+    actors::{BATCH, WAIT, collate},
+    file,
+    flight::{DateOrder, Flight},
+};
+use odeon::prelude::*;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+/// Collates the next events. Answered with how many are done, and how many there are.
+#[message(reply = (usize, usize))]
+#[derive(Clone)]
+pub(crate) struct ReadOn {
+    pub(crate) path: String,
+    pub(crate) dates: Option<DateOrder>,
+}
+
+#[derive(Default)]
+pub(crate) struct Reader {
+    offset: usize,
+    flights: Vec<Flight>,
+}
+
+#[actor("flights.reader", durable = "always", state = offset, idle = "1m", blocking)]
+impl Reader {
+    async fn read_on(&mut self, source: ReadOn, ctx: &mut Context<Self>) -> odeon::Result<(usize, usize)> {
+        if self.flights.is_empty() {
+            self.flights = file::read(&source.path, source.dates)?;
+        }
+        if let Some(batch) = self.flights.get(self.offset..).and_then(|rest| rest.chunks(BATCH).next()) {
+            collate(&ctx.system(), batch).await?;
+            self.offset += batch.len();
+        }
+        Ok((self.offset, self.flights.len()))
+    }
+}
+
+/// Its key: another content is read from its beginning.
+pub(crate) fn key(flights: &[Flight]) -> String {
+    format!("{:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(flights))
+}
+
+pub(crate) async fn to_the_end(reader: ActorRef<Reader>, source: ReadOn) {
+    let bar = crate::bar(0);
+    loop {
+        match reader.ask(source.clone()).timeout(WAIT * 4).await {
+            Ok((done, all)) if done >= all => {
+                break tracing::info!("{all} events are collated after {:.1?}", bar.elapsed());
+            }
+            Ok((done, all)) => bar.update(|bar| {
+                bar.set_len(all as u64);
+                bar.set_pos(done as u64);
+            }),
+            Err(error) => crate::before_repeating(error).await,
+        }
+    }
+}
