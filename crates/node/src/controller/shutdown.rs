@@ -20,13 +20,15 @@ const LINGER: Duration = Duration::from_millis(300);
 /// How far it is.
 pub(super) struct Shutdown {
     began: Instant,
+    /// When names were last on their way.
+    moved: Option<Instant>,
     /// When the last worker had ended.
     emptied: Option<Instant>,
 }
 
 impl Controller {
     pub(super) fn begin_stop(&mut self) {
-        self.shutdown = Some(Shutdown { began: Instant::now(), emptied: None });
+        self.shutdown = Some(Shutdown { began: Instant::now(), moved: None, emptied: None });
         self.publish_facts();
         self.go_on_stopping();
     }
@@ -49,7 +51,12 @@ impl Controller {
             let serials: Vec<_> = movable.map(|(serial, _)| *serial).collect();
             self.plan_moves(serials, MovePlan { to: None, within: STOP_GRACE });
         }
-        self.moves.len() > 0
+        let Some(shutdown) = &mut self.shutdown else { return false };
+        if self.moves.len() > 0 {
+            shutdown.moved = Some(Instant::now());
+        }
+        // For a moment others still send to where they were, and the workers have to give that back.
+        shutdown.moved.is_some_and(|moved| moved.elapsed() < LINGER)
     }
 
     /// Whether the agent has stopped.
