@@ -28,7 +28,9 @@ pub(super) struct Shutdown {
 
 impl Controller {
     pub(super) fn begin_stop(&mut self) {
-        self.shutdown = Some(Shutdown { began: Instant::now(), moved: None, emptied: None });
+        // Until others know that it stops they place durable actors here, and send to those that have just left.
+        let is_sent_to = self.hosts().len() > 1 && self.workers.values().any(|worker| !worker.durable.is_empty());
+        self.shutdown = Some(Shutdown { began: Instant::now(), moved: is_sent_to.then(Instant::now), emptied: None });
         self.publish_facts();
         self.go_on_stopping();
     }
