@@ -84,7 +84,20 @@ async fn look_after(convention: &ConventionHandle, store: &StateStore, copies: &
     if !is_read {
         return false;
     }
-    // Only if the directory takes its word for this arrangement does the disk count from now on.
+    // A new copy marks its disk first: the directory's answer may be lost with the leader, and if most new copies then took themselves
+    // for wiped, none could be filled again. Only by a directory that knows this start: a wiped host replays older arrangements.
+    let boot = convention.boot();
+    let is_new = !copies.now.contains(&me)
+        && convention.directory(|directory| {
+            let known = directory.state_copies();
+            known.number == number
+                && !known.filled.contains(&me)
+                && directory.member(me).is_some_and(|own| own.boot == boot)
+        });
+    if is_new && !store.is_whole(number).await {
+        return false;
+    }
+    // Any other disk counts only if the directory takes its word for this arrangement.
     match convention.propose(Command::StatesFilled { node: me, number }).await {
         Ok(Answer::Done) => store.is_whole(number).await,
         Ok(_) | Err(_) => false,

@@ -11,6 +11,9 @@ const ASKS_LIVE: Duration = Duration::from_secs(50);
 /// A message may have rested with a holder whose host was away, and wait for its name after.
 const MESSAGES_LIVE: Duration = Duration::from_secs(100);
 
+/// They wait among the messages, one behind those of each flow.
+const FENCES: usize = 16;
+
 /// Between two looks.
 const LOOK_NANOS: u64 = 100_000_000;
 
@@ -36,7 +39,8 @@ impl Memory {
         }
         while self.asks.pop_front_if(|at| now.since(*at) > ASKS_LIVE).is_some() {}
         while self.messages.pop_front_if(|at| now.since(*at) > MESSAGES_LIVE).is_some() {}
-        let too_much = |kept: &KeptMessages| kept.asks > self.asks.len() || kept.held > self.messages.len();
+        let fences = self.messages.len().min(FENCES);
+        let too_much = |kept: &KeptMessages| kept.asks > self.asks.len() || kept.held > self.messages.len() + fences;
         match machines.iter().map(|machine| (machine, machine.kept())).find(|(_, kept)| too_much(kept)) {
             Some((machine, kept)) => {
                 let (asks, messages) = (self.asks.len(), self.messages.len());
