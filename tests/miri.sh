@@ -9,5 +9,5 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target/miri}
 # Tree borrows, since the queues that runners take from (crossbeam) go by these.
 export MIRIFLAGS="-Zmiri-disable-isolation -Zmiri-ignore-leaks -Zmiri-tree-borrows -Zmiri-permissive-provenance"
 for order in $(seq "${ORDERS:-4}"); do
-  MIRIFLAGS="$MIRIFLAGS -Zmiri-seed=$order" cargo +$toolchain miri test -p odeon --lib -- core::tests core::reply --test-threads 1
+  MIRIFLAGS="$MIRIFLAGS -Zmiri-seed=$order" cargo +$toolchain miri test -p odeon --lib -- core::tests core::reply core::spin core::cell --test-threads 1
 done

@@ -14,13 +14,13 @@ instructions() { # path, messages
 }
 
 failed=0 found=""
-for path in tell ask remote; do
+for path in tell ask remote remote-ask; do
   # The difference of two runs: what a process costs by itself is in both.
   few=$(instructions $path 2000) many=$(instructions $path 6000)
   each=$(((many - few) / 4000))
   found+="$path $each"$'\n'
   expected=$(sed -n "s/^$path //p" expected)
-  printf '%-8s %6d instructions a message, expected %s\n' "$path" "$each" "${expected:-nothing}"
+  printf '%-10s %6d instructions a message, expected %s\n' "$path" "$each" "${expected:-nothing}"
   if [ "${1:-}" != --write ] && [ "$each" -gt $((${expected:-0} * 105 / 100)) ]; then failed=1; fi
 done
 if [ "${1:-}" = --write ]; then printf '%s' "$found" >expected; fi

@@ -26,6 +26,7 @@
 use crate::{
     core::{AnyCell, Envelope, saves::SaveReceipt},
     error::{Error, Result},
+    system::SystemInner,
 };
 use odeon_protocol::{
     Address, Counts, DeadLetter, Direct, ExitCause, Reason, Serial,
@@ -39,9 +40,11 @@ use std::{path::Path, sync::Arc, task::Waker};
 pub(crate) use odeon_transport::BoxFuture;
 
 /// A message for somebody who is not, or not known to be, in this process.
-pub(crate) struct OutgoingMessage {
+pub(crate) struct OutgoingMessage<'a> {
+    /// The sender's.
+    pub(crate) system: &'a Arc<SystemInner>,
     /// For whom.
-    pub(crate) to: Address,
+    pub(crate) to: &'a Address,
     /// The message, with its origin and, for an ask, its reply handle.
     pub(crate) envelope: Envelope,
     /// It must not wait, as whoever forwards it does not: an ask always goes, a tell as far as there is room.
@@ -96,7 +99,7 @@ pub(crate) trait Outside: Send + Sync + 'static {
     fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
 
     /// Sends a message. Where there is no room and a waker is given, it is woken when there may be.
-    fn send(&self, message: OutgoingMessage, waker: Option<&Waker>) -> SendOutcome;
+    fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome;
 
     /// Places and starts an actor with a record.
     fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;

@@ -3,9 +3,9 @@
 use crate::{
     actor::{Actor, Handler},
     core::{
-        AnyCell, Envelope, MessageOrigin, ReplyHandle, cell, clock, current,
+        AnyCell, Envelope, MailboxEntry, MessageOrigin, ReplyHandle, cell, clock, current,
         envelope::{AskPath, TellPath},
-        reply::{self, AnySlot, SlotOf},
+        reply::{self, AnySlot, AskFacts, SlotOf},
         timers::{Alarm, Expire},
     },
     error::{Error, TellError},
@@ -18,7 +18,6 @@ use std::{
     fmt,
     future::{Future, IntoFuture},
     marker::PhantomData,
-    mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -38,6 +37,7 @@ pub struct Tell<'a, M: Message> {
 }
 
 /// A message that waits for room.
+#[derive(Default)]
 struct WaitingMessage {
     envelope: Option<Envelope>,
     room: WaitingPlace,
@@ -81,8 +81,22 @@ impl<'a, M: Message> Tell<'a, M> {
         Self { to, by, message: Some(message), waiting: None }
     }
 
+    /// Makes the message in its receiver's mailbox, if nothing stands in the way.
+    #[inline(always)]
+    fn push_made(&mut self) -> bool {
+        let Some((mut mailbox, sender)) = self.to.open_mailbox(self.by.table()) else { return false };
+        let vacant = mailbox.vacant();
+        let Some(message) = self.message.take() else { return false };
+        vacant.fill(MailboxEntry::Message(self.by.envelope(message, MessageOrigin::of(sender, false))));
+        mailbox.deliver();
+        true
+    }
+
     /// Sends at once or not at all.
     pub(crate) fn now(mut self) -> Result<(), TellError<M>> {
+        if self.push_made() {
+            return Ok(());
+        }
         let Some(message) = self.message.take() else { return Ok(()) };
         let envelope = self.by.envelope(message, origin(self.to));
         match self.to.push(envelope, false, None) {
@@ -91,6 +105,11 @@ impl<'a, M: Message> Tell<'a, M> {
             Err(SendRefusal::Refused(error, envelope)) => Err(given_back(error, envelope)),
         }
     }
+}
+
+#[inline(always)]
+fn take_unsent<M>(message: &mut Option<M>) -> M {
+    message.take().expect("a message is sent once")
 }
 
 fn origin(to: &RawRef) -> MessageOrigin {
@@ -113,39 +132,33 @@ impl<M: Message> Unpin for Tell<'_, M> {}
 impl<M: Message> Future for Tell<'_, M> {
     type Output = Result<(), TellError<M>>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = &mut *self;
-        if this.message.is_some() && current::spend() {
+        if self.message.is_some() && current::spend() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let (message, by) = (&mut this.message, &this.by);
-        let make = |origin| message.take().map(|message| by.envelope(message, origin));
-        if this.to.push_made(by.table(), make) {
-            return Poll::Ready(Ok(()));
-        }
-        if let Some(message) = this.message.take() {
-            let envelope = this.by.envelope(message, origin(this.to));
-            let mut key = None;
-            let kept = match this.to.push(envelope, false, Some((&mut key, cx.waker()))) {
-                Ok(()) => return Poll::Ready(Ok(())),
-                Err(kept) => kept,
-            };
-            let mut waiting = Box::new(WaitingMessage { envelope: None, room: WaitingPlace::default() });
-            waiting.room.key = key;
-            this.waiting = Some(waiting);
-            return this.keep(kept, cx);
-        }
-        let Some(waiting) = &mut this.waiting else { return Poll::Pending };
-        let Some(envelope) = waiting.envelope.take() else { return Poll::Pending };
-        match this.to.push(envelope, false, Some((&mut waiting.room.key, cx.waker()))) {
-            Ok(()) => Poll::Ready(Ok(())),
-            Err(kept) => this.keep(kept, cx),
-        }
+        if self.push_made() { Poll::Ready(Ok(())) } else { self.push(cx) }
     }
 }
 
 impl<M: Message> Tell<'_, M> {
+    /// Sends the message on any way, or has it wait for room.
+    #[inline(never)]
+    fn push(&mut self, cx: &Context<'_>) -> Poll<Result<(), TellError<M>>> {
+        let (envelope, mut key) = match (self.message.take(), &mut self.waiting) {
+            (Some(message), _) => (self.by.envelope(message, origin(self.to)), None),
+            (None, Some(waiting)) => match waiting.envelope.take() {
+                Some(envelope) => (envelope, waiting.room.key),
+                None => return Poll::Pending,
+            },
+            (None, None) => return Poll::Pending,
+        };
+        let Err(kept) = self.to.push(envelope, false, Some((&mut key, cx.waker()))) else { return Poll::Ready(Ok(())) };
+        self.waiting.get_or_insert_default().room.key = key;
+        self.keep(kept, cx)
+    }
+
     fn keep(&mut self, kept: SendRefusal, cx: &Context<'_>) -> Poll<Result<(), TellError<M>>> {
         let (envelope, cell) = match kept {
             SendRefusal::Full(envelope, cell) => (envelope, cell),
@@ -174,19 +187,19 @@ pub struct Ask<A, M: Message> {
     to: RawRef,
     by: AskPath<M>,
     timeout: Option<Duration>,
-    state: AskState<M>,
+    /// Until the first poll.
+    message: Option<M>,
+    /// From then on, until the ask is over.
+    slot: Option<Arc<SlotOf<M>>>,
+    /// While the message waits for room.
+    unsent: Option<Box<WaitingMessage>>,
     actor: PhantomData<fn(A)>,
 }
 
-enum AskState<M: Message> {
-    New(M),
-    Waiting { slot: Arc<SlotOf<M>>, envelope: Option<Envelope>, room: Option<Box<WaitingPlace>>, armed: bool },
-    Over,
-}
-
 impl<A, M: Message> Ask<A, M> {
+    #[inline]
     pub(crate) fn new(to: RawRef, message: M, by: AskPath<M>) -> Self {
-        Self { to, by, timeout: None, state: AskState::New(message), actor: PhantomData }
+        Self { to, by, timeout: None, message: Some(message), slot: None, unsent: None, actor: PhantomData }
     }
 
     /// Waits no longer than this; the time left of an ask that is being handled bounds it too.
@@ -195,26 +208,50 @@ impl<A, M: Message> Ask<A, M> {
         self
     }
 
-    /// Makes slot and envelope, or says that the ask would wait for itself.
-    fn begin(&mut self, message: M) -> Result<(), Error> {
-        let Some(system) = self.to.system() else {
-            return Err(Error::Unbound(format!("{} was decoded outside any system", self.to)));
-        };
+    /// Makes the slot and sends the message, or has it wait for room. Fails an ask that would wait for itself.
+    fn begin(&mut self, cx: &Context<'_>) -> Result<(), Box<Error>> {
+        let Some(system) = self.to.system() else { return Err(unbound(&self.to)) };
         let facts = current::ask_facts(system, self.timeout.map(clock::nanos), M::NAME);
-        if let Some(place) = self.to.place()
-            && facts.waiting().any(|waits| waits == place)
-        {
-            return Err(Error::Cycle(system.cycle(&facts, place)));
+        if self.to.waits_for(&facts) {
+            return Err(cycle(system, facts, &self.to));
         }
-        let slot = SlotOf::<M>::new(facts, system.restless());
-        let (by, mut unsent) = (&self.by, Some((message, ReplyHandle::new(slot.clone()))));
-        let make = |origin| unsent.take().map(|(message, handle)| by.envelope(message, handle, origin));
-        let sent = self.to.push_made(by.table(), make);
-        let origin = || current::origin(system, self.to.starts());
-        let envelope = unsent.filter(|_| !sent).map(|(message, handle)| by.envelope(message, handle, origin()));
-        self.state = AskState::Waiting { slot, envelope, room: None, armed: false };
+        let deadline = facts.deadline;
+        let slot = self.slot.insert(SlotOf::<M>::new(facts, system.restless(), cx.waker().clone()));
+        let handle = ReplyHandle::new(slot.clone());
+        if let Some((mut mailbox, sender)) = self.to.open_mailbox(self.by.table()) {
+            let (vacant, origin) = (mailbox.vacant(), MessageOrigin::of(sender, false));
+            vacant.fill(MailboxEntry::Message(self.by.envelope(take_unsent(&mut self.message), handle, origin)));
+            mailbox.deliver();
+        } else {
+            let envelope = self.by.envelope(take_unsent(&mut self.message), handle, origin(&self.to));
+            send_ask(&self.to, envelope, &mut self.unsent, cx)?;
+        }
+        system.timers.arm(deadline, slot.clone());
         Ok(())
     }
+
+    #[inline]
+    fn poll_reply(&mut self, cx: &Context<'_>) -> Poll<Result<M::Reply, Box<Error>>> {
+        if self.message.is_some() {
+            // The slot has the waker from the start.
+            self.begin(cx)?;
+            return Poll::Pending;
+        }
+        if let Some(envelope) = self.unsent.as_mut().and_then(|unsent| unsent.envelope.take()) {
+            send_ask(&self.to, envelope, &mut self.unsent, cx)?;
+        }
+        self.slot.as_ref().map_or(Poll::Pending, |slot| slot.poll(cx))
+    }
+}
+
+#[cold]
+fn unbound(to: &RawRef) -> Box<Error> {
+    Box::new(Error::Unbound(format!("{to} was decoded outside any system")))
+}
+
+#[cold]
+fn cycle(system: &SystemInner, facts: AskFacts, to: &RawRef) -> Box<Error> {
+    Box::new(Error::Cycle(system.cycle(&facts, to.place().unwrap_or(facts.asker))))
 }
 
 impl<A, M: Message> Unpin for Ask<A, M> {}
@@ -222,46 +259,43 @@ impl<A, M: Message> Unpin for Ask<A, M> {}
 impl<A, M: Message> Future for Ask<A, M> {
     type Output = Result<M::Reply, Error>;
 
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = &mut *self;
-        if matches!(this.state, AskState::New(_))
-            && let AskState::New(message) = mem::replace(&mut this.state, AskState::Over)
-            && let Err(error) = this.begin(message)
-        {
-            return Poll::Ready(Err(error));
-        }
-        let AskState::Waiting { slot, envelope, room, armed } = &mut this.state else { return Poll::Pending };
-        if let Some(unsent) = envelope.take() {
-            let mut key = room.as_mut().and_then(|room| room.key);
-            match this.to.push(unsent, false, Some((&mut key, cx.waker()))) {
-                Ok(()) => *room = None,
-                Err(SendRefusal::Full(unsent, cell)) => {
-                    let room = room.get_or_insert_default();
-                    room.key = key;
-                    if room.missed(this.to.system(), cell, cx) {
-                        disarm(unsent);
-                        return this.over(Err(Error::Full(this.to.to_string())));
-                    }
-                    *envelope = Some(unsent);
-                }
-                Err(SendRefusal::Refused(error, unsent)) => {
-                    disarm(unsent);
-                    return this.over(Err(error));
-                }
+        self.poll_reply(cx).map(|reply| match reply {
+            Ok(reply) => {
+                self.slot = None;
+                Ok(reply)
             }
-        }
-        match slot.poll(cx) {
-            Poll::Ready(result) => this.over(result),
-            Poll::Pending => {
-                if !mem::replace(armed, true)
-                    && let Some(system) = this.to.system()
-                {
-                    system.timers.arm(slot.facts().deadline, slot.clone());
-                }
-                Poll::Pending
+            Err(error) => Err(self.fail(*error)),
+        })
+    }
+}
+
+/// Sends an ask; where there is no room, it waits in `unsent`.
+fn send_ask(
+    to: &RawRef,
+    envelope: Envelope,
+    unsent: &mut Option<Box<WaitingMessage>>,
+    cx: &Context<'_>,
+) -> Result<(), Box<Error>> {
+    let mut key = unsent.as_ref().and_then(|unsent| unsent.room.key);
+    match to.push(envelope, false, Some((&mut key, cx.waker()))) {
+        Ok(()) => *unsent = None,
+        Err(SendRefusal::Full(envelope, cell)) => {
+            let unsent = unsent.get_or_insert_default();
+            unsent.room.key = key;
+            if unsent.room.missed(to.system(), cell, cx) {
+                disarm(envelope);
+                return Err(Box::new(Error::Full(to.to_string())));
             }
+            unsent.envelope = Some(envelope);
+        }
+        Err(SendRefusal::Refused(error, envelope)) => {
+            disarm(envelope);
+            return Err(Box::new(error));
         }
     }
+    Ok(())
 }
 
 /// Drops an envelope that was not sent without failing its slot: the asker answers itself.
@@ -272,22 +306,24 @@ fn disarm(mut envelope: Envelope) {
 }
 
 impl<A, M: Message> Ask<A, M> {
-    fn over(&mut self, result: Result<M::Reply, Error>) -> Poll<Result<M::Reply, Error>> {
-        let unsent = matches!(&self.state, AskState::Waiting { envelope: Some(_), .. });
-        self.state = AskState::Over;
-        Poll::Ready(match result {
+    #[cold]
+    fn fail(&mut self, error: Error) -> Error {
+        self.slot.take().inspect(|slot| slot.close());
+        self.message = None;
+        let was_sent = self.unsent.take().is_none();
+        match error {
             // The timer knows the message only; here it is known for whom it was, and whether it was sent.
-            Err(Error::Deadline { may_have_run, text }) if text.is_empty() => {
-                Err(reply::too_late(&self.to.address(), M::NAME, may_have_run && !unsent))
+            Error::Deadline { may_have_run, text } if text.is_empty() => {
+                reply::too_late(&self.to.address(), M::NAME, may_have_run && was_sent)
             }
             other => other,
-        })
+        }
     }
 }
 
 impl<A, M: Message> Drop for Ask<A, M> {
     fn drop(&mut self) {
-        if let AskState::Waiting { slot, .. } = &self.state {
+        if let Some(slot) = &self.slot {
             slot.close();
         }
     }

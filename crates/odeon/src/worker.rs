@@ -407,7 +407,7 @@ async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Resul
 /// Ends everything at once: what these actors were is the agent's to decide, and it is gone.
 async fn abandon(system: &System) {
     const PATIENCE: Duration = Duration::from_secs(1);
-    system.inner.stopping.send_replace(true);
+    system.inner.say_stopping();
     end_all(&system.inner, true);
     let emptied = async {
         while system.inner.registry.len() > 0 {

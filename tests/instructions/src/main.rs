@@ -86,10 +86,27 @@ fn carry(from: &SimulatedWorker, to: &SimulatedWorker) {
     to.take(std::iter::from_fn(|| splitter.next_frame().expect("whole frames")).collect());
 }
 
+/// An echo of one process, as the other knows it.
+fn remote_echo(sending: &SimulatedWorker, receiving: &SimulatedWorker) -> ActorRef<Echo> {
+    let address = serde_json::to_string(&create::<Echo>(receiving)).expect("an address is a text");
+    sending.system().bind(&serde_json::from_str::<ActorRef<Echo>>(&address).expect("as written"))
+}
+
+fn ask_remotely(sending: &SimulatedWorker, receiving: &SimulatedWorker, count: u64) {
+    let whom = remote_echo(sending, receiving);
+    for _ in 0..BURST {
+        create::<Asker>(sending).try_tell(AskOften { count: count / BURST, whom: whom.clone() }).expect("there is room");
+    }
+    while sending.run() > 0 {
+        carry(sending, receiving);
+        receiving.run();
+        carry(receiving, sending);
+    }
+    assert_eq!(sending.counts().settled, count);
+}
+
 fn tell_remotely(sending: &SimulatedWorker, receiving: &SimulatedWorker, count: u64) {
-    let whom = create::<Echo>(receiving);
-    let address = serde_json::to_string(&whom).expect("an address is a text");
-    let whom = sending.system().bind(&serde_json::from_str::<ActorRef<Echo>>(&address).expect("as written"));
+    let whom = remote_echo(sending, receiving);
     for _ in 0..count / BURST {
         for _ in 0..BURST {
             whom.try_tell(black_box(Item { words: [1; 8] })).expect("there is room");
@@ -115,6 +132,7 @@ fn main() {
             process.run();
         }
         "remote" => tell_remotely(&process, &self::process(3, &tokio), count),
-        other => panic!("there is no path {other}: tell, ask, remote"),
+        "remote-ask" => ask_remotely(&process, &self::process(3, &tokio), count),
+        other => panic!("there is no path {other}: tell, ask, remote, remote-ask"),
     }
 }

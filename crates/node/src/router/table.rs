@@ -157,6 +157,7 @@ impl RoutingTable {
     }
 
     /// Where the address is reached.
+    #[inline]
     pub(crate) fn route(&self, to: Direct) -> Route {
         if to.node != self.node {
             return match self.dead.get(&to.node) {

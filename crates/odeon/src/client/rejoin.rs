@@ -97,7 +97,7 @@ impl Rejoining {
 
 /// The agent's greeting, once there is an agent again; nothing if the system stops before.
 async fn again(system: &Weak<SystemInner>, path: &Path) -> Option<Greeted> {
-    let runs = || system.upgrade().is_some_and(|system| !*system.stopping.borrow());
+    let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
     let (mut pause, mut said) = (PAUSE, false);
     while runs() {
         match greet(AgentDial::Path(path.to_owned()), hello(Role::Client)).await {
@@ -123,7 +123,7 @@ macro_rules! by_the_link_of_now {
 impl Outside for Rejoining {
     by_the_link_of_now! {
         fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
-        fn send(&self, message: OutgoingMessage, waker: Option<&Waker>) -> SendOutcome;
+        fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome;
         fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;
         fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
         fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;

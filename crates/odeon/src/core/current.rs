@@ -33,6 +33,8 @@ struct RunningActor {
 const NOTHING: RunningActor = RunningActor { head: ptr::null(), handler: false, system: ptr::null() };
 /// Tells in a row before a sender lets others run.
 const BUDGET: u32 = 256;
+/// How many of them a creation counts for.
+const CHILD_COSTS: u32 = 12;
 
 thread_local! {
     static RUNNING: Cell<RunningActor> = const { Cell::new(NOTHING) };
@@ -53,6 +55,7 @@ impl Drop for CurrentGuard<'_> {
 }
 
 /// From now on the handlers of this actor run.
+#[inline]
 pub(crate) fn enter_handler(head: &Head) -> CurrentGuard<'_> {
     SPENT.set(0);
     let running = RunningActor { head, handler: true, system: &raw const head.system };
@@ -84,6 +87,7 @@ pub(crate) fn is_looking() -> bool {
     LOOKS.get()
 }
 
+#[inline]
 fn head<'a>() -> Option<&'a Head> {
     // SAFETY: T-1; callers in this module keep the reference for the length of one expression.
     unsafe { RUNNING.get().head.as_ref() }
@@ -96,6 +100,7 @@ pub(crate) fn system() -> Option<Arc<SystemInner>> {
 }
 
 /// The serial of the actor whose code runs, if it is of that system.
+#[inline]
 pub(crate) fn serial(system: &Arc<SystemInner>) -> Option<Serial> {
     head().filter(|head| Arc::ptr_eq(&head.system, system)).map(|head| head.serial)
 }
@@ -119,61 +124,57 @@ pub(crate) fn origin(system: &Arc<SystemInner>, starts: bool) -> MessageOrigin {
     MessageOrigin::of(serial(system), starts)
 }
 
-/// The sender of a message that is made now, to an actor without a name; nothing if the sender bears a global name, as its
-/// gate comes first.
-#[inline]
-pub(crate) fn nameless_origin(system: &Arc<SystemInner>) -> Option<MessageOrigin> {
-    match head() {
-        Some(head) if head.identity.is_some() => None,
-        Some(head) if Arc::ptr_eq(&head.system, system) => Some(MessageOrigin::of(Some(head.serial), false)),
-        _ => Some(MessageOrigin::NOBODY),
-    }
-}
-
 /// Whether that actor runs now and holds no global name.
 pub(crate) fn is_nameless(system: &Arc<SystemInner>, serial: Serial) -> bool {
     head().is_some_and(|head| head.serial == serial && head.identity.is_none() && Arc::ptr_eq(&head.system, system))
 }
 
 /// Who would wait for an ask that is made now, who waits for that one, and until when.
+#[inline(always)]
 pub(crate) fn ask_facts(system: &Arc<SystemInner>, span_nanos: Option<u64>, message: &'static str) -> AskFacts {
-    let now = clock::coarse();
-    let mut facts = AskFacts {
-        asker: Direct::NONE,
-        deadline: now.saturating_add(span_nanos.unwrap_or(ASK_WAIT_NANOS)),
-        chain: None,
-        message,
+    let deadline = clock::coarse().saturating_add(span_nanos.unwrap_or(ASK_WAIT_NANOS));
+    // A task of an actor waits by itself; the actor goes on.
+    let Some(head) = head().filter(|head| RUNNING.get().handler && Arc::ptr_eq(&head.system, system)) else {
+        return AskFacts { asker: Direct::NONE, deadline, chain: None, message };
     };
-    let running = RUNNING.get();
-    let Some(head) = head().filter(|head| Arc::ptr_eq(&head.system, system)) else { return facts };
-    if !running.handler {
-        // A task of an actor waits by itself; the actor goes on.
-        return facts;
-    }
-    facts.asker = head.place();
     // SAFETY: this is called from the handler that the runner of `head` polls.
-    if let Some(slot) = unsafe { head.current() }.reply.slot() {
-        let ours = slot.facts();
-        facts.deadline = facts.deadline.min(ours.deadline);
-        if !ours.asker.is_none() {
-            facts.chain = Some(Arc::new(Chain { place: ours.asker, up: ours.chain.clone() }));
-        }
-    } else {
-        // SAFETY: as above.
-        facts.chain = unsafe { head.awaits_start() };
-    }
-    facts
+    let (chain, own_deadline) = unsafe { waiting_for(head) };
+    AskFacts { asker: head.place(), deadline: deadline.min(own_deadline), chain, message }
+}
+
+/// Who waits for what that actor does now, and until when.
+///
+/// # Safety
+/// As [`Head::current`].
+unsafe fn waiting_for(head: &Head) -> (Option<Arc<Chain>>, u64) {
+    // SAFETY: as the caller says.
+    let Some(slot) = unsafe { head.current() }.reply.slot() else {
+        // SAFETY: as the caller says.
+        return (unsafe { head.awaits_start() }, clock::NEVER);
+    };
+    let ask = slot.facts();
+    (ask.asker.some().map(|place| Arc::new(Chain { place, up: ask.chain.clone() })), ask.deadline)
 }
 
 /// What becomes of a message or reply that is sent now, by an actor that bears a global name, while the gate is shut: another
 /// host may hold the name by now. Nothing of anybody else, or while the gate is open.
+#[inline]
 pub(crate) fn fenced(may_have_run: bool) -> Option<Error> {
-    let head = head().filter(|head| head.identity.is_some() && !head.system.gate.is_open())?;
-    let text = format!("{}: its host's lease was not renewed in time", head.label());
-    Some(Error::Fenced { text, may_have_run })
+    #[cold]
+    fn error(head: &Head, may_have_run: bool) -> Error {
+        Error::Fenced { text: format!("{}: its host's lease was not renewed in time", head.label()), may_have_run }
+    }
+    head().filter(|head| head.identity.is_some() && !head.system.gate.is_open()).map(|head| error(head, may_have_run))
+}
+
+/// Whether the actor that runs now holds a global name.
+#[inline]
+pub(crate) fn is_named() -> bool {
+    head().is_some_and(|head| head.identity.is_some())
 }
 
 /// Whether answers of the actor that runs now wait until its state is saved.
+#[inline]
 pub(crate) fn saves_first() -> bool {
     head().and_then(|head| head.saves.as_ref()).is_some_and(|saves| saves.policy.always)
 }
@@ -190,8 +191,20 @@ pub(crate) fn owe(answer: LateAnswer) {
 const ASK_WAIT_NANOS: u64 = odeon_protocol::limits::ASK_WAIT.as_nanos() as u64;
 
 /// Counts a tell; whether the sender should let others run first.
+#[inline]
 pub(crate) fn spend() -> bool {
-    let spent = SPENT.get() + 1;
+    spend_tells(1)
+}
+
+/// Counts the creation of an actor by a handler; whether that should let others run first. Its children then start on its own core,
+/// before they have waited so long that another runner is woken to share the parent's books with it.
+pub(crate) fn spend_on_child() -> bool {
+    RUNNING.get().handler && spend_tells(CHILD_COSTS)
+}
+
+#[inline]
+fn spend_tells(tells: u32) -> bool {
+    let spent = SPENT.get() + tells;
     SPENT.set(if spent > BUDGET { 0 } else { spent });
     spent > BUDGET
 }

@@ -68,6 +68,7 @@ impl MessageOrigin {
     pub(crate) const NOBODY: Self = Self::Outside { starts: false };
 
     /// That actor, or none.
+    #[inline(always)]
     pub(crate) const fn of(serial: Option<Serial>, starts: bool) -> Self {
         match serial {
             Some(serial) => Self::Local(Local::new(serial, starts)),
@@ -215,7 +216,7 @@ impl<M: Message> TellPath<M> {
         self.0
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn envelope(&self, message: M, origin: MessageOrigin) -> Envelope {
         Envelope::pack(self.0, origin, message)
     }
@@ -234,7 +235,7 @@ impl<M: Message> AskPath<M> {
         self.0
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn envelope(&self, message: M, handle: ReplyHandle, origin: MessageOrigin) -> Envelope {
         Envelope::pack(self.0, origin, AskPayload { message, handle })
     }
@@ -280,11 +281,11 @@ impl Envelope {
 
     /// Whether it is a fence.
     pub(crate) fn is_fence(&self) -> bool {
-        self.table.message == TypeId::of::<FencePayload>()
+        std::ptr::eq(self.table, &raw const FENCE)
     }
 
     /// `table` must be one of a payload of type `T`.
-    #[inline]
+    #[inline(always)]
     fn pack<T>(table: &'static MessageTable, origin: MessageOrigin, value: T) -> Self {
         let mut payload: Payload = [MaybeUninit::uninit(); INLINE_WORDS];
         let place = payload.as_mut_ptr();

@@ -10,7 +10,9 @@
 //! | `scratch` | where handlers' futures live |
 //! | `run` | taking messages out of a mailbox, and the life of an actor |
 //! | `scheduler` | threads, queues, waking, the monitor |
+//! | `spin` | the lock of mailboxes, slots and timers |
 //! | `timers` | everything that happens later |
+//! | `deadlines` | in which order |
 //! | `registry` | which serial is which cell |
 //! | `saves` | when the state of a durable actor is saved, and what waits for that |
 //! | `current` | whose code this thread is running |
@@ -30,6 +32,7 @@
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod current;
+mod deadlines;
 pub(crate) mod departure;
 pub(crate) mod envelope;
 pub(crate) mod gate;
@@ -44,6 +47,7 @@ mod samples;
 pub(crate) mod saves;
 pub(crate) mod scheduler;
 pub(crate) mod scratch;
+pub(crate) mod spin;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timers;

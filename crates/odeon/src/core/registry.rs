@@ -1,8 +1,7 @@
 //! Which serial is which cell.
 
-use super::cell::AnyCell;
+use super::{cell::AnyCell, spin::SpinLock};
 use odeon_protocol::Serial;
-use parking_lot::RwLock;
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hasher},
@@ -16,7 +15,7 @@ const SHARDS: usize = 64;
 
 /// All live cells of a system.
 pub(crate) struct Registry {
-    shards: Box<[RwLock<CellShard>]>,
+    shards: Box<[SpinLock<CellShard>]>,
     live: AtomicUsize,
 }
 
@@ -24,30 +23,30 @@ type CellShard = HashMap<u64, Arc<dyn AnyCell>, BuildHasherDefault<SerialHasher>
 
 impl Registry {
     pub(crate) fn new() -> Self {
-        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), live: AtomicUsize::new(0) }
+        Self { shards: (0..SHARDS).map(|_| SpinLock::default()).collect(), live: AtomicUsize::new(0) }
     }
 
-    fn shard(&self, serial: Serial) -> &RwLock<CellShard> {
+    fn shard(&self, serial: Serial) -> &SpinLock<CellShard> {
         // Runs of serials stay together, so that a thread that creates many touches one lock and its cache lines.
         &self.shards[(serial.0 >> 6) as usize % SHARDS]
     }
 
     pub(crate) fn insert(&self, serial: Serial, cell: Arc<dyn AnyCell>) {
-        let before = self.shard(serial).write().insert(serial.0, cell);
+        let before = self.shard(serial).lock().insert(serial.0, cell);
         if before.is_none() {
             self.live.fetch_add(1, Ordering::SeqCst);
         }
     }
 
     pub(crate) fn remove(&self, serial: Serial) {
-        let removed = self.shard(serial).write().remove(&serial.0);
+        let removed = self.shard(serial).lock().remove(&serial.0);
         if removed.is_some() {
             self.live.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
     pub(crate) fn get(&self, serial: Serial) -> Option<Arc<dyn AnyCell>> {
-        self.shard(serial).read().get(&serial.0).cloned()
+        self.shard(serial).lock().get(&serial.0).cloned()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -55,13 +54,13 @@ impl Registry {
     }
 
     /// Whether any cell fits. Creations wait meanwhile, some at a time.
-    pub(crate) fn any(&self, fits: impl Fn(&dyn AnyCell) -> bool) -> bool {
-        self.shards.iter().any(|shard| shard.read().values().any(|cell| fits(&**cell)))
+    pub(crate) fn any(&self, fits: impl Fn(&(dyn AnyCell + 'static)) -> bool) -> bool {
+        self.shards.iter().any(|shard| shard.lock().values().any(|cell| fits(&**cell)))
     }
 
     /// All cells, in no order.
     pub(crate) fn all(&self) -> Vec<Arc<dyn AnyCell>> {
-        self.shards.iter().flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>()).collect()
+        self.shards.iter().flat_map(|shard| shard.lock().values().cloned().collect::<Vec<_>>()).collect()
     }
 }
 

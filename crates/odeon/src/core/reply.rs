@@ -12,10 +12,9 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{Address, Direct, Reason, frame::Codec};
-use parking_lot::Mutex;
 use std::{
     any::{Any, TypeId},
-    fmt,
+    fmt, mem,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -23,7 +22,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use super::{clock, current, wire};
+use super::{clock, current, spin::SpinLock, wire};
 
 /// What is known of an ask besides its message.
 pub(crate) struct AskFacts {
@@ -50,6 +49,12 @@ impl AskFacts {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = Direct> + '_ {
         let first = self.asker.some();
         first.into_iter().chain(chain_places(self.chain.as_deref()))
+    }
+
+    /// Whether that actor is one of them: an ask of it would wait for itself.
+    #[inline]
+    pub(crate) fn is_waiting(&self, place: Direct) -> bool {
+        self.asker.some() == Some(place) || chain_places(self.chain.as_deref()).any(|waits| waits == place)
     }
 
     /// Milliseconds left, at least one; zero where there is no deadline.
@@ -107,18 +112,10 @@ impl ReplyHandle {
     }
 
     /// Answers; with an error if the reply comes from an actor that bears a global name and may not act any more.
+    #[inline]
     pub(crate) fn answer<R: Send + 'static>(mut self, reply: R) {
         let Some(slot) = self.0.take() else { return };
-        if let Some(fenced) = current::fenced(true) {
-            slot.fail(fenced);
-        } else if current::saves_first() {
-            current::owe(Box::new(move |failed| match failed {
-                Some(error) => slot.fail(error),
-                None => answer(&*slot, reply),
-            }));
-        } else {
-            answer(&*slot, reply);
-        }
+        if current::is_named() { answer_as_named(slot, reply) } else { answer(&*slot, reply) }
     }
 
     pub(crate) fn fail(mut self, error: Error) {
@@ -128,16 +125,37 @@ impl ReplyHandle {
     }
 }
 
-fn answer<R: Send + 'static>(slot: &dyn AnySlot, reply: R) {
-    if !slot.answer(&mut Some(reply)) {
-        slot.fail(Error::Handler(format!("{} was answered with a reply of another type", slot.facts().message)));
+#[inline(never)]
+fn answer_as_named<R: Send + 'static>(slot: Arc<dyn AnySlot>, reply: R) {
+    if let Some(fenced) = current::fenced(true) {
+        slot.fail(fenced);
+    } else if current::saves_first() {
+        current::owe(Box::new(move |failed| match failed {
+            Some(error) => slot.fail(error),
+            None => answer(&*slot, reply),
+        }));
+    } else {
+        answer(&*slot, reply);
     }
 }
 
+#[inline]
+fn answer<R: Send + 'static>(slot: &dyn AnySlot, reply: R) {
+    if !slot.answer(&mut Some(reply)) {
+        fail_by_handler(slot, " was answered with a reply of another type");
+    }
+}
+
+#[cold]
+fn fail_by_handler(slot: &dyn AnySlot, what: &str) {
+    slot.fail(Error::Handler(format!("{}{what}", slot.facts().message)));
+}
+
 impl Drop for ReplyHandle {
+    #[inline]
     fn drop(&mut self) {
-        if let Some(slot) = self.0.take() {
-            slot.fail(Error::Handler(format!("{}: the handler ended without a reply", slot.facts().message)));
+        if let Some(slot) = &self.0 {
+            fail_by_handler(&**slot, ": the handler ended without a reply");
         }
     }
 }
@@ -153,52 +171,64 @@ pub(crate) struct LocalSlot<R> {
     facts: AskFacts,
     /// Whether replies take their wire form on the way.
     restless: bool,
-    state: Mutex<ReplyState<R>>,
+    /// Whether `state` is `Waiting`, for timers, which look at many slots.
+    waits: AtomicBool,
+    state: SpinLock<ReplyState<R>>,
 }
 
 enum ReplyState<R> {
-    Waiting(Option<Waker>),
-    Done(Result<R>),
+    Waiting(Waker),
+    Replied(R),
+    /// Boxed: an error is larger than most replies.
+    Failed(Box<Error>),
     Closed,
 }
 
 impl<R: Send + 'static> LocalSlot<R> {
-    pub(crate) fn new(facts: AskFacts, restless: bool) -> Arc<Self> {
-        Arc::new(Self { facts, restless, state: Mutex::new(ReplyState::Waiting(None)) })
+    /// A slot whose answer wakes the asker.
+    #[inline(always)]
+    pub(crate) fn new(facts: AskFacts, restless: bool, asker: Waker) -> Arc<Self> {
+        let state = SpinLock::new(ReplyState::Waiting(asker));
+        Arc::new(Self { facts, restless, waits: AtomicBool::new(true), state })
     }
 
     /// Takes the answer, or leaves a waker for it.
-    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Result<R>> {
+    #[inline(always)]
+    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Result<R, Box<Error>>> {
         let mut state = self.state.lock();
-        match &mut *state {
-            ReplyState::Waiting(Some(waker)) if waker.will_wake(cx.waker()) => Poll::Pending,
-            ReplyState::Waiting(waker) => {
-                *waker = Some(cx.waker().clone());
-                Poll::Pending
-            }
-            ReplyState::Done(_) => match std::mem::replace(&mut *state, ReplyState::Closed) {
-                ReplyState::Done(result) => Poll::Ready(result),
-                _ => Poll::Pending,
-            },
-            ReplyState::Closed => Poll::Pending,
+        if let ReplyState::Waiting(waker) = &mut *state {
+            waker.clone_from(cx.waker());
+            return Poll::Pending;
+        }
+        match mem::replace(&mut *state, ReplyState::Closed) {
+            ReplyState::Replied(reply) => Poll::Ready(Ok(reply)),
+            ReplyState::Failed(error) => Poll::Ready(Err(error)),
+            ReplyState::Waiting(_) | ReplyState::Closed => Poll::Pending,
         }
     }
 
     /// The asker gives up.
     pub(crate) fn close(&self) {
-        *self.state.lock() = ReplyState::Closed;
+        self.waits.store(false, Ordering::Relaxed);
+        // Dropped after the lock is opened: it may be a user's value.
+        let _before = mem::replace(&mut *self.state.lock(), ReplyState::Closed);
     }
 
     fn complete(&self, result: Result<R>) {
+        self.end(result.map_or_else(|error| ReplyState::Failed(Box::new(error)), ReplyState::Replied));
+    }
+
+    #[inline]
+    fn end(&self, ended: ReplyState<R>) {
         let mut state = self.state.lock();
-        let waker = match &mut *state {
-            ReplyState::Waiting(waker) => waker.take(),
-            ReplyState::Done(_) | ReplyState::Closed => return,
-        };
-        *state = ReplyState::Done(result);
+        if !matches!(*state, ReplyState::Waiting(_)) {
+            return;
+        }
+        let before = mem::replace(&mut *state, ended);
+        self.waits.store(false, Ordering::Relaxed);
         drop(state);
-        if let Some(waker) = waker {
-            waker.wake();
+        if let ReplyState::Waiting(asker) = before {
+            asker.wake();
         }
     }
 }
@@ -220,7 +250,7 @@ where
         if self.restless {
             self.complete(wire::write(Codec::Postcard, &reply).and_then(|bytes| wire::read(Codec::Postcard, &bytes)));
         } else {
-            self.complete(Ok(reply));
+            self.end(ReplyState::Replied(reply));
         }
         true
     }
@@ -238,7 +268,7 @@ where
     }
 
     fn is_open(&self) -> bool {
-        matches!(*self.state.lock(), ReplyState::Waiting(_))
+        self.waits.load(Ordering::Relaxed)
     }
 
     fn remote(&self) -> Option<(Direct, u64, Codec)> {
@@ -297,7 +327,10 @@ where
 
     fn answer(&self, reply: &mut dyn Any) -> bool {
         let Some(reply) = reply.downcast_mut::<Option<R>>().and_then(Option::take) else { return false };
-        self.send(self.fingerprint, wire::write(self.codec, &reply).map_err(|error| error.having_run(true)));
+        self.send(
+            self.fingerprint,
+            wire::write_short_lived(self.codec, &reply).map_err(|error| error.having_run(true)),
+        );
         true
     }
 
@@ -344,7 +377,7 @@ mod tests {
     fn a_reply_of_an_unknown_shape_is_refused() {
         let answered = |fingerprint| {
             let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: "test.Count" };
-            let slot = LocalSlot::<u32>::new(facts, false);
+            let slot = LocalSlot::<u32>::new(facts, false, Waker::noop().clone());
             slot.answer_wire(&WrittenAs { codec: Codec::Postcard, fingerprint, shape: None }, &[7]);
             match slot.poll(&Context::from_waker(Waker::noop())) {
                 Poll::Ready(reply) => reply.map_err(|error| error.reason()),

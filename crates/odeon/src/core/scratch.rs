@@ -46,10 +46,11 @@ pub(crate) enum PollStep {
 
 type WorkFuture = dyn Future<Output = StepEnd>;
 
-/// Most handlers' futures fit in this.
-const BUFFER: Layout = match Layout::from_size_align(1024, 16) {
+/// Most handlers' futures fit in this. No power of two: the futures of a thousand actors that wait would compete for the same few sets
+/// of the processor's cache.
+const BUFFER: Layout = match Layout::from_size_align(896, 16) {
     Ok(layout) => layout,
-    Err(_) => panic!("1024 and 16 are a layout"),
+    Err(_) => panic!("896 and 16 are a layout"),
 };
 /// Buffers that a thread keeps for reuse.
 const KEPT: usize = 64;
@@ -117,6 +118,7 @@ impl Scratch {
     /// # Safety
     /// What the future borrows lives, and is not touched by others, until it has ended or its [`Parked`] is dropped; the
     /// future is `Send`, if its type does not say so, because whatever it holds is.
+    #[inline]
     pub(crate) unsafe fn run<F: Future<Output = StepEnd>>(
         &mut self,
         make: impl FnOnce() -> F,
@@ -183,17 +185,15 @@ impl Parked {
         Self(unsafe { std::mem::transmute::<NonNull<dyn Future<Output = StepEnd> + '_>, NonNull<WorkFuture>>(work) })
     }
 
-    /// Polls it again; if it goes on waiting, it is put back to where it was taken from.
-    pub(crate) fn poll(mut self, back: &mut Option<Self>, cx: &mut Context<'_>) -> PollStep {
+    /// Polls it again; it is given back if it goes on waiting.
+    #[inline]
+    pub(crate) fn poll(mut self, cx: &mut Context<'_>) -> Result<PollStep, Self> {
         // SAFETY: F-1; the future has not moved since it was made.
         let future = unsafe { Pin::new_unchecked(self.0.as_mut()) };
         match catch_unwind(AssertUnwindSafe(|| future.poll(cx))) {
-            Ok(Poll::Ready(end)) => PollStep::Done(end),
-            Ok(Poll::Pending) => {
-                *back = Some(self);
-                PollStep::Parked
-            }
-            Err(panic) => PollStep::Panicked(Box::new((panic_text(&*panic),))),
+            Ok(Poll::Ready(end)) => Ok(PollStep::Done(end)),
+            Ok(Poll::Pending) => Err(self),
+            Err(panic) => Ok(PollStep::Panicked(Box::new((panic_text(&*panic),)))),
         }
     }
 }

@@ -94,3 +94,80 @@ async fn mailbox_that_is_left_gives_everything_back() {
     system.stop().await;
     assert_eq!(system.stats().panics, 1);
 }
+
+/// Its drop panics.
+#[message(reply = ())]
+#[derive(Debug)]
+struct Brittle;
+
+impl Drop for Brittle {
+    fn drop(&mut self) {
+        panic!("on purpose");
+    }
+}
+
+/// Waits until it is let go.
+#[message(reply = ())]
+#[derive(Debug)]
+struct Wait;
+
+static LET_GO: tokio::sync::Notify = tokio::sync::Notify::const_new();
+
+#[derive(Debug, Default)]
+struct Waiter;
+
+#[actor("core.waiter")]
+impl Waiter {
+    async fn wait(&mut self, _: Wait) {
+        LET_GO.notified().await;
+    }
+
+    fn brittle(&mut self, brittle: Brittle) {
+        std::mem::forget(brittle);
+    }
+}
+
+#[tokio::test]
+async fn mailbox_goes_on_after_a_late_ask_whose_drop_panics() {
+    let system = System::local().restless(false);
+    if system.inner.restless() {
+        // The message would be dropped at its sender, once it is written.
+        return;
+    }
+    let waiter = system.create::<Waiter>(()).await.unwrap();
+    waiter.tell(Wait).await.unwrap();
+    let late = waiter.ask(Brittle).timeout(Duration::ZERO).await.unwrap_err();
+    assert!(matches!(late, Error::Deadline { .. }), "{late}");
+    LET_GO.notify_one();
+    waiter.ask(Brittle).timeout(Duration::from_secs(60)).await.unwrap();
+    assert_eq!(system.stats().panics, 1);
+    system.stop().await;
+}
+
+/// Leaves something to be sent, and waits until it is.
+#[message(reply = ())]
+#[derive(Debug)]
+struct SendOff;
+
+static SENT_OFF: tokio::sync::Notify = tokio::sync::Notify::const_new();
+
+#[derive(Debug, Default)]
+struct Sender;
+
+#[actor("core.sender")]
+impl Sender {
+    async fn send_off(&mut self, _: SendOff) {
+        super::scheduler::send_off_later();
+        SENT_OFF.notified().await;
+    }
+}
+
+/// As one is that waits for room in the link's queue.
+#[tokio::test]
+async fn runner_runs_a_cell_that_was_woken_by_its_last_send_before_sleep() {
+    let system = System::local().restless(false);
+    system.inner.scheduler.set_outgoing(0, || SENT_OFF.notify_one());
+    let sender = system.create::<Sender>(()).await.unwrap();
+    sender.ask(SendOff).timeout(Duration::from_secs(60)).await.unwrap();
+    system.stop().await;
+}

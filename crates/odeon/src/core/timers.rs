@@ -1,20 +1,17 @@
-//! Everything that happens later: one thread, asleep unless something is due, and a heap per few threads.
+//! Everything that happens later: one thread, asleep unless something is due, and [`Deadlines`] per few threads.
 //!
-//! Asks come and go by the million, and nearly all are answered long before their deadline. So an entry is never taken
-//! out when it is over; it is dropped when its time comes, or when over-ripe entries fill half of a heap.
-//!
-//! - **M-1.** Nothing is armed, and the thread sleeps without end, while all heaps are empty.
+//! - **M-1.** The thread sleeps without end while nothing is armed.
 
 use super::{
     cell::{self, AnyCell},
     clock, current,
+    deadlines::Deadlines,
     envelope::{MailboxEntry, MessageOrigin},
+    spin::{SpinGuard, SpinLock},
 };
 use odeon_protocol::frame::Codec;
 use parking_lot::{Condvar, Mutex};
 use std::{
-    cmp::Ordering as Order,
-    collections::BinaryHeap,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -23,49 +20,18 @@ use std::{
     time::Duration,
 };
 
-/// Something that happens at a deadline, unless it is over by then.
-pub(crate) trait Expire: Send + Sync {
-    /// The time has come.
-    fn expire(self: Arc<Self>);
-    /// Whether it does not matter any more.
-    fn is_over(&self) -> bool;
-}
-
-struct Due {
-    at: u64,
-    what: Arc<dyn Expire>,
-}
-
-impl PartialEq for Due {
-    fn eq(&self, other: &Self) -> bool {
-        self.at == other.at
-    }
-}
-impl Eq for Due {}
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Self) -> Option<Order> {
-        Some(self.cmp(other))
-    }
-}
-impl Ord for Due {
-    fn cmp(&self, other: &Self) -> Order {
-        // The heap gives the greatest first, and the earliest is wanted.
-        other.at.cmp(&self.at)
-    }
-}
+pub(crate) use super::deadlines::Expire;
 
 const SHARDS: usize = 8;
-/// Entries from which a heap is looked through for those that are over.
-const SWEEP_FROM: usize = 1024;
 
-struct TimerShard {
-    heap: BinaryHeap<Due>,
-    sweep_at: usize,
-}
+/// On cache lines of its own: each thread writes to its shard for each ask.
+#[derive(Default)]
+#[repr(align(128))]
+struct TimerShard(SpinLock<Deadlines>);
 
 /// The timers of a system.
 pub(crate) struct Timers {
-    shards: [Mutex<TimerShard>; SHARDS],
+    shards: [TimerShard; SHARDS],
     /// When the thread wakes; [`clock::NEVER`] while nothing is armed.
     next: AtomicU64,
     asleep: Mutex<()>,
@@ -90,7 +56,7 @@ impl Timers {
     /// Timers without a thread: what is due expires at [`Timers::turn`].
     pub(crate) fn still() -> Arc<Self> {
         Arc::new(Self {
-            shards: std::array::from_fn(|_| Mutex::new(TimerShard { heap: BinaryHeap::new(), sweep_at: SWEEP_FROM })),
+            shards: Default::default(),
             next: AtomicU64::new(clock::NEVER),
             asleep: Mutex::new(()),
             wake: Condvar::new(),
@@ -108,26 +74,26 @@ impl Timers {
     /// Lets something happen at a time of the monotonic clock.
     pub(crate) fn arm(&self, at: u64, what: Arc<dyn Expire>) {
         let shard = SHARD.try_with(|shard| *shard).unwrap_or(0);
-        let mut over = Vec::new();
-        {
-            let mut shard = self.shards[shard].lock();
-            shard.heap.push(Due { at, what });
-            if shard.heap.len() >= shard.sweep_at {
-                let all = std::mem::take(&mut shard.heap).into_vec();
-                let (done, live): (Vec<_>, Vec<_>) = all.into_iter().partition(|due| due.what.is_over());
-                over = done;
-                shard.heap = live.into();
-                shard.sweep_at = (shard.heap.len() * 2).max(SWEEP_FROM);
-            }
+        let mut deadlines = self.shards[shard].0.lock();
+        let over = deadlines.add(at, what);
+        if deadlines.wants_sweep() {
+            sweep(deadlines);
+        } else {
+            drop(deadlines);
         }
         // Outside the lock: what is dropped here may be a user's value.
         drop(over);
         if at < self.next.load(Ordering::SeqCst) {
-            let asleep = self.asleep.lock();
-            self.next.fetch_min(at, Ordering::SeqCst);
-            drop(asleep);
-            self.wake.notify_one();
+            self.wake_by(at);
         }
+    }
+
+    #[cold]
+    fn wake_by(&self, at: u64) {
+        let asleep = self.asleep.lock();
+        self.next.fetch_min(at, Ordering::SeqCst);
+        drop(asleep);
+        self.wake.notify_one();
     }
 
     /// Lets happen what is due, if anything is; answers when the next is.
@@ -136,11 +102,11 @@ impl Timers {
         if now < self.next.load(Ordering::SeqCst) {
             return self.next.load(Ordering::SeqCst);
         }
-        // Published before the heaps are read: whoever arms something earlier from here on lowers it again.
+        // Published before the shards are read: whoever arms something earlier from here on lowers it again.
         self.next.store(clock::NEVER, Ordering::SeqCst);
         let (mut next, mut due) = (clock::NEVER, Vec::new());
         for shard in &self.shards {
-            next = next.min(take_due(&mut shard.lock().heap, now, &mut due));
+            next = next.min(shard.0.lock().take_due(now, &mut due).unwrap_or(clock::NEVER));
         }
         for what in due {
             // Whatever is over already takes no notice.
@@ -168,20 +134,17 @@ impl Timers {
             }
         }
         // Whoever waits still waits in vain: nothing runs any more that could answer.
-        let left = self.shards.iter().flat_map(|shard| std::mem::take(&mut shard.lock().heap).into_vec());
-        left.collect::<Vec<_>>().into_iter().for_each(|due| due.what.expire());
+        let mut left = Vec::new();
+        self.shards.iter().for_each(|shard| _ = shard.0.lock().take_due(clock::NEVER, &mut left));
+        left.into_iter().for_each(Expire::expire);
     }
 }
 
-/// Takes what is due, and what is over at the top; answers when the next is due.
-fn take_due(heap: &mut BinaryHeap<Due>, now: u64, due: &mut Vec<Arc<dyn Expire>>) -> u64 {
-    while let Some(top) = heap.peek() {
-        if top.at > now && !top.what.is_over() {
-            return top.at;
-        }
-        due.extend(heap.pop().map(|top| top.what));
-    }
-    clock::NEVER
+#[cold]
+fn sweep(mut deadlines: SpinGuard<'_, Deadlines>) {
+    let over = deadlines.sweep();
+    drop(deadlines);
+    drop(over);
 }
 
 /// Wakes a task at a time.
@@ -368,7 +331,7 @@ pub(crate) fn ring(cell: &Arc<dyn AnyCell>, id: u64) -> Option<super::envelope::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::prelude::*;
+    use crate::{core::deadlines::SWEEP_FROM, prelude::*};
 
     /// Ends after a while without messages.
     #[derive(Default)]
@@ -400,7 +363,7 @@ mod tests {
             idle.tell(Use).await.unwrap();
         }
         idle.ask(Use).await.unwrap();
-        let kept: usize = system.inner.timers.shards.iter().map(|shard| shard.lock().heap.len()).sum();
+        let kept: usize = system.inner.timers.shards.iter().map(|shard| shard.0.lock().len()).sum();
         assert!(kept <= SHARDS * SWEEP_FROM, "{kept} are kept of one");
         system.stop().await;
     }

@@ -52,7 +52,7 @@ type Read = fn(&WrittenAs, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<
 type Remote = fn(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
 
 /// Types already described. Pure facts: two systems of a process share them without noticing.
-static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType>>> = LazyLock::new(RwLock::default);
+static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType, FastHash>>> = LazyLock::new(RwLock::default);
 
 impl ActorType {
     /// The facts of `A`.
@@ -90,6 +90,7 @@ impl ActorType {
     }
 
     /// The handler of a message.
+    #[inline]
     pub(crate) fn find(&self, type_id: u64) -> Option<&HandlerEntry> {
         self.handlers.get(&type_id)
     }

@@ -80,11 +80,24 @@ pub(crate) fn write<T: Serialize + ?Sized>(codec: Codec, value: &T) -> Result<Ve
     match codec {
         // Most messages fit without growing step by step.
         Codec::Postcard => {
-            postcard::to_extend(value, Vec::with_capacity(SMALL)).map_err(|error| cannot::<T>("be written", &error))
+            postcard(value, Vec::with_capacity(SMALL)).map_err(|error| cannot::<T>("be written", &error))
         }
         Codec::Json => serde_json::to_vec(value).map_err(|error| cannot::<T>("be written as JSON", &error)),
         Codec::Raw | Codec::Cbor => Err(cannot::<T>("be written", &format!("codec {codec:?} is for bytes only"))),
     }
+}
+
+/// As [`write`], into this thread's memory for the next message: for bytes that go to [`keep`] soon.
+pub(crate) fn write_short_lived<T: Serialize>(codec: Codec, value: &T) -> Result<Vec<u8>> {
+    match codec {
+        Codec::Postcard => postcard(value, KEPT.take()).map_err(|error| cannot::<T>("be written", &error)),
+        _ => write(codec, value),
+    }
+}
+
+/// Appends a value to `bytes`.
+pub(crate) fn postcard<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
+    serialize_with_flavor(value, UpTo { bytes, most: usize::MAX })
 }
 
 thread_local! {
@@ -118,12 +131,18 @@ impl Flavor for UpTo {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         if bytes.len() > self.most - self.bytes.len() {
             return Err(postcard::Error::SerializeBufferFull);
         }
-        self.bytes.extend_from_slice(bytes);
+        // Most are numbers of a few bytes, for which a call to copy them takes longer than all else.
+        match *bytes {
+            [one] => self.bytes.push(one),
+            [one, two] => self.bytes.extend_from_slice(&[one, two]),
+            [one, two, three] => self.bytes.extend_from_slice(&[one, two, three]),
+            _ => self.bytes.extend_from_slice(bytes),
+        }
         Ok(())
     }
 
@@ -163,11 +182,13 @@ pub(crate) fn read<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T>
 }
 
 /// Runs a value's own code; a panic is an error that says so.
+#[inline]
 pub(crate) fn caught<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
     let panicked = |why: String| cannot::<T>("be read", &format!("its code panicked: {why}"));
     catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| Err(panicked(panic_text(&*panic))))
 }
 
+#[inline]
 fn read_unguarded<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T> {
     match codec {
         Codec::Postcard => match postcard::take_from_bytes(bytes) {
@@ -180,6 +201,7 @@ fn read_unguarded<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T> 
     }
 }
 
+#[cold]
 fn cannot<T: ?Sized>(what: &str, why: &dyn std::fmt::Display) -> Error {
     Error::new(Reason::Decode, format!("{} cannot {what}: {why}", std::any::type_name::<T>()))
 }

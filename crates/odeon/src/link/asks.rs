@@ -1,8 +1,7 @@
 //! Asks of this process whose answers come from elsewhere.
 
-use crate::core::reply::AnySlot;
+use crate::core::{reply::AnySlot, spin::SpinLock};
 use odeon_protocol::{fast_hash::FastHash, limits::ASKS_MAX};
-use parking_lot::Mutex;
 use std::{
     collections::HashMap,
     sync::{
@@ -25,12 +24,16 @@ pub(crate) struct PendingAsk {
 /// The table of pending asks.
 pub(crate) struct PendingAsks {
     next: AtomicU64,
-    shards: Vec<Mutex<HashMap<u64, PendingAsk, FastHash>>>,
+    shards: Vec<AskShard>,
 }
+
+#[derive(Default)]
+#[repr(align(128))]
+struct AskShard(SpinLock<HashMap<u64, PendingAsk, FastHash>>);
 
 impl Default for PendingAsks {
     fn default() -> Self {
-        Self { next: AtomicU64::new(FIRST), shards: (0..SHARDS).map(|_| Mutex::default()).collect() }
+        Self { next: AtomicU64::new(FIRST), shards: (0..SHARDS).map(|_| AskShard::default()).collect() }
     }
 }
 
@@ -40,8 +43,9 @@ impl PendingAsks {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn shard(&self, correlation: u64) -> &Mutex<HashMap<u64, PendingAsk, FastHash>> {
-        &self.shards[(correlation % SHARDS) as usize]
+    fn shard(&self, correlation: u64) -> &SpinLock<HashMap<u64, PendingAsk, FastHash>> {
+        // Runs of asks stay together: who makes them and who takes their answers each keep one lock in their cache for a while.
+        &self.shards[(correlation / 64 % SHARDS) as usize].0
     }
 
     /// Keeps an ask until its answer comes. False if there are as many as may be.
@@ -63,7 +67,7 @@ impl PendingAsks {
     pub(crate) fn take_where(&self, fits: impl Fn(&PendingAsk) -> bool) -> Vec<PendingAsk> {
         let mut taken = Vec::new();
         for shard in &self.shards {
-            taken.extend(shard.lock().extract_if(|_, pending| fits(pending)).map(|(_, pending)| pending));
+            taken.extend(shard.0.lock().extract_if(|_, pending| fits(pending)).map(|(_, pending)| pending));
         }
         taken
     }

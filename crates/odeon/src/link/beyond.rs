@@ -2,7 +2,7 @@
 
 use super::{Link, LinkState, check_size, names::Lookup};
 use crate::{
-    core::{AnyCell, Envelope, MessageOrigin, current, saves::SaveReceipt},
+    core::{AnyCell, Envelope, MessageOrigin, current, saves::SaveReceipt, wire},
     error::Error,
     outside::{BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, Outside, SendOutcome},
     supervision::{Returned, ReturnedBody},
@@ -47,7 +47,7 @@ impl Outside for Beyond {
         Some(FoundActor { cell: self.0.system()?.registry.get(serial)?, for_all })
     }
 
-    fn send(&self, message: OutgoingMessage, waker: Option<&Waker>) -> SendOutcome {
+    fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         self.0.send_out(message, waker, false)
     }
 
@@ -139,7 +139,10 @@ impl Outside for Beyond {
         let from_epoch = from_epoch.max(current::epoch());
         let header = Header { from_epoch, sequence, fingerprint, ..header };
         match result.and_then(|body| check_size("the reply", body.len(), true).map(|()| body)) {
-            Ok(body) => self.0.push(&header, &[], &body),
+            Ok(body) => {
+                self.0.push(&header, &[], &body);
+                wire::keep(body);
+            }
             Err(error) => {
                 let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
                 let header = Header { kind: Kind::Failure, flags: bits, ..header };
@@ -273,7 +276,7 @@ impl Link {
                 let Some(to) = name.or(troupe.map(Address::Troupe)) else {
                     return head.system.give_back(head.address(), envelope, why);
                 };
-                let message = OutgoingMessage { to: to.clone(), envelope, force: true };
+                let message = OutgoingMessage { system: &head.system, to: &to, envelope, force: true };
                 match self.send_out(message, None, true) {
                     SendOutcome::Accepted => {}
                     SendOutcome::Full(envelope) => head.system.give_back(to, envelope, why),

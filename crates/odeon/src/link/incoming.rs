@@ -1,15 +1,15 @@
 //! Frames on their way in: to a mailbox, to whoever waits for an answer, or back.
 
 use super::{
-    Link,
+    Link, chain,
     flow::{MessageEnd, SentEnd},
-    receiving::{Incoming, give_back_frame},
+    receiving::{Incoming, KnownFlow, give_back_frame},
 };
 use crate::{
     core::{
         AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin, cell, clock, current,
         envelope::{RemoteFlow, RemoteOrigin},
-        reply::{AnySlot, AskFacts, Chain, ReplyHandle},
+        reply::{AnySlot, AskFacts, ReplyHandle},
     },
     error::Error,
     supervision::{Returned, ReturnedBody},
@@ -17,7 +17,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use odeon_protocol::{
-    Address, Boot, Direct, NodeId, Reason, Serial,
+    Address, Direct, Reason,
     control::MessageInfo,
     frame::{Codec, Extension, Frame, Header, Kind, flags},
     planted::{self, Fault},
@@ -28,15 +28,20 @@ use std::sync::{Arc, atomic::Ordering};
 
 /// Frames for which runners are woken together.
 const GATHERED: usize = 64;
-/// Bytes of a place in a chain of asks.
-const PLACE_BYTES: usize = 24;
+
+/// Where the last message of a batch went: most of those that come together go the same way.
+#[derive(Default)]
+pub(super) struct LastReceiver {
+    cell: Option<Arc<dyn AnyCell>>,
+    flow: Option<KnownFlow>,
+}
 
 impl Link {
     /// Takes what was read at once.
     pub(crate) fn take_batch(self: &Arc<Self>, batch: Vec<BytesMut>) {
         let Some(system) = self.system() else { return };
         let _here = current::enter_system(&system);
-        let mut gathering = None;
+        let (mut gathering, mut last) = (None, LastReceiver::default());
         for (number, bytes) in batch.into_iter().enumerate() {
             if number % GATHERED == 0 {
                 // The last one's guard goes first: it wakes whoever has something to do by now.
@@ -45,20 +50,20 @@ impl Link {
             }
             match Frame::read(share(bytes)) {
                 Ok(frame) if self.puts_aside(&system, &frame) => {}
-                Ok(frame) => self.take(&system, &frame),
+                Ok(frame) => self.take(&system, &frame, &mut last),
                 Err(error) => return self.break_off(&error.to_string()),
             }
         }
         self.counting.changed();
     }
 
-    pub(super) fn take(self: &Arc<Self>, system: &Arc<SystemInner>, frame: &Frame) {
+    pub(super) fn take(self: &Arc<Self>, system: &Arc<SystemInner>, frame: &Frame, last: &mut LastReceiver) {
         let header = &frame.header;
         match header.kind {
-            Kind::Tell | Kind::Ask => self.message(system, frame),
+            Kind::Tell | Kind::Ask => self.message(system, frame, last),
             Kind::Reply => {
                 self.answered(system, header, SentEnd::Settled, |slot| {
-                    slot.answer_wire(&self.shapes.written_as(header, slot.fingerprint()), &frame.body())
+                    slot.answer_wire(&self.shapes.written_as(header, slot.fingerprint()), frame.body_slice())
                 });
             }
             Kind::Failure => self.answered(system, header, end_by_failure(frame), |slot| slot.fail(error_of(frame))),
@@ -72,7 +77,11 @@ impl Link {
                 self.settle(header.flow, (header.sequence, count), SentEnd::Settled);
             }
             Kind::Signal => self.signal(frame),
-            Kind::Control => self.control(frame),
+            Kind::Control => {
+                // It may start another actor under the same serial.
+                *last = LastReceiver::default();
+                self.control(frame);
+            }
             Kind::Void | Kind::Chunk | Kind::Credit => {}
         }
     }
@@ -87,6 +96,7 @@ impl Link {
     }
 
     /// The agent says that messages went down with the member of a troupe that had them.
+    #[inline(never)]
     fn told_lost(&self, system: &Arc<SystemInner>, frame: &Frame) {
         let header = &frame.header;
         let count = u32::try_from(header.correlation).unwrap_or(0).min(Ring::BITS);
@@ -107,6 +117,7 @@ impl Link {
     }
 
     /// A message of an actor of this process, or of the process itself, has come back.
+    #[inline(never)]
     fn returned(&self, system: &Arc<SystemInner>, frame: &Frame) {
         let header = &frame.header;
         let (reason, text) = frame.reason().unwrap_or((Reason::Protocol, "no reason was given"));
@@ -152,10 +163,12 @@ impl Link {
         }
     }
 
-    fn message(self: &Arc<Self>, system: &Arc<SystemInner>, frame: &Frame) {
+    fn message(self: &Arc<Self>, system: &Arc<SystemInner>, frame: &Frame, last: &mut LastReceiver) {
         let header = &frame.header;
-        let found = system.is_mine(header.to).then(|| system.registry.get(header.to.serial)).flatten();
-        let Some(cell) = found else {
+        if last.cell.as_ref().is_none_or(|cell| cell.head().place() != header.to) {
+            last.cell = system.is_mine(header.to).then(|| system.registry.get(header.to.serial)).flatten();
+        }
+        let Some(cell) = &last.cell else {
             // It was taken off the list after its mailbox was emptied.
             let text = format!("odeon:{} has ended", header.to);
             return give_back_frame(self, frame, Reason::NoSuchActor, &text);
@@ -163,25 +176,28 @@ impl Link {
         if self.is_fenced(frame) {
             return give_back_frame(self, frame, Reason::Fenced, "a newer instance of the sender's name was granted");
         }
-        let epoch = cell.head().identity.as_ref().map_or(0, |identity| identity.epoch);
-        let Some(flow) = self.receiving.receive(self, frame, epoch) else {
+        if !last.flow.as_ref().is_some_and(|(flow, _)| flow.receive_next(header)) {
+            let epoch = cell.head().identity.as_ref().map_or(0, |identity| identity.epoch);
+            last.flow = self.receiving.receive(self, frame, epoch);
+        }
+        let Some((flow, origin)) = &last.flow else {
             return give_back_frame(self, frame, Reason::Full, "its sender went beyond its window");
         };
-        let (flow, origin) = flow;
         if planted::is(Fault::SettleOnReceipt) {
             flow.end(header.sequence, MessageEnd::Handled);
         }
         if header.has(flags::FENCE) {
-            return self.take_fence(&cell, frame, &flow, origin);
+            return self.take_fence(cell, frame, flow, origin.clone());
         }
-        let arrival = Arrival { link: self, system, cell: &cell, flow, origin, frame };
-        match find_handler(&cell, frame) {
+        let arrival = Arrival { link: self, system, cell, flow, origin, frame };
+        match find_handler(cell, frame) {
             Ok(entry) => arrival.deliver(entry),
             Err(error) => arrival.give_back(&error),
         }
     }
 
     /// A fence takes its place in the mailbox.
+    #[inline(never)]
     fn take_fence(&self, cell: &Arc<dyn AnyCell>, frame: &Frame, flow: &Incoming, common: Arc<RemoteFlow>) {
         let origin = MessageOrigin::Remote(RemoteOrigin::new(common, frame.header.sequence));
         // Given back before its origin is dropped, which would say that it has ended.
@@ -203,8 +219,8 @@ struct Arrival<'a> {
     link: &'a Link,
     system: &'a Arc<SystemInner>,
     cell: &'a Arc<dyn AnyCell>,
-    flow: Arc<Incoming>,
-    origin: Arc<RemoteFlow>,
+    flow: &'a Arc<Incoming>,
+    origin: &'a Arc<RemoteFlow>,
     frame: &'a Frame,
 }
 
@@ -219,10 +235,9 @@ impl Arrival<'_> {
             _ => None,
         };
         let origin = MessageOrigin::Remote(RemoteOrigin::new(self.origin.clone(), header.sequence));
-        let body = frame.body();
         let mut written = self.link.shapes.written_as(header, entry.tell.fingerprint);
         written.codec = codec_of(header);
-        match entry.read(&written, &body, origin, handle) {
+        match entry.read(&written, frame.body_slice(), origin, handle) {
             Ok(envelope) => {
                 // Of HTTP and the command line each message may be another client's: no window bounds them.
                 let force = header.type_id != 0;
@@ -269,12 +284,13 @@ impl Arrival<'_> {
     fn reply_handle(&self, entry: &HandlerEntry) -> Result<ReplyHandle, Error> {
         let (frame, header) = (self.frame, &self.frame.header);
         let facts = ask_facts(entry, frame);
-        if facts.waiting().any(|place| place == header.to) {
+        if facts.is_waiting(header.to) {
             return Err(Error::Cycle(self.system.cycle(&facts, header.to)));
         }
-        let (to, correlation) = self.asker();
-        let is_reported = header.flow != 0 && frame.reply_to().is_none();
-        self.link.receiving.asked(&self.flow, (to, correlation), is_reported.then_some(header.sequence));
+        let forwarded = frame.reply_to();
+        let (to, correlation) = forwarded.unwrap_or((header.from, header.correlation));
+        let is_reported = header.flow != 0 && forwarded.is_none();
+        self.link.receiving.asked(self.flow, (to, correlation), is_reported.then_some(header.sequence));
         Ok(entry.remote_reply(facts, (to, correlation, codec_of(header)), self.system.clone()))
     }
 }
@@ -327,6 +343,7 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
 }
 
 /// The handler of a message by its name, with or without its crate's.
+#[inline(never)]
 fn find_by_name<'a>(head: &'a cell::Head, name: &str) -> Result<&'a HandlerEntry, Error> {
     let messages = head.kind.info().messages;
     let short = |whole: &str| whole.rsplit('.').next().is_some_and(|short| short == name);
@@ -359,18 +376,6 @@ fn ask_facts(entry: &HandlerEntry, frame: &Frame) -> AskFacts {
         Extension::Chain(bytes) => Some(bytes),
         _ => None,
     });
-    let mut places = chain.unwrap_or(&[]).chunks_exact(PLACE_BYTES).map(read_place);
-    let asker = places.next().unwrap_or(Direct::NONE);
-    let rest: Vec<_> = places.collect();
-    let up = rest.into_iter().rev().fold(None, |up, place| Some(Arc::new(Chain { place, up })));
-    AskFacts { asker, deadline, chain: up, message: entry.ask.name }
-}
-
-fn read_place(bytes: &[u8]) -> Direct {
-    let number = |at: usize| {
-        let mut word = [0; 8];
-        word.copy_from_slice(&bytes[at..at + 8]);
-        u64::from_le_bytes(word)
-    };
-    Direct { node: NodeId(number(0)), boot: Boot(number(8)), serial: Serial(number(16)) }
+    let (asker, chain) = chain::read(chain.unwrap_or_default());
+    AskFacts { asker, deadline, chain, message: entry.ask.name }
 }

@@ -4,7 +4,7 @@
 //! - **LG-2.** Orders take turns, a frame at a time.
 //! - **LG-3.** A frame whose shape is being sought waits here as well, and its order has no turn until that is over.
 
-use super::Link;
+use super::{Link, incoming::LastReceiver};
 use crate::{core::current, system::SystemInner};
 use odeon_protocol::{
     frame::{Frame, is_bulk, order_of},
@@ -124,7 +124,7 @@ impl Link {
         };
         {
             let _here = current::enter_system(&system);
-            self.take(&system, &frame);
+            self.take(&system, &frame, &mut LastReceiver::default());
             self.counting.changed();
         }
         let mut waiting = self.large.waiting.lock();

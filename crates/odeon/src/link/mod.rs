@@ -13,6 +13,7 @@
 //! | `large` | large frames on their way in, on a thread of their own |
 //! | `shapes` | what fingerprints stand for, this build's and others' |
 //! | `asks` | asks whose answers come from elsewhere |
+//! | `chain` | who waits for an ask, as bytes |
 //! | `control` | requests to the agent, and what the agent says |
 //! | `counts` | messages by how they ended, told to the agent |
 //! | `rest` | tells the agent that named actors are at rest |
@@ -24,6 +25,7 @@
 
 pub(crate) mod asks;
 pub(crate) mod beyond;
+mod chain;
 mod control;
 mod counts;
 pub(crate) mod flow;
@@ -39,7 +41,10 @@ mod shapes;
 pub(crate) mod thread;
 
 use crate::{
-    core::scheduler,
+    core::{
+        scheduler,
+        spin::{SpinGuard, SpinLock},
+    },
     error::{Error, Result},
     system::SystemInner,
 };
@@ -57,7 +62,7 @@ use odeon_protocol::{
     simulated::RandomState,
 };
 use odeon_transport::frame_io::{FrameGate, Inlet, Outbox, PushError, memory, share};
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 use receiving::Receiving;
 use std::{
     collections::HashSet,
@@ -91,8 +96,9 @@ pub(crate) enum LinkState {
 }
 
 /// The flows of some senders.
+#[repr(align(128))]
 struct FlowShard {
-    flows: Mutex<Sending<FlowKey>>,
+    flows: SpinLock<Sending<FlowKey>>,
     /// Read from when a message gets its number until it is queued, so that no fence is queued in between: it would say that
     /// the message is lost.
     writing: RwLock<()>,
@@ -100,10 +106,10 @@ struct FlowShard {
 
 impl FlowShard {
     fn new(first: u32) -> Self {
-        Self { flows: Mutex::new(Sending::new(first, SHARDS)), writing: RwLock::default() }
+        Self { flows: SpinLock::new(Sending::new(first, SHARDS)), writing: RwLock::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Sending<FlowKey>> {
+    fn lock(&self) -> SpinGuard<'_, Sending<FlowKey>> {
         self.flows.lock()
     }
 }
@@ -310,6 +316,7 @@ impl Link {
         self.reports.notify_one();
     }
 
+    #[cold]
     fn gone(&self) -> Error {
         let text = match &*self.state.borrow() {
             LinkState::Lost(text) => text.clone(),
@@ -318,6 +325,7 @@ impl Link {
         Error::new(Reason::Unreachable, text)
     }
 
+    #[inline]
     fn check(&self) -> Result {
         if self.outbox.is_closed() { Err(self.gone()) } else { Ok(()) }
     }

@@ -13,6 +13,7 @@ use crate::{
     core::{
         envelope::{RemoteFlow, Settle},
         reply::ReplyHandle,
+        spin::SpinLock,
     },
     supervision::{Returned, ReturnedBody},
 };
@@ -23,9 +24,8 @@ use odeon_protocol::{
     hash::fnv1a,
     limits::BODY_BYTES_MAX,
 };
-use parking_lot::Mutex;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, hash_map::Entry},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -50,7 +50,7 @@ pub(super) struct Incoming {
     starts: AtomicBool,
     /// The troupe that the messages were sent to.
     troupe: Option<Direct>,
-    ledger: Mutex<flow::FlowLedger>,
+    ledger: SpinLock<flow::FlowLedger>,
     /// Whether it is listed in [`Receiving::dirty`].
     dirty: AtomicBool,
     me: Weak<Self>,
@@ -65,18 +65,18 @@ type AskerKey = (Direct, u64);
 type AskOrigin = (Arc<Incoming>, Option<u32>);
 
 /// A flow, and what its messages have in common.
-type KnownFlow = (Arc<Incoming>, Arc<RemoteFlow>);
+pub(super) type KnownFlow = (Arc<Incoming>, Arc<RemoteFlow>);
 
 /// All flows that are received.
 ///
 /// A flow is forgotten whenever nothing of it is pending or untold.
 #[derive(Default)]
 pub(super) struct Receiving {
-    flows: Mutex<Flows>,
+    flows: SpinLock<Flows>,
     /// Flows that have something to report.
-    dirty: Mutex<Vec<Arc<Incoming>>>,
+    dirty: SpinLock<Vec<Arc<Incoming>>>,
     /// Asks that are to be answered from here.
-    asked: Mutex<HashMap<AskerKey, AskOrigin, FastHash>>,
+    asked: SpinLock<HashMap<AskerKey, AskOrigin, FastHash>>,
 }
 
 #[derive(Default)]
@@ -100,7 +100,7 @@ impl Receiving {
                 name: frame.to_name().map(Arc::from),
                 starts: AtomicBool::new(header.has(flags::STARTS)),
                 troupe: frame.troupe(),
-                ledger: Mutex::default(),
+                ledger: SpinLock::default(),
                 dirty: AtomicBool::new(false),
                 me: me.clone(),
             });
@@ -112,24 +112,16 @@ impl Receiving {
         }
         let mut flows = self.flows.lock();
         let flow = flows.known.entry((header.from, header.flow, header.to.serial)).or_insert_with(make);
-        if header.has(flags::STARTS) && !flow.0.starts.load(Ordering::Relaxed) {
-            flow.0.starts.store(true, Ordering::Relaxed);
-        }
+        flow.0.note_starts(header);
         // Under both locks, so that it is not forgotten in between.
-        let mut ledger = flow.0.ledger.lock();
-        let wishes = Wishes { hurry: header.has(flags::REPORT), wide: header.has(flags::WIDE) };
-        let received = match header.has(flags::FENCE) {
-            true => ledger.receive_fence(header.sequence, wishes),
-            false => ledger.receive(header.sequence, wishes),
-        };
-        drop(ledger);
-        received.ok().map(|()| flow.clone())
+        let is_received = put(&mut flow.0.ledger.lock(), header);
+        is_received.then(|| flow.clone())
     }
 
     /// The flows that are known, in words.
     pub(super) fn described(&self) -> Vec<String> {
         let known = |(key, (flow, _)): (&IncomingKey, &KnownFlow)| {
-            format!("from {key:?}: {:?} {:?}", flow.name, flow.ledger.lock())
+            format!("from {key:?}: {:?} {:?}", flow.name, *flow.ledger.lock())
         };
         self.flows.lock().known.iter().map(known).collect()
     }
@@ -140,11 +132,13 @@ impl Receiving {
         if !ledger.is_idle() {
             return;
         }
-        flows.counts.add(&ledger.take_counts());
+        ledger.move_counts_to(&mut flows.counts);
         drop(ledger);
         let key = (flow.sender, flow.flow, flow.receiver.serial);
-        if flows.known.get(&key).is_some_and(|known| std::ptr::eq(Arc::as_ptr(&known.0), flow)) {
-            flows.known.remove(&key);
+        if let Entry::Occupied(known) = flows.known.entry(key)
+            && std::ptr::eq(Arc::as_ptr(&known.get().0), flow)
+        {
+            known.remove();
             if flows.known.is_empty() {
                 flows.known.shrink_to(64);
             }
@@ -204,7 +198,35 @@ impl Receiving {
     }
 }
 
+/// Puts a message or fence into its flow's ledger; false if its sender went beyond its window.
+#[inline]
+fn put(ledger: &mut flow::FlowLedger, header: &Header) -> bool {
+    let wishes = Wishes { hurry: header.has(flags::REPORT), wide: header.has(flags::WIDE) };
+    match header.has(flags::FENCE) {
+        true => ledger.receive_fence(header.sequence, wishes).is_ok(),
+        false => ledger.receive(header.sequence, wishes).is_ok(),
+    }
+}
+
 impl Incoming {
+    /// Takes another message of this flow without looking it up. False where [`Receiving::receive`] is to: the message is of another
+    /// flow or beyond its window, or this one is idle and may have been forgotten.
+    #[inline]
+    pub(super) fn receive_next(&self, header: &Header) -> bool {
+        if (header.flow, header.from, header.to) != (self.flow, self.sender, self.receiver) || self.flow == 0 {
+            return false;
+        }
+        self.note_starts(header);
+        let mut ledger = self.ledger.lock();
+        !ledger.is_idle() && put(&mut ledger, header)
+    }
+
+    fn note_starts(&self, header: &Header) {
+        if header.has(flags::STARTS) && !self.starts.load(Ordering::Relaxed) {
+            self.starts.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// A message has ended.
     pub(super) fn end(&self, sequence: u32, ended: MessageEnd) {
         if self.flow == 0 {

@@ -3,6 +3,7 @@
 use super::{
     Link, SMALL_BODY_BYTES_MAX,
     asks::PendingAsk,
+    chain::WrittenChain,
     check_size,
     flow::{
         CurrentRoute, FlowFence, FlowKey, FlowNumbers, FlowRoute, FlowTarget, LANES_MAX, SendStep, Sending, SentEnd,
@@ -13,7 +14,6 @@ use super::{
 use crate::{
     core::{
         Envelope, MailboxEntry, MessageOrigin, cell, clock, current,
-        reply::AnySlot,
         wire::{self, EncodedValue},
     },
     error::Error,
@@ -28,12 +28,10 @@ use odeon_protocol::{
 };
 use odeon_transport::frame_io::{PushError, share};
 use std::{
+    ops::Deref,
     sync::{Arc, atomic::Ordering},
     task::{Context, Waker},
 };
-
-/// Places of a chain of asks that fit into the extension.
-const CHAIN_MAX: usize = 41;
 
 /// Smaller messages count alike.
 const NOTED_BYTES: usize = 512;
@@ -56,6 +54,42 @@ struct Numbered<'a> {
     numbers: FlowNumbers,
 }
 
+impl Numbered<'_> {
+    /// The global names of receiver and sender.
+    #[inline]
+    fn extensions(&self) -> MessageExtensions<'_> {
+        let mut extensions = MessageExtensions { all: [const { Extension::Chain(&[]) }; 4], len: 0 };
+        if let FlowTarget::Name(name) = self.target {
+            extensions.push(Extension::To(name));
+        }
+        if let Some(name) = &self.sender.name {
+            extensions.push(Extension::From(name));
+        }
+        extensions
+    }
+}
+
+/// Those of one message, without memory of their own: two names, a chain, and where the reply goes.
+struct MessageExtensions<'a> {
+    all: [Extension<'a>; 4],
+    len: usize,
+}
+
+impl<'a> MessageExtensions<'a> {
+    const fn push(&mut self, extension: Extension<'a>) {
+        self.all[self.len] = extension;
+        self.len += 1;
+    }
+}
+
+impl<'a> Deref for MessageExtensions<'a> {
+    type Target = [Extension<'a>];
+
+    fn deref(&self) -> &Self::Target {
+        &self.all[..self.len]
+    }
+}
+
 /// Who sends.
 struct FlowSender {
     place: Direct,
@@ -67,23 +101,22 @@ impl Link {
     /// Sends a message out of this process. `left_over` if a stopping actor did not handle it: such a message never waits for room.
     pub(super) fn send_out(
         self: &Arc<Self>,
-        message: OutgoingMessage,
+        message: OutgoingMessage<'_>,
         waker: Option<&Waker>,
         left_over: bool,
     ) -> SendOutcome {
-        let OutgoingMessage { to, mut envelope, force } = message;
+        let OutgoingMessage { system, to, mut envelope, force } = message;
         let always = left_over || force && envelope.table().is_ask;
-        let Some(system) = self.system() else { return SendOutcome::Refused(self.gone(), envelope) };
         loop {
             if let Err(error) = self.check() {
                 return SendOutcome::Refused(error, envelope);
             }
-            let (target, now, starts) = match self.way(&system, (envelope.origin.local(), &to), force, waker) {
+            let (target, now, starts) = match self.way(system, (envelope.origin.local(), to), force, waker) {
                 SendWay::Out { target, now, starts } => (target, now, starts),
                 SendWay::Wait => return SendOutcome::Full(envelope),
-                SendWay::Here(serial) => return deliver_here(&system, serial, &to, envelope),
+                SendWay::Here(serial) => return deliver_here(system, serial, to, envelope),
             };
-            let sender = self.sender(&system, &envelope.origin);
+            let sender = self.sender(system, &envelope.origin);
             let mut key = FlowKey { from: sender.place.serial, to: target, lane: 0 };
             // Recursive: writing a message may itself send one.
             let _writing = self.shard_of_sender(key.from).writing.read_recursive();
@@ -141,6 +174,7 @@ impl Link {
         }
     }
 
+    #[inline(always)]
     fn way(
         &self,
         system: &Arc<SystemInner>,
@@ -213,6 +247,7 @@ impl Link {
     }
 
     /// The message's number in its flow. A message that must not wait gets one in a parallel flow if the first is full.
+    #[inline(always)]
     fn number(&self, key: &mut FlowKey, now: CurrentRoute, force: bool) -> SendStep {
         let mut sending = self.shard_of_sender(key.from).lock();
         loop {
@@ -237,6 +272,7 @@ impl Link {
         waits
     }
 
+    #[inline(never)]
     fn undo(&self, numbers: FlowNumbers) {
         self.settle(numbers.flow, (numbers.sequence, 1), SentEnd::Undone);
         self.counting.changed();
@@ -251,16 +287,10 @@ impl Link {
         let mut header = numbered_header(&way, Kind::Tell);
         header.flags |= flags::FENCE;
         header.class = Class::Urgent;
-        let mut extensions = Vec::new();
-        if let FlowTarget::Name(name) = &key.to {
-            extensions.push(Extension::To(name));
-        }
-        if let Some(name) = &sender.name {
-            extensions.push(Extension::From(name));
-        }
-        self.push(&header, &extensions, &[]);
+        self.push(&header, &way.extensions(), &[]);
     }
 
+    #[inline(always)]
     fn sender(&self, system: &Arc<SystemInner>, origin: &MessageOrigin) -> FlowSender {
         let outside = || FlowSender { place: self.me, epoch: 0, name: None };
         let MessageOrigin::Local(sender) = origin else { return outside() };
@@ -274,6 +304,7 @@ impl Link {
         self.sender_of(system, sender.serial())
     }
 
+    #[inline(never)]
     fn sender_of(&self, system: &Arc<SystemInner>, serial: Serial) -> FlowSender {
         let place = system.place(serial);
         match system.registry.get(serial).and_then(|cell| {
@@ -285,8 +316,9 @@ impl Link {
         }
     }
 
+    #[inline(always)]
     fn write(&self, way: &Numbered<'_>, envelope: &mut Envelope) -> Result<(), SendFailure> {
-        let slot = envelope.slot();
+        let slot = if envelope.table().is_ask { envelope.slot() } else { None };
         let forwarded = slot.as_ref().and_then(|slot| slot.remote());
         // A forwarded ask keeps its asker's codec, so that the answer comes in it too.
         let codec = forwarded.map_or(Codec::Postcard, |(_, _, codec)| codec);
@@ -301,26 +333,18 @@ impl Link {
         if codec == Codec::Json {
             header.fingerprint = 0;
         }
-        let mut extensions = Vec::new();
-        if let FlowTarget::Name(name) = way.target {
-            extensions.push(Extension::To(name));
-        }
-        if let Some(name) = &way.sender.name {
-            extensions.push(Extension::From(name));
-        }
-        let mut chain = Vec::new();
-        if let Some(slot) = &slot {
+        let (mut extensions, chain) = (way.extensions(), slot.as_ref().map(|slot| WrittenChain::of(slot.facts())));
+        if let Some(slot) = slot {
             header.correlation = self.asks.number();
             header.remaining_ms = slot.facts().remaining_ms();
-            write_chain(slot, &mut chain);
-            if !chain.is_empty() {
-                extensions.push(Extension::Chain(&chain));
+            if let Some(chain) = chain.as_ref().and_then(WrittenChain::bytes) {
+                extensions.push(Extension::Chain(chain));
             }
             if let Some((to, correlation, _)) = forwarded {
                 extensions.push(Extension::ReplyTo { to, correlation });
             } else {
                 let (flow, sequence) = (way.numbers.flow, way.numbers.sequence);
-                let pending = PendingAsk { slot: slot.clone(), flow, sequence };
+                let pending = PendingAsk { slot, flow, sequence };
                 if !self.asks.insert(header.correlation, pending) {
                     let text = "this process has as many asks outstanding as it may".to_owned();
                     return Err(SendFailure::Never(Error::new(Reason::Full, text)));
@@ -342,7 +366,9 @@ impl Link {
             drop(self.asks.take(header.correlation));
             return Err(failed);
         }
-        if let Some(handle) = envelope.handle() {
+        if envelope.table().is_ask
+            && let Some(handle) = envelope.handle()
+        {
             drop(handle.take());
         }
         if let Some((to, correlation, _)) = forwarded {
@@ -359,6 +385,7 @@ impl Link {
     }
 
     /// Writes a large message straight into its frame, once it may go.
+    #[inline(never)]
     fn push_large(
         &self,
         header: &Header,
@@ -417,6 +444,7 @@ const fn beside(route: FlowRoute) -> FlowNumbers {
     FlowNumbers { flow: 0, sequence: 0, opens: false, route, report: false, wide: false, within_first: true }
 }
 
+#[inline(always)]
 fn message_header(way: &Numbered<'_>, envelope: &Envelope) -> Header {
     let table = envelope.table();
     let mut header = numbered_header(way, if table.is_ask { Kind::Ask } else { Kind::Tell });
@@ -428,6 +456,7 @@ fn message_header(way: &Numbered<'_>, envelope: &Envelope) -> Header {
 }
 
 /// The header of whatever takes a number of a flow.
+#[inline(always)]
 fn numbered_header(way: &Numbered<'_>, kind: Kind) -> Header {
     let Numbered { sender, target, starts, numbers } = *way;
     let mut bits = 0;
@@ -459,14 +488,7 @@ fn numbered_header(way: &Numbered<'_>, kind: Kind) -> Header {
     }
 }
 
-fn write_chain(slot: &Arc<dyn AnySlot>, bytes: &mut Vec<u8>) {
-    for place in slot.facts().waiting().take(CHAIN_MAX) {
-        for number in [place.node.0, place.boot.0, place.serial.0] {
-            bytes.extend_from_slice(&number.to_le_bytes());
-        }
-    }
-}
-
+#[inline(never)]
 fn deliver_here(system: &Arc<SystemInner>, serial: Serial, to: &Address, envelope: Envelope) -> SendOutcome {
     let no_such_actor = |envelope| SendOutcome::Refused(Error::new(Reason::NoSuchActor, to.to_string()), envelope);
     let Some(found) = system.registry.get(serial) else { return no_such_actor(envelope) };

@@ -162,18 +162,14 @@ impl Outside for LocalSystem {
         self.names.local(name).map(|cell| FoundActor { cell, for_all: true })
     }
 
-    fn send(&self, message: OutgoingMessage, waker: Option<&Waker>) -> SendOutcome {
-        let OutgoingMessage { to, envelope, force } = message;
-        let system = match self.system() {
-            Ok(system) => system,
-            Err(error) => return SendOutcome::Refused(error, envelope),
-        };
-        match &to {
-            Address::Named { name, starts, .. } => self.names.send(&system, (name, *starts), (envelope, force), waker),
+    fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
+        let OutgoingMessage { system, to, envelope, force } = message;
+        match to {
+            Address::Named { name, starts, .. } => self.names.send(system, (name, *starts), (envelope, force), waker),
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));
                 match found {
-                    Some(troupe) => troupe.send(&system, envelope, force, waker),
+                    Some(troupe) => troupe.send(system, envelope, force, waker),
                     None => SendOutcome::Refused(Error::NoSuchActor(to.to_string()), envelope),
                 }
             }

@@ -2,14 +2,20 @@
 
 use crate::{
     actor::Handler,
-    core::{AnyCell, Envelope, MailboxEntry, MessageOrigin, cell, current, envelope::MessageTable},
+    core::{
+        AnyCell, Envelope, MailboxEntry, MessageOrigin,
+        cell::{self, OpenMailbox},
+        current,
+        envelope::MessageTable,
+        reply::AskFacts,
+    },
     error::{Error, Result},
     message::Message,
     outside::{FoundActor, OutgoingMessage, SendOutcome},
     sending::Call,
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct};
+use odeon_protocol::{Address, Direct, Serial};
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{
@@ -121,6 +127,7 @@ impl RawRef {
         Call::new(self.clone(), message)
     }
 
+    #[inline]
     pub(crate) fn system(&self) -> Option<&Arc<SystemInner>> {
         match &self.target {
             RawTarget::Cell(cell) => Some(&cell.head().system),
@@ -162,6 +169,16 @@ impl RawRef {
         }
     }
 
+    /// Whether the actor waits for an ask with these facts, which would then wait for itself.
+    #[inline]
+    pub(crate) fn waits_for(&self, ask: &AskFacts) -> bool {
+        match &self.target {
+            // Without a chain only the asker waits, and that is of the same process.
+            RawTarget::Cell(cell) if ask.chain.is_none() => ask.asker.serial == cell.head().serial,
+            _ => self.place().is_some_and(|place| ask.is_waiting(place)),
+        }
+    }
+
     /// Sends a message there, or gives it back; `force` as in [`OutgoingMessage`]. Where the sender must rest, it waits like for
     /// room: woken at once, it rests before it tries again.
     pub(crate) fn push(
@@ -181,7 +198,7 @@ impl RawRef {
                 PushFailure::Closed(envelope) => {
                     // The actor is gone, or has moved: what is outside knows which.
                     let address = Address::Direct(cell.head().place());
-                    send(&cell.head().system, address, envelope, force, None)
+                    send(&cell.head().system, &address, envelope, force, None)
                 }
             }),
             RawTarget::Far(far) => far.push(envelope, force, waiting),
@@ -192,13 +209,16 @@ impl RawRef {
         }
     }
 
-    /// Makes a message in the mailbox of a nameless actor of this process, if nothing stands in the way; else `make` is not
-    /// called, and [`RawRef::push`] is to be.
-    #[inline]
-    pub(crate) fn push_made(&self, table: &MessageTable, make: impl FnOnce(MessageOrigin) -> Option<Envelope>) -> bool {
-        let RawTarget::Cell(cell) = &self.target else { return false };
-        let Some(origin) = current::nameless_origin(&cell.head().system) else { return false };
-        cell::push_made(cell, table, || make(origin))
+    /// The mailbox of a nameless actor of this process, and the actor that sends, if nothing stands in the way of such a message. Else
+    /// [`RawRef::push`] is to be called: a sender with a global name has to pass its gate.
+    #[inline(always)]
+    pub(crate) fn open_mailbox(&self, table: &MessageTable) -> Option<(OpenMailbox<'_>, Option<Serial>)> {
+        let RawTarget::Cell(cell) = &self.target else { return None };
+        if current::is_named() {
+            return None;
+        }
+        let sender = current::serial(&cell.head().system);
+        Some((OpenMailbox::for_message(cell, table)?, sender))
     }
 
     /// Stops or kills the actor.
@@ -244,14 +264,15 @@ fn push_cell(
     })
 }
 
+#[inline]
 fn send(
     system: &Arc<SystemInner>,
-    to: Address,
+    to: &Address,
     envelope: Envelope,
     force: bool,
     waker: Option<&Waker>,
 ) -> Result<(), SendRefusal> {
-    match system.outside().send(OutgoingMessage { to, envelope, force }, waker) {
+    match system.outside().send(OutgoingMessage { system, to, envelope, force }, waker) {
         SendOutcome::Accepted => Ok(()),
         SendOutcome::Full(envelope) => Err(SendRefusal::Full(envelope, None)),
         SendOutcome::Refused(error, envelope) => Err(SendRefusal::Refused(error, envelope)),
@@ -275,13 +296,14 @@ impl Far {
             Some((key, waker)) => (Some(key), Some(waker)),
             None => (None, None),
         };
+        let Some(name) = self.address.name() else { return send(&self.system, &self.address, envelope, force, waker) };
         // Twice: what was cached may have stopped, and what was found may stop meanwhile; then outside holds the message.
         for _ in 0..2 {
             let cached = self.cached.read();
             let Some(cell) = &*cached else {
                 drop(cached);
                 let sender = envelope.origin.local();
-                let found = self.address.name().and_then(|name| self.system.outside().local(name, sender));
+                let found = self.system.outside().local(name, sender);
                 let Some(FoundActor { cell, for_all }) = found else { break };
                 if for_all {
                     *self.cached.write() = Some(cell);
@@ -302,7 +324,7 @@ impl Far {
             drop(cached);
             *self.cached.write() = None;
         }
-        send(&self.system, self.address.clone(), envelope, force, waker)
+        send(&self.system, &self.address, envelope, force, waker)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Takes a struct apart into its fields.
 
+use crate::core::wire;
 use serde::{
     Serialize, Serializer,
     ser::{Error as _, Impossible, SerializeStruct},
@@ -95,7 +96,7 @@ impl SerializeStruct for &mut FieldSplitter {
     type Error = postcard::Error;
 
     fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), postcard::Error> {
-        self.fields.push(postcard::to_stdvec(value)?);
+        self.fields.push(wire::postcard(value, Vec::new())?);
         Ok(())
     }
 

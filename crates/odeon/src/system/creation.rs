@@ -226,6 +226,8 @@ impl<A: Actor> IntoFuture for Creation<A> {
 }
 
 /// A creation on its way; ready when the actor is placed, before it has started.
+///
+/// A handler that creates many in a row lets other actors run now and then, so the first poll may create nothing yet.
 #[must_use = "nothing is created until it is awaited"]
 pub struct Create<A: Actor> {
     stage: CreationStage<A>,
@@ -243,6 +245,10 @@ impl<A: Actor> Future for Create<A> {
     type Output = Result<ActorRef<A>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if matches!(self.stage, CreationStage::New(_)) && current::spend_on_child() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         if let CreationStage::New(creation) = &mut self.stage
             && let Some(creation) = creation.take()
         {
@@ -274,7 +280,7 @@ impl SystemInner {
     /// The same; `before` runs before anybody can have heard of it by itself.
     pub(crate) fn admit_with(&self, cell: Arc<dyn crate::core::AnyCell>, before: impl FnOnce()) -> Result<()> {
         let head = cell.head();
-        if *self.stopping.borrow() {
+        if self.is_stopping() {
             return Err(Error::ActorStopped { text: "the system is stopping".to_owned(), may_have_run: false });
         }
         if head.parent != Serial::default() {

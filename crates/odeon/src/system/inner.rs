@@ -1,6 +1,6 @@
 //! What the parts of a system share.
 
-use super::{Stats, hosts::SeenHosts, letters::LetterListeners, returns::Returns};
+use super::{Stats, blocks::OwnBlocks, hosts::SeenHosts, letters::LetterListeners, returns::Returns};
 use crate::{
     core::{
         ActorType, AnyCell, cell, clock,
@@ -99,7 +99,9 @@ pub(crate) struct SystemInner {
     pub(crate) restless: AtomicBool,
     pub(crate) capabilities: RwLock<BTreeMap<String, Value>>,
     pub(crate) listeners: Mutex<HashMap<String, TcpListener>>,
-    pub(crate) stopping: watch::Sender<bool>,
+    pub(super) stopping: watch::Sender<bool>,
+    /// The same without a lock: read at the start and the end of each actor.
+    is_stopping: AtomicBool,
     pub(crate) service: watch::Sender<ServicePhase>,
     pub(crate) returns: Returns,
     pub(crate) letters: LetterListeners,
@@ -111,8 +113,7 @@ pub(crate) struct SystemInner {
     /// The fingerprints of what these types reply.
     replied: RwLock<HashMap<TypeId, u64>>,
     outside: OnceLock<Arc<dyn Outside>>,
-    /// The blocks whose serials are of this process.
-    blocks: RwLock<Vec<u64>>,
+    blocks: OwnBlocks,
     serials: Mutex<Serials>,
     runtime: Mutex<Option<tokio::runtime::Runtime>>,
     emptied: Notify,
@@ -205,6 +206,7 @@ impl SystemInner {
             capabilities: RwLock::default(),
             listeners: Mutex::default(),
             stopping: watch::Sender::new(false),
+            is_stopping: AtomicBool::new(false),
             service: watch::Sender::new(ServicePhase::Serving),
             returns: Returns::default(),
             letters: LetterListeners::default(),
@@ -214,7 +216,7 @@ impl SystemInner {
             types: RwLock::default(),
             replied: RwLock::default(),
             outside: OnceLock::new(),
-            blocks: RwLock::new(vec![config.block]),
+            blocks: OwnBlocks::new(config.block),
             serials: Mutex::new(Serials::new(config.block)),
             runtime: Mutex::default(),
             emptied: Notify::new(),
@@ -235,8 +237,7 @@ impl SystemInner {
 
     /// The process itself, as whoever sends what no actor sends: the first number of its first block.
     pub(crate) fn me(&self) -> Direct {
-        let first = self.blocks.read().first().copied().unwrap_or_default();
-        self.place(own_serial(first))
+        self.place(own_serial(self.blocks.first()))
     }
 
     /// The place of a serial of this system.
@@ -251,14 +252,12 @@ impl SystemInner {
 
     /// Whether a place is of this process: of its agent and boot, and of a block that this process has.
     pub(crate) fn is_mine(&self, place: Direct) -> bool {
-        // Most that live are of the latest blocks.
-        let is_of_block = || self.blocks.read().iter().rev().any(|block| *block == place.serial.block());
-        (place.node, place.boot) == self.agent() && is_of_block()
+        (place.node, place.boot) == self.agent() && self.blocks.contains(place.serial.block())
     }
 
     /// Another block's serials are of this process, and given out by its agent.
     pub(crate) fn own_block(&self, block: u64) {
-        self.blocks.write().push(block);
+        self.blocks.add(block);
     }
 
     pub(crate) fn restless(&self) -> bool {
@@ -329,7 +328,7 @@ impl SystemInner {
         let mut serials = Serials::new(welcome.block);
         serials.now.0 = serials.now.0.max(self.free_from(welcome.block));
         *self.serials.lock() = serials;
-        *self.blocks.write() = vec![welcome.block, welcome.placed_block];
+        self.blocks.replace(&[welcome.block, welcome.placed_block]);
         self.node.store(welcome.node.0, Ordering::Relaxed);
         self.boot.store(welcome.boot.0, Ordering::Relaxed);
     }
@@ -372,9 +371,19 @@ impl SystemInner {
         cell.map_or_else(|| format!("odeon:{place}"), |cell| cell.head().label())
     }
 
+    /// No actor is created from now on, and who waits for the system's stop goes on.
+    pub(crate) fn say_stopping(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.stopping.send_replace(true);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
+    }
+
     /// An actor has ended.
     pub(crate) fn ended(&self) {
-        if *self.stopping.borrow() && self.registry.len() <= self.staying.load(Ordering::SeqCst) {
+        if self.is_stopping() && self.registry.len() <= self.staying.load(Ordering::SeqCst) {
             self.emptied.notify_waiters();
         }
     }
@@ -408,7 +417,7 @@ impl SystemInner {
 
     /// Stops all actors, those that stop last after the others, then the threads.
     pub(crate) async fn stop(self: &Arc<Self>) {
-        self.stopping.send_replace(true);
+        self.say_stopping();
         self.outside().close().await;
         let waves = [(Wave::Most, STOP_GRACE / 4 * 3), (Wave::All, STOP_GRACE / 4), (Wave::Killed, STOP_GRACE / 10)];
         for (wave, span) in waves {

@@ -1,5 +1,6 @@
 //! A program's way to its actors: alone in its process, or as part of a convention.
 
+mod blocks;
 mod creation;
 mod deploy;
 mod hosts;

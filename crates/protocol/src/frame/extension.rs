@@ -2,7 +2,7 @@
 
 use super::{FrameError, header::read_place};
 use crate::{address::Direct, limits::EXTENSION_TEXT_BYTES_MAX, reason::Reason};
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 
 /// One typed extension of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +45,7 @@ const TAG_TROUPE: u8 = 7;
 const TAG_CHAIN: u8 = 8;
 
 impl<'a> Extension<'a> {
+    #[inline]
     fn read(tag: u8, bytes: &'a [u8]) -> Result<Option<Self>, FrameError> {
         let short = |bytes: &'a [u8]| {
             if bytes.len() > EXTENSION_TEXT_BYTES_MAX { Err(FrameError::Extensions) } else { Ok(bytes) }
@@ -74,9 +75,9 @@ impl<'a> Extension<'a> {
     /// Appends the extension to `out`. Texts are cut to [`EXTENSION_TEXT_BYTES_MAX`] at a character's border.
     pub fn write(&self, out: &mut BytesMut) {
         let mut put = |tag: u8, parts: &[&[u8]]| {
-            out.put_u8(tag);
-            out.put_u16_le(parts.iter().map(|part| part.len()).sum::<usize>() as u16);
-            parts.iter().for_each(|part| out.put_slice(part));
+            let [low, high] = (parts.iter().map(|part| part.len()).sum::<usize>() as u16).to_le_bytes();
+            out.extend_from_slice(&[tag, low, high]);
+            parts.iter().for_each(|part| out.extend_from_slice(part));
         };
         match self {
             Self::To(name) => put(TAG_TO, &[cut(name).as_bytes()]),
@@ -115,13 +116,17 @@ pub struct Extensions<'a> {
 impl<'a> Iterator for Extensions<'a> {
     type Item = Result<Extension<'a>, FrameError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if self.rest.is_empty() {
-                return None;
-            }
-            let taken = self.take();
-            match taken {
+        if self.rest.is_empty() { None } else { self.next_known() }
+    }
+}
+
+impl<'a> Extensions<'a> {
+    #[inline]
+    fn next_known(&mut self) -> Option<Result<Extension<'a>, FrameError>> {
+        while !self.rest.is_empty() {
+            match self.take() {
                 Ok((tag, bytes)) => match Extension::read(tag, bytes) {
                     Ok(None) => {}
                     Ok(Some(extension)) => return Some(Ok(extension)),
@@ -130,10 +135,9 @@ impl<'a> Iterator for Extensions<'a> {
                 Err(error) => return Some(Err(self.fail(error))),
             }
         }
+        None
     }
-}
 
-impl<'a> Extensions<'a> {
     /// The global name of the receiver, if it is among them.
     #[must_use]
     pub fn to_name(self) -> Option<&'a str> {
@@ -170,6 +174,7 @@ impl<'a> Extensions<'a> {
         })
     }
 
+    #[inline]
     fn take(&mut self) -> Result<(u8, &'a [u8]), FrameError> {
         let (head, rest) = self.rest.split_at_checked(3).ok_or(FrameError::Extensions)?;
         let length = usize::from(u16::from_le_bytes([head[1], head[2]]));

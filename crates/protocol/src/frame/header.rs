@@ -7,7 +7,7 @@ use crate::{
     id::{Boot, NodeId, Serial},
     limits::{EXTENSION_BYTES_MAX, FRAME_BYTES_MAX},
 };
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use serde::{Deserialize, Serialize};
 
 /// The header's size, its length field included.
@@ -209,90 +209,106 @@ impl Header {
         let length = HEADER_BYTES - LENGTH_BYTES + extension_bytes + body_bytes;
         debug_assert!(length + LENGTH_BYTES <= FRAME_BYTES_MAX, "the frame fits");
         out.reserve(length + LENGTH_BYTES);
-        let small = [PROTOCOL_VERSION, self.kind as u8, self.class as u8, self.codec as u8];
-        let places = [self.to, self.from].map(|place| [place.node.0, place.boot.0, place.serial.0]);
-        // In one piece: each `put` would look for room again.
-        let mut head = [0; HEADER_BYTES];
-        let mut rest = &mut head[..];
-        rest.put_u32_le(length as u32);
-        rest.put_slice(&small);
-        rest.put_u16_le(self.flags);
-        rest.put_u16_le(extension_bytes as u16);
-        rest.put_u32_le(self.remaining_ms);
-        places.as_flattened().iter().for_each(|word| rest.put_u64_le(*word));
-        rest.put_u64_le(self.to_epoch);
-        rest.put_u64_le(self.from_epoch);
-        rest.put_u32_le(self.flow);
-        rest.put_u32_le(self.sequence);
-        rest.put_u64_le(self.correlation);
-        rest.put_u64_le(self.type_id);
-        rest.put_u64_le(self.fingerprint);
-        debug_assert!(rest.is_empty(), "the header is as long as it says");
-        out.put_slice(&head);
+        // Word by word, each with one store: a copy that reads across smaller stores just before waits for them all.
+        let halves = |low: u32, high: u32| u64::from(low) | u64::from(high) << 32;
+        let small = u32::from_le_bytes([PROTOCOL_VERSION, self.kind as u8, self.class as u8, self.codec as u8]);
+        let words = [
+            halves(length as u32, small),
+            halves(u32::from(self.flags) | (extension_bytes as u32) << 16, self.remaining_ms),
+            self.to.node.0,
+            self.to.boot.0,
+            self.to.serial.0,
+            self.from.node.0,
+            self.from.boot.0,
+            self.from.serial.0,
+            self.to_epoch,
+            self.from_epoch,
+            halves(self.flow, self.sequence),
+            self.correlation,
+            self.type_id,
+            self.fingerprint,
+        ];
+        let words: [[u8; 8]; HEADER_BYTES / 8] = words.map(u64::to_le_bytes);
+        out.extend_from_slice(words.as_flattened());
     }
 
     /// Reads the header of a whole frame and the size of its extensions.
     ///
     /// # Errors
     /// The frame is shorter than it says or than a header, of another protocol version, or holds unknown numbers.
+    #[inline]
     pub fn read(frame: &[u8]) -> Result<(Self, usize), FrameError> {
-        if frame.len() < HEADER_BYTES {
+        let Some(head) = frame.first_chunk::<HEADER_BYTES>() else {
             return Err(FrameError::Short { bytes: frame.len() });
-        }
-        let mut at = frame;
-        let length = at.get_u32_le() as usize + LENGTH_BYTES;
+        };
+        // See the table at the head of `frame`.
+        let u16_at = |at| u16::from_le_bytes(bytes_at(head, at));
+        let u32_at = |at| u32::from_le_bytes(bytes_at(head, at));
+        let u64_at = |at| u64::from_le_bytes(bytes_at(head, at));
+        let place_at =
+            |at| Direct { node: NodeId(u64_at(at)), boot: Boot(u64_at(at + 8)), serial: Serial(u64_at(at + 16)) };
+        let length = u32_at(0) as usize + LENGTH_BYTES;
         if length != frame.len() {
             return Err(FrameError::Length { says: length, is: frame.len() });
         }
-        let version = at.get_u8();
+        let [version, kind, class, codec] = bytes_at(head, 4);
         if version != PROTOCOL_VERSION {
             return Err(FrameError::Version { has: version });
         }
-        let kind = at.get_u8();
         let kind = Kind::from_wire(kind).ok_or(FrameError::Unknown { field: "kind", value: kind })?;
-        let class = match at.get_u8() {
+        let class = match class {
             0 => Class::Normal,
             1 => Class::Bulk,
             2 => Class::Urgent,
             value => return Err(FrameError::Unknown { field: "class", value }),
         };
-        let codec = match at.get_u8() {
+        let codec = match codec {
             0 => Codec::Raw,
             1 => Codec::Postcard,
             2 => Codec::Cbor,
             3 => Codec::Json,
             value => return Err(FrameError::Unknown { field: "codec", value }),
         };
-        let flags = at.get_u16_le();
-        let extension_bytes = usize::from(at.get_u16_le());
+        let extension_bytes = usize::from(u16_at(10));
         if extension_bytes > EXTENSION_BYTES_MAX || HEADER_BYTES + extension_bytes > frame.len() {
             return Err(FrameError::Extensions);
         }
-        let remaining_ms = at.get_u32_le();
-        let to = read_place(&mut at);
-        let from = read_place(&mut at);
         let header = Self {
             kind,
             class,
             codec,
-            flags,
-            remaining_ms,
-            to,
-            from,
-            to_epoch: at.get_u64_le(),
-            from_epoch: at.get_u64_le(),
-            flow: at.get_u32_le(),
-            sequence: at.get_u32_le(),
-            correlation: at.get_u64_le(),
-            type_id: at.get_u64_le(),
-            fingerprint: at.get_u64_le(),
+            flags: u16_at(8),
+            remaining_ms: u32_at(12),
+            to: place_at(16),
+            from: place_at(40),
+            to_epoch: u64_at(64),
+            from_epoch: u64_at(72),
+            flow: u32_at(80),
+            sequence: u32_at(84),
+            correlation: u64_at(88),
+            type_id: u64_at(96),
+            fingerprint: u64_at(104),
         };
         Ok((header, extension_bytes))
     }
 }
 
+#[inline(always)]
+fn bytes_at<const N: usize>(head: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
+    let mut bytes = [0; N];
+    bytes.copy_from_slice(&head[at..at + N]);
+    bytes
+}
+
 pub(super) fn read_place(at: &mut &[u8]) -> Direct {
     Direct { node: NodeId(at.get_u64_le()), boot: Boot(at.get_u64_le()), serial: Serial(at.get_u64_le()) }
+}
+
+/// Says in a header that was written how many bytes follow it.
+pub(super) fn set_lengths(header: &mut [u8], extension_bytes: usize, body_bytes: usize) {
+    let length = HEADER_BYTES - LENGTH_BYTES + extension_bytes + body_bytes;
+    header[..LENGTH_BYTES].copy_from_slice(&(length as u32).to_le_bytes());
+    header[10..12].copy_from_slice(&(extension_bytes as u16).to_le_bytes());
 }
 
 /// Rewrites `to` and `to_epoch` of a frame in place, as routers do when they have resolved a name or picked a member.

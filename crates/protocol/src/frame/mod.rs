@@ -59,6 +59,7 @@ impl Frame {
     ///
     /// # Errors
     /// As [`Header::read`].
+    #[inline]
     pub fn read(bytes: Bytes) -> Result<Self, FrameError> {
         let (header, extension_bytes) = Header::read(&bytes)?;
         Ok(Self { header, bytes, extension_bytes })
@@ -88,6 +89,12 @@ impl Frame {
     #[must_use]
     pub fn body(&self) -> Bytes {
         self.bytes.slice(HEADER_BYTES + self.extension_bytes..)
+    }
+
+    /// The body, where it lies.
+    #[must_use]
+    pub fn body_slice(&self) -> &[u8] {
+        &self.bytes[HEADER_BYTES + self.extension_bytes..]
     }
 
     /// The known extensions in order; ends at the first malformed one with its error.
@@ -163,25 +170,28 @@ pub fn extensions_of(frame: &[u8]) -> Extensions<'_> {
 /// Extensions that do not fit into [`EXTENSION_BYTES_MAX`] are left out; those that an honest process writes always fit.
 pub fn write(out: &mut BytesMut, header: &Header, extensions: &[Extension<'_>], body: &[u8]) -> usize {
     let extension_bytes = begin(out, header, extensions, body.len());
-    out.put_slice(body);
+    out.extend_from_slice(body);
     extension_bytes
 }
 
 /// As [`write()`], but for the body of so many bytes: it has to follow.
 pub fn begin(out: &mut BytesMut, header: &Header, extensions: &[Extension<'_>], body_bytes: usize) -> usize {
+    let start = out.len();
     if extensions.is_empty() {
         header.write(out, 0, body_bytes);
         return 0;
     }
-    let mut packed = BytesMut::with_capacity(64);
+    header.write(out, 0, 0);
+    let first = out.len();
     for extension in extensions {
-        let before = packed.len();
-        extension.write(&mut packed);
-        if packed.len() > EXTENSION_BYTES_MAX {
-            packed.truncate(before);
+        let before = out.len();
+        extension.write(out);
+        if out.len() - first > EXTENSION_BYTES_MAX {
+            out.truncate(before);
         }
     }
-    header.write(out, packed.len(), body_bytes);
-    out.put_slice(&packed);
-    packed.len()
+    let extension_bytes = out.len() - first;
+    out.reserve(body_bytes);
+    header::set_lengths(&mut out[start..], extension_bytes, body_bytes);
+    extension_bytes
 }

@@ -39,6 +39,7 @@ impl Splitter {
     ///
     /// # Errors
     /// The length is impossible or the version another: the stream cannot go on and its socket is to be closed.
+    #[inline]
     pub fn next_frame(&mut self) -> Result<Option<BytesMut>, FrameError> {
         let Some(head) = self.buffer.get(..LENGTH_BYTES + 1) else { return Ok(None) };
         let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize + LENGTH_BYTES;

@@ -14,7 +14,10 @@ use std::{
     future::poll_fn,
     io, mem,
     os::unix::net::UnixStream,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, Waker},
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -35,6 +38,8 @@ struct OutboxInner {
     limit: usize,
     urgent_limit: usize,
     state: Mutex<OutboxState>,
+    /// As in `state`, for a look without the lock.
+    is_closed: AtomicBool,
     /// Where [`Outbox::flush`] writes by itself.
     socket: OnceLock<Arc<UnixStream>>,
     /// What was lent is back.
@@ -61,18 +66,21 @@ struct OutboxState {
     unsent: Vec<BytesMut>,
 }
 
+impl OutboxInner {
+    /// Those to wake once the lock is released.
+    fn close(&self, state: &mut OutboxState) -> Vec<Waker> {
+        state.closed = true;
+        self.is_closed.store(true, Ordering::SeqCst);
+        let mut wakers = mem::take(&mut state.waiting);
+        wakers.extend(state.waiting_large.drain(..));
+        wakers.extend(state.writer.take());
+        wakers
+    }
+}
+
 impl OutboxState {
     fn queued(&self) -> usize {
         self.filling.len() + self.writing
-    }
-
-    /// Those to wake once the lock is released.
-    fn close(&mut self) -> Vec<Waker> {
-        self.closed = true;
-        let mut wakers = mem::take(&mut self.waiting);
-        wakers.extend(self.waiting_large.drain(..));
-        wakers.extend(self.writer.take());
-        wakers
     }
 
     /// What was appended from `start` on goes behind the large frames, if it must not overtake them.
@@ -143,7 +151,8 @@ impl Outbox {
     #[must_use]
     pub fn with_urgent_limit(limit: usize, urgent_limit: usize) -> Self {
         let (state, socket, given_back) = (Mutex::default(), OnceLock::new(), Condvar::new());
-        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, socket, given_back }) }
+        let is_closed = AtomicBool::new(false);
+        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, socket, given_back }) }
     }
 
     /// Queues what `write` appends, which must be whole frames. It runs under the lock: keep it short.
@@ -389,14 +398,14 @@ impl Outbox {
 
     /// Takes no more frames; what is queued is still written, then the stream is shut down.
     pub fn close(&self) {
-        let wakers = self.shared.state.lock().close();
+        let wakers = self.shared.close(&mut self.shared.state.lock());
         wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Whether the queue takes no more frames.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.shared.state.lock().closed
+        self.shared.is_closed.load(Ordering::SeqCst)
     }
 
     /// The frames that were queued and never wholly handed to the stream, once the writer has ended.
@@ -435,7 +444,7 @@ impl Outbox {
             let mut unsent = whole_frames(mem::take(&mut state.filling), 0);
             unsent.extend(state.large.take_all().into_iter().map(mutable));
             state.unsent.extend(unsent);
-            state.close()
+            self.shared.close(&mut state)
         };
         wakers.into_iter().for_each(Waker::wake);
     }
@@ -541,7 +550,7 @@ impl Drop for Writing<'_> {
             unsent.extend(state.large.take_all().into_iter().map(mutable));
             state.unsent.extend(unsent);
             state.writing = 0;
-            state.close()
+            self.outbox.shared.close(&mut state)
         };
         wakers.into_iter().for_each(Waker::wake);
     }

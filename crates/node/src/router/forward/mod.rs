@@ -213,7 +213,9 @@ impl Router {
                 self.events.push(ControllerEvent::Control { process: from, body: body_of(frame)?, waits });
             } else if self.table.owns(from, header.from) {
                 self.metrics.frames_from_processes.add(1);
-                self.metrics.client_messages.add(u64::from(is_of_light_client(&header)));
+                if is_of_light_client(&header) {
+                    self.metrics.client_messages.add(1);
+                }
                 if self.is_too_late(&header) {
                     self.refuse_late(&header, &frame);
                 } else {

@@ -37,6 +37,7 @@ enum Slot<A: Actor> {
 }
 
 /// An actor of type `A`.
+#[repr(C)]
 pub(crate) struct Cell<A: Actor> {
     head: Head,
     actor: UnsafeCell<Slot<A>>,
@@ -72,6 +73,7 @@ impl<A: Actor> Cell<A> {
 
     /// # Safety
     /// `cell` and the rights to it are as [`Envelope::start`](crate::core::Envelope::start) says.
+    #[inline]
     pub(crate) unsafe fn start_handler<M: Message>(
         cell: *const (),
         message: M,
@@ -215,11 +217,8 @@ impl<A: Actor> Wake for Cell<A> {
     }
 }
 
-impl<A: Actor> AnyCell for Cell<A> {
-    fn head(&self) -> &Head {
-        &self.head
-    }
-
+// SAFETY: `head` is its first field, and the order of the fields is fixed.
+unsafe impl<A: Actor> AnyCell for Cell<A> {
     fn waker(self: Arc<Self>) -> Waker {
         Waker::from(self)
     }
@@ -293,6 +292,7 @@ struct Handling<'a, F> {
 impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, F> {
     type Output = StepEnd;
 
+    #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<StepEnd> {
         // SAFETY: `future` is pinned with `self` and never moved out; `head` is only read.
         let this = unsafe { self.get_unchecked_mut() };
@@ -311,12 +311,15 @@ impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, 
             match outcome {
                 Outcome::Reply(reply) => handle.answer(reply),
                 Outcome::Forwarded | Outcome::Deferred => {}
-                Outcome::Failed(text) => {
-                    this.head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
-                    handle.fail(Error::Handler(format!("{}: {text}", this.head.label())));
-                }
+                Outcome::Failed(text) => fail_ask(this.head, handle, &text),
             }
             StepEnd::Ok
         })
     }
+}
+
+#[cold]
+fn fail_ask(head: &Head, handle: ReplyHandle, text: &str) {
+    head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
+    handle.fail(Error::Handler(format!("{}: {text}", head.label())));
 }

@@ -1,10 +1,12 @@
 //! The mailbox of a cell: what may come in, who waits for room.
 
-use super::{AnyCell, CellState, Head, KILLED};
+use super::{AnyCell, CellState, Entries, Head, KILLED, entries::VacantEntry};
 use crate::{
     core::{
         envelope::{Envelope, MailboxEntry, MessageTable},
-        run, scheduler, types,
+        scheduler,
+        spin::SpinGuard,
+        types,
     },
     error::Error,
 };
@@ -19,7 +21,7 @@ use std::{
 
 /// The mailbox.
 pub(crate) struct Mailbox {
-    pub(crate) queue: VecDeque<MailboxEntry>,
+    pub(crate) queue: Entries,
     pub(crate) state: CellState,
     /// Takes no messages any more, though hooks may still run.
     pub(crate) closed: bool,
@@ -104,45 +106,43 @@ pub(crate) fn push_or_wait(
         }
         return Err(NotTaken::Full(entry));
     }
-    if inbox.queue.capacity() == 0 {
-        inbox.queue = run::take_buffer();
-    }
-    inbox.queue.push_back(entry);
-    if inbox.state == CellState::Idle {
-        inbox.state = CellState::Queued;
-        drop(inbox);
-        scheduler::schedule(cell.clone());
-    }
+    inbox.queue.vacant().fill(entry);
+    OpenMailbox { cell, inbox }.deliver();
     Ok(())
 }
 
-/// Makes a message in the mailbox itself: what is made first and moved in later is copied three times more. Only if it can go
-/// there as it is and there is room; else `make` is not called, and [`push_or_wait`] says why.
-#[inline]
-pub(crate) fn push_made(
-    cell: &Arc<dyn AnyCell>,
-    table: &MessageTable,
-    make: impl FnOnce() -> Option<Envelope>,
-) -> bool {
-    let head = cell.head();
-    if table.actor != Some(head.kind.id) || head.system.restless() {
-        return false;
+/// A locked mailbox with room, in which a message is made: what is made first and moved in later is copied three times more.
+pub(crate) struct OpenMailbox<'a> {
+    cell: &'a Arc<dyn AnyCell>,
+    inbox: SpinGuard<'a, Mailbox>,
+}
+
+impl<'a> OpenMailbox<'a> {
+    /// Only if such a message can go there as it is and there is room; else [`push_or_wait`] says why.
+    #[inline(always)]
+    pub(crate) fn for_message(cell: &'a Arc<dyn AnyCell>, table: &MessageTable) -> Option<Self> {
+        let head = cell.head();
+        if table.actor != Some(head.kind.id) || head.system.restless() {
+            return None;
+        }
+        let inbox = head.inbox.lock();
+        (!inbox.closed && inbox.queue.len() < head.kind.options.mailbox).then_some(Self { cell, inbox })
     }
-    let mut inbox = head.inbox.lock();
-    if inbox.closed || inbox.queue.len() >= head.kind.options.mailbox {
-        return false;
+
+    #[inline(always)]
+    pub(crate) fn vacant(&mut self) -> VacantEntry<'_> {
+        self.inbox.queue.vacant()
     }
-    if inbox.queue.capacity() == 0 {
-        inbox.queue = run::take_buffer();
+
+    /// The entry is there: an idle actor is scheduled.
+    #[inline(always)]
+    pub(crate) fn deliver(mut self) {
+        if self.inbox.state == CellState::Idle {
+            self.inbox.state = CellState::Queued;
+            drop(self.inbox);
+            scheduler::schedule(self.cell.clone());
+        }
     }
-    let Some(envelope) = make() else { return false };
-    inbox.queue.push_back(MailboxEntry::Message(envelope));
-    if inbox.state == CellState::Idle {
-        inbox.state = CellState::Queued;
-        drop(inbox);
-        scheduler::schedule(cell.clone());
-    }
-    true
 }
 
 /// Binds an envelope to the type of this actor, and takes it through its wire form where that is asked for.

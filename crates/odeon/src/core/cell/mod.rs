@@ -1,10 +1,12 @@
 //! One actor: its mailbox, its state, what it is doing.
 
 mod actor;
+mod entries;
 mod mailbox;
 
 pub(crate) use actor::{Cell, CellPtr};
-pub(crate) use mailbox::{Mailbox, NotTaken, end, forget_waiter, push, push_made, push_or_wait, signal};
+pub(crate) use entries::Entries;
+pub(crate) use mailbox::{Mailbox, NotTaken, OpenMailbox, end, forget_waiter, push, push_or_wait, signal};
 
 use super::{
     current::CurrentMessage,
@@ -14,6 +16,7 @@ use super::{
     restarts::Restarts,
     saves::{ActorSaves, WAITS_FOR_SAVES},
     scratch::{Parked, PollStep, Scratch},
+    spin::SpinLock,
     timers::ActorTimers,
     types::ActorType,
 };
@@ -23,10 +26,9 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{Address, Direct, Serial, control::Policy, fast_hash::FastHash, simulated::RandomState};
-use parking_lot::Mutex;
 use std::{
     cell::UnsafeCell,
-    collections::{HashSet, VecDeque},
+    collections::HashSet,
     sync::{
         Arc,
         atomic::{AtomicU8, AtomicU64, Ordering},
@@ -76,7 +78,7 @@ pub(crate) const RESTED: u8 = 2;
 /// What only the runner touches.
 pub(crate) struct CellBody {
     /// Taken from the mailbox, not yet handled.
-    pub(crate) batch: VecDeque<MailboxEntry>,
+    pub(crate) batch: Entries,
     pub(crate) parked: Option<Parked>,
     /// The message whose handler runs; nothing while a hook does.
     pub(crate) doing: Option<&'static MessageTable>,
@@ -135,7 +137,7 @@ impl Extra {
 
 /// What all cells have, whatever their actor's type.
 pub(crate) struct Head {
-    pub(crate) inbox: Mutex<Mailbox>,
+    pub(crate) inbox: SpinLock<Mailbox>,
     pub(crate) system: Arc<SystemInner>,
     pub(crate) kind: &'static ActorType,
     pub(crate) serial: Serial,
@@ -144,7 +146,7 @@ pub(crate) struct Head {
     pub(crate) identity: Option<Box<HeldName>>,
     /// Whether [`Outside`](crate::outside::Outside) is told of its end.
     pub(crate) recorded: bool,
-    pub(crate) extra: Mutex<Option<Box<Extra>>>,
+    pub(crate) extra: SpinLock<Option<Box<Extra>>>,
     /// Of a durable actor with a global name.
     pub(crate) saves: Option<Box<ActorSaves>>,
     pub(crate) handled: AtomicU64,
@@ -165,18 +167,23 @@ impl Head {
         let durable = kind.durable().filter(|_| birth.identity.is_some());
         Self {
             saves: durable.map(|policy| Box::new(ActorSaves::new(policy))),
-            inbox: Mutex::new(Mailbox { queue: VecDeque::new(), state: CellState::Idle, closed: false, waiters: None }),
+            inbox: SpinLock::new(Mailbox {
+                queue: Entries::default(),
+                state: CellState::Idle,
+                closed: false,
+                waiters: None,
+            }),
             system,
             kind,
             serial: birth.serial,
             parent: birth.parent,
             identity: birth.identity,
             recorded: birth.recorded,
-            extra: Mutex::new(extra),
+            extra: SpinLock::new(extra),
             handled: AtomicU64::new(0),
             signals: AtomicU8::new(0),
             body: UnsafeCell::new(CellBody {
-                batch: VecDeque::new(),
+                batch: Entries::default(),
                 parked: None,
                 doing: None,
                 phase: CellPhase::Fresh,
@@ -234,7 +241,7 @@ impl Head {
     }
 
     /// Takes no more messages from now on; answers the senders that waited.
-    pub(crate) fn close(&self) -> (VecDeque<MailboxEntry>, Vec<(u64, Waker)>) {
+    pub(crate) fn close(&self) -> (Entries, Vec<(u64, Waker)>) {
         let mut inbox = self.inbox.lock();
         inbox.closed = true;
         let waiters = inbox.waiters.take().map(|mut waiters| waiters.take(usize::MAX)).unwrap_or_default();
@@ -290,8 +297,10 @@ pub(crate) struct Birth {
 }
 
 /// A cell, whatever its actor's type.
-pub(crate) trait AnyCell: Send + Sync {
-    fn head(&self) -> &Head;
+///
+/// # Safety
+/// The cell begins with its [`Head`].
+pub(crate) unsafe trait AnyCell: Send + Sync {
     fn waker(self: Arc<Self>) -> Waker;
     /// Runs `start` and `started`.
     ///
@@ -323,4 +332,13 @@ pub(crate) trait AnyCell: Send + Sync {
     /// # Safety
     /// See [`AnyCell::begin`].
     unsafe fn discard(&self, again: Option<&[u8]>) -> Result<(), Error>;
+}
+
+impl dyn AnyCell {
+    /// Without a call: it is wanted several times for each message.
+    #[inline]
+    pub(crate) fn head(&self) -> &Head {
+        // SAFETY: as the trait says.
+        unsafe { &*std::ptr::from_ref(self).cast() }
+    }
 }

@@ -3,7 +3,7 @@
 use super::{CellTurn, NextStep, RunningCell};
 use crate::{
     core::{
-        cell::{self, CellPhase, CellState, Head, RESTED, push},
+        cell::{self, CellPhase, CellState, Entries, Head, RESTED, push},
         clock,
         departure::{self, DEPARTS},
         envelope::{Envelope, MailboxEntry},
@@ -16,7 +16,6 @@ use crate::{
 };
 use odeon_protocol::{Address, ExitCause, Reason};
 use std::{
-    collections::VecDeque,
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, atomic::Ordering},
@@ -24,6 +23,7 @@ use std::{
 };
 
 impl RunningCell<'_> {
+    #[cold]
     pub(super) fn panicked(&mut self, text: String) -> NextStep {
         let doing = self.body().doing.take();
         self.head.note_panic(doing.map_or("a hook", |table| table.name), &text);
@@ -48,18 +48,14 @@ impl RunningCell<'_> {
         if self.body().looks & DEPARTS == 0 || departure::waits(self.task) {
             return None;
         }
-        let take_own = |entries: &mut VecDeque<MailboxEntry>| {
-            let is_own =
-                |entry: &MailboxEntry| matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_));
-            entries.remove(entries.iter().position(is_own)?)
-        };
+        let is_own = |entry: &MailboxEntry| matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_));
+        let take_own = |entries: &mut Entries| entries.extract(is_own).next();
         let own = take_own(&mut self.body().batch).or_else(|| take_own(&mut self.head.inbox.lock().queue));
         if let Some(entry) = own {
             return Some(self.take(entry));
         }
-        let has_stop =
-            |entries: &VecDeque<MailboxEntry>| entries.iter().any(|entry| matches!(entry, MailboxEntry::Stop));
-        if has_stop(&self.body().batch) || has_stop(&self.head.inbox.lock().queue) {
+        let has_stop = |entries: &mut Entries| entries.iter_mut().any(|entry| matches!(entry, MailboxEntry::Stop));
+        if has_stop(&mut self.body().batch) || has_stop(&mut self.head.inbox.lock().queue) {
             // It has no next instance: it stops after what is queued, as it was told to.
             self.body().looks &= !DEPARTS;
             return None;
@@ -102,13 +98,16 @@ impl RunningCell<'_> {
     }
 
     fn close(&self) -> Vec<Envelope> {
-        let mut left = mem::take(&mut self.body().batch);
-        let (mut queue, waiters) = self.head.close();
-        left.append(&mut queue);
+        let (mut left, (queue, waiters)) = (Vec::new(), self.head.close());
         waiters.into_iter().for_each(|(_, waker)| waker.wake());
-        self.body().told_to_stop |= left.iter().any(|entry| matches!(entry, MailboxEntry::Stop));
-        let message = |entry| if let MailboxEntry::Message(envelope) = entry { Some(envelope) } else { None };
-        left.into_iter().filter_map(message).collect()
+        for entries in [mem::take(&mut self.body().batch), queue] {
+            entries.drain(|entry| match entry {
+                MailboxEntry::Message(envelope) => left.push(envelope),
+                MailboxEntry::Stop => self.body().told_to_stop = true,
+                MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_) | MailboxEntry::Tick(_) => {}
+            });
+        }
+        left
     }
 
     /// A panic or a hook's error: again, or the end.
@@ -226,9 +225,9 @@ impl RunningCell<'_> {
 
     /// Drops what a former life would have been told of its children.
     fn forget_exits(&self) {
-        let is_kept = |entry: &MailboxEntry| !matches!(entry, MailboxEntry::ChildExited(_));
-        self.body().batch.retain(is_kept);
-        self.head.inbox.lock().queue.retain(is_kept);
+        let is_exit = |entry: &MailboxEntry| matches!(entry, MailboxEntry::ChildExited(_));
+        self.body().batch.extract(is_exit).for_each(drop);
+        self.head.inbox.lock().queue.extract(is_exit).for_each(drop);
     }
 }
 

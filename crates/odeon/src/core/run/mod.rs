@@ -11,19 +11,18 @@ use super::{
     clock, current,
     departure::DEPARTS,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
-    reply::{self, AnySlot},
+    reply::{self, ReplyHandle},
     saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
     scheduler::{self, RunnerSeat, Task, schedule_last},
-    scratch::{PollStep, Scratch, StepEnd},
+    scratch::{PollStep, Scratch, StepEnd, panic_text},
     timers,
 };
 use crate::supervision::{Returned, ReturnedBody};
 use odeon_protocol::{ExitCause, Reason};
 use std::{
-    cell::RefCell,
-    collections::VecDeque,
     mem::{self, ManuallyDrop},
-    ptr,
+    panic::{AssertUnwindSafe, catch_unwind},
+    ptr::{self, NonNull},
     sync::{Arc, atomic::Ordering},
     task::{Context, Waker},
     time::{Duration, Instant},
@@ -36,31 +35,6 @@ const TURN_SHORT: Duration = Duration::from_micros(25);
 const QUANTUM_MAX: u16 = 256;
 /// Senders woken when a batch is taken: one in so many of its messages.
 const WAKE_ONE_IN: usize = 16;
-/// Buffers of idle mailboxes that a thread keeps, and how large they may be.
-const BUFFERS_KEPT: usize = 512;
-const BUFFER_SLOTS_MAX: usize = 1024;
-
-thread_local! {
-    static BUFFERS: RefCell<Vec<VecDeque<MailboxEntry>>> = const { RefCell::new(Vec::new()) };
-}
-
-/// A buffer for a mailbox that has none.
-pub(crate) fn take_buffer() -> VecDeque<MailboxEntry> {
-    let kept = BUFFERS.try_with(|buffers| buffers.borrow_mut().pop()).ok().flatten();
-    kept.unwrap_or_else(|| VecDeque::with_capacity(2))
-}
-
-fn give_buffer(buffer: VecDeque<MailboxEntry>) {
-    if buffer.capacity() == 0 || buffer.capacity() > BUFFER_SLOTS_MAX {
-        return;
-    }
-    let _ = BUFFERS.try_with(|buffers| {
-        let mut buffers = buffers.borrow_mut();
-        if buffers.len() < BUFFERS_KEPT {
-            buffers.push(buffer);
-        }
-    });
-}
 
 /// Runs a cell of a `blocking` type on the pool for that.
 pub(crate) fn run_blocking(task: Task) {
@@ -143,7 +117,7 @@ impl RunningCell<'_> {
                 && body.parked.is_none()
                 && body.phase == CellPhase::Live
             {
-                mem::swap(&mut inbox.queue, &mut body.batch);
+                body.batch.refill_from(&mut inbox.queue);
             }
         }
         // The clock is read only for actors whose last turn was a full one.
@@ -162,6 +136,7 @@ impl RunningCell<'_> {
     }
 
     /// Ends a full turn; fits the next one's length to the time that this one took.
+    #[inline(never)]
     fn turn_over(&self, began: Option<Instant>, hurried: bool) -> CellTurn {
         let body = self.body();
         body.timed = true;
@@ -176,6 +151,7 @@ impl RunningCell<'_> {
     }
 
     /// One piece of work: a parked future, a phase of life, or an entry of the mailbox.
+    #[inline(always)]
     fn step(&mut self) -> NextStep {
         if self.head.signals.load(Ordering::Relaxed) != 0
             && let Some(next) = self.heed_signals()
@@ -185,33 +161,63 @@ impl RunningCell<'_> {
         if self.head.identity.is_some() && self.head.system.gate.holds(self.task) {
             return self.suspend();
         }
-        if let Some(parked) = self.body().parked.take() {
-            let step = parked.poll(&mut self.scratch.parked, &mut Context::from_waker(self.waker));
-            return self.after(step);
+        if self.body().parked.is_some() {
+            return self.resume();
         }
-        match self.body().phase {
-            CellPhase::Live => {
-                if self.body().looks != 0
-                    && let Some(next) = self.make_way().or_else(|| self.look_after_saves())
-                {
-                    return next;
-                }
-                match self.fill_batch() {
-                    Ok(()) => self.take_next(),
-                    Err(turn) => NextStep::Stop(turn),
-                }
+        if self.body().phase != CellPhase::Live {
+            return self.step_while_not_live();
+        }
+        if self.body().looks != 0
+            && let Some(next) = self.make_way().or_else(|| self.look_after_saves())
+        {
+            return next;
+        }
+        let entry = match self.body().batch.take_in_place() {
+            Some(entry) => entry,
+            None => match self.take_batch() {
+                Ok(entry) => entry,
+                Err(turn) => return NextStep::Stop(turn),
+            },
+        };
+        // SAFETY: the entry is ours, and its place stays as it is: the batch is refilled by the next step at the earliest, and given
+        // away only by the actor's end, which comes after the entry was read.
+        unsafe {
+            match &mut *entry.as_ptr() {
+                MailboxEntry::Message(envelope) if !envelope.is_fence() => self.handle(envelope),
+                _ => self.take(entry.read()),
             }
+        }
+    }
+
+    /// Polls the future that waits.
+    #[inline(never)]
+    fn resume(&mut self) -> NextStep {
+        let Some(parked) = self.body().parked.take() else { return NextStep::Go };
+        match parked.poll(&mut Context::from_waker(self.waker)) {
+            Ok(step) => self.after(step),
+            Err(parked) => {
+                self.body().parked = Some(parked);
+                self.suspend()
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn step_while_not_live(&mut self) -> NextStep {
+        match self.body().phase {
             CellPhase::Fresh => {
                 self.body().phase = CellPhase::Starting;
                 // SAFETY: C-1; nothing is parked.
                 let step = unsafe { self.task.begin(self.scratch, &mut Context::from_waker(self.waker)) };
                 self.after(step)
             }
+            CellPhase::Live => NextStep::Go,
             CellPhase::Resting => self.suspend(),
             CellPhase::Starting | CellPhase::Stopping | CellPhase::Ended => NextStep::Stop(CellTurn::Rest),
         }
     }
 
+    #[cold]
     fn heed_signals(&mut self) -> Option<NextStep> {
         let signals = self.head.signals.fetch_and(!(RESTED | SAVE_DUE | IDLE_DUE | DEPARTS), Ordering::SeqCst);
         self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | DEPARTS);
@@ -233,21 +239,19 @@ impl RunningCell<'_> {
         }
         inbox.state = CellState::Suspended;
         // It may take long: whoever finds room now does not wait for that.
-        let room = self.head.kind.options.mailbox.saturating_sub(inbox.queue.len());
-        let woken = inbox.waiters.as_mut().map(|waiters| waiters.take(room));
-        drop(inbox);
-        woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
+        if inbox.waiters.is_some() {
+            let room = self.head.kind.options.mailbox.saturating_sub(inbox.queue.len());
+            let woken = inbox.waiters.as_mut().map(|waiters| waiters.take(room));
+            drop(inbox);
+            woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
+        }
         NextStep::Stop(CellTurn::Rest)
     }
 
-    /// Sees to it that there is an entry to take, or says what becomes of the cell as there is none.
-    #[inline]
-    fn fill_batch(&self) -> Result<(), CellTurn> {
-        if self.body().batch.is_empty() { self.take_batch() } else { Ok(()) }
-    }
-
-    fn take_batch(&self) -> Result<(), CellTurn> {
-        while self.body().batch.is_empty() {
+    /// Fills the empty batch and takes its first entry in place, or says what becomes of the cell as there is none.
+    #[inline(never)]
+    fn take_batch(&self) -> Result<NonNull<MailboxEntry>, CellTurn> {
+        loop {
             let mut inbox = self.head.inbox.lock();
             let taken = inbox.queue.len();
             if taken == 0 && inbox.waiters.is_none() {
@@ -260,11 +264,11 @@ impl RunningCell<'_> {
                 let queue = mem::take(&mut inbox.queue);
                 let batch = mem::take(&mut self.body().batch);
                 drop(inbox);
-                give_buffer(queue);
-                give_buffer(batch);
+                queue.recycle();
+                batch.recycle();
                 return Err(CellTurn::Rest);
             }
-            mem::swap(&mut inbox.queue, &mut self.body().batch);
+            self.body().batch.refill_from(&mut inbox.queue);
             // Some senders go on; all of them before the mailbox may become idle, so that none waits for ever.
             let count = if taken == 0 { usize::MAX } else { (taken / WAKE_ONE_IN).max(1) };
             let woken = inbox.waiters.as_mut().map(|waiters| waiters.take(count));
@@ -273,37 +277,27 @@ impl RunningCell<'_> {
             }
             drop(inbox);
             woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
-        }
-        Ok(())
-    }
-
-    /// Takes the next entry of the batch; a message starts its handler from where it lies.
-    fn take_next(&mut self) -> NextStep {
-        let batch = &mut self.body().batch;
-        let Some(MailboxEntry::Message(envelope)) = batch.front_mut() else {
-            return batch.pop_front().map_or(NextStep::Go, |entry| self.take(entry));
-        };
-        if envelope.is_fence() {
-            // What came before it has ended, unless that waits for a save.
-            if let (Some(MailboxEntry::Message(fence)), Some(saves)) = (batch.pop_front(), &self.head.saves) {
-                saves.end_fence(fence);
+            if let Some(entry) = self.body().batch.take_in_place() {
+                return Ok(entry);
             }
-            return NextStep::Go;
         }
-        let envelope: *mut Envelope = envelope;
-        // It is out of the mailbox from here on, and its place stays as it is: the batch gets nothing before it is empty, and
-        // that is looked at after `handle`.
-        mem::forget(batch.pop_front());
-        // SAFETY: the envelope was forgotten.
-        unsafe { self.handle(envelope) }
     }
 
+    /// Takes an entry that does not start a handler from where it lies.
+    #[inline(never)]
     fn take(&mut self, entry: MailboxEntry) -> NextStep {
         let mut cx = Context::from_waker(self.waker);
         if let (Some(saves), MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_)) = (&self.head.saves, &entry) {
             saves.may_change();
         }
         let step = match entry {
+            MailboxEntry::Message(fence) if fence.is_fence() => {
+                // What came before it has ended, unless that waits for a save.
+                if let Some(saves) = &self.head.saves {
+                    saves.end_fence(fence);
+                }
+                return NextStep::Go;
+            }
             MailboxEntry::Message(envelope) => return self.handle_made(envelope),
             MailboxEntry::Tick(id) => {
                 return timers::ring(self.task, id).map_or(NextStep::Go, |made| self.handle_made(made));
@@ -317,6 +311,7 @@ impl RunningCell<'_> {
         self.after(step)
     }
 
+    #[inline(never)]
     fn handle_made(&mut self, envelope: Envelope) -> NextStep {
         let mut envelope = ManuallyDrop::new(envelope);
         // SAFETY: it is not dropped here.
@@ -325,13 +320,14 @@ impl RunningCell<'_> {
 
     /// # Safety
     /// The envelope is good until this returns, nobody else touches it, and whoever owns it has forgotten it.
+    #[inline(always)]
     unsafe fn handle(&mut self, place: *mut Envelope) -> NextStep {
         // SAFETY: as the caller says; the reference is not used once the handler has begun.
         let envelope = unsafe { &mut *place };
         let table = envelope.table();
         if table.is_ask && self.is_late(envelope) {
             // SAFETY: as the caller says, and nothing was taken out.
-            unsafe { ptr::drop_in_place(place) };
+            self.drop_unhandled(unsafe { place.read() });
             return NextStep::Go;
         }
         self.body().doing = Some(table);
@@ -346,23 +342,39 @@ impl RunningCell<'_> {
         self.current().origin = mem::take(&mut envelope.origin);
         let cell = Arc::as_ptr(self.task).cast::<()>();
         // SAFETY: C-1, nothing is parked; `push` bound the envelope to this cell's type, and its owner has forgotten it.
-        let step = unsafe { Envelope::start(place, cell, self.scratch, &mut Context::from_waker(self.waker)) };
-        self.after(step)
+        match unsafe { Envelope::start(place, cell, self.scratch, &mut Context::from_waker(self.waker)) } {
+            PollStep::Done(StepEnd::Ok) => self.handled(),
+            step => self.after(step),
+        }
     }
 
     /// Fails an ask whose time ran out before its handler began.
+    #[inline]
     fn is_late(&self, envelope: &mut Envelope) -> bool {
-        let late = |slot: &Arc<dyn AnySlot>| slot.facts().deadline <= clock::coarse();
+        let name = envelope.table().name;
         let Some(handle) = envelope.handle() else { return false };
-        if !handle.slot().is_some_and(late) {
-            return false;
+        let is_late = handle.slot().is_some_and(|slot| slot.facts().deadline <= clock::coarse());
+        if is_late {
+            self.fail_late(mem::take(handle), name);
         }
+        is_late
+    }
+
+    #[cold]
+    fn drop_unhandled(&self, envelope: Envelope) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| drop(envelope))) {
+            self.head.note_panic("the drop of a message", &panic_text(&*panic));
+        }
+    }
+
+    #[cold]
+    fn fail_late(&self, handle: ReplyHandle, message: &str) {
         self.head.system.counters.late.fetch_add(1, Ordering::Relaxed);
-        mem::take(handle).fail(reply::too_late(&self.head.address(), envelope.table().name, false));
-        true
+        handle.fail(reply::too_late(&self.head.address(), message, false));
     }
 
     /// What follows from the end, or not, of a future.
+    #[inline(never)]
     fn after(&mut self, step: PollStep) -> NextStep {
         let end = match step {
             PollStep::Parked => {
@@ -373,13 +385,7 @@ impl RunningCell<'_> {
             PollStep::Done(end) => end,
         };
         match (self.body().phase, end) {
-            (CellPhase::Live, StepEnd::Ok) => {
-                if self.body().doing.take().is_some() {
-                    self.settle();
-                }
-                self.save_if_due();
-                NextStep::Go
-            }
+            (CellPhase::Live, StepEnd::Ok) => self.handled(),
             (CellPhase::Live, StepEnd::Failed(text)) => match self.body().doing.take() {
                 Some(table) => {
                     self.head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
@@ -410,24 +416,39 @@ impl RunningCell<'_> {
         }
     }
 
+    /// A handler or a hook of a live actor has ended well.
+    #[inline(always)]
+    fn handled(&self) -> NextStep {
+        if self.body().doing.take().is_some() {
+            self.settle();
+        }
+        self.save_if_due();
+        NextStep::Go
+    }
+
     /// A handler has ended.
+    #[inline(always)]
     fn settle(&self) {
         let handled = &self.head.handled;
         handled.store(handled.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         let current = self.current();
-        if let MessageOrigin::Remote(_) = &current.origin {
-            let origin = mem::take(&mut self.current().origin);
-            match &self.head.saves {
-                Some(saves) if saves.policy.always => saves.owe(None, origin),
-                _ => drop(origin),
-            }
+        if matches!(current.origin, MessageOrigin::Remote(_)) || current.reply.slot().is_some() {
+            self.release_message();
         } else {
             // Nothing to drop.
-            current.origin = MessageOrigin::NOBODY;
+            mem::forget(mem::take(&mut current.origin));
         }
-        if self.current().reply.slot().is_some() {
-            drop(mem::take(&mut self.current().reply));
+    }
+
+    /// Reports a message of another process, and fails an ask that was not answered.
+    #[inline(never)]
+    fn release_message(&self) {
+        let origin = mem::take(&mut self.current().origin);
+        match &self.head.saves {
+            Some(saves) if saves.policy.always && matches!(origin, MessageOrigin::Remote(_)) => saves.owe(None, origin),
+            _ => drop(origin),
         }
+        drop(mem::take(&mut self.current().reply));
     }
 
     #[inline]

@@ -24,7 +24,7 @@ const BRISK: u64 = 200_000;
 /// Turns of them: an actor and the one that it answers may go to and fro.
 const TURNS: usize = 16;
 
-/// A thread's place among the runners. It stays on that thread.
+/// A thread's place among the runners. Another thread may have it between two calls.
 pub(crate) struct Guest {
     /// Its own queue is empty while it waits.
     runner: Box<Runner>,
@@ -51,27 +51,39 @@ impl Guest {
         }
     }
 
-    /// Runs what is ready, if that is little, and leaves the rest to the runners. False if the monitor has seen this thread stand
-    /// still meanwhile: somebody else waits for work by now (G-2).
-    pub(crate) fn run(&self) -> bool {
+    /// Whether something is ready, and little enough for this thread.
+    pub(crate) fn has_little_to_do(&self) -> bool {
         let (scheduler, seat) = (&*self.runner.scheduler, self.seat());
-        if !seat.awake.load(Ordering::Relaxed) {
-            return true;
+        // The monitor of a scheduler that has stopped would not replace this thread (G-2).
+        let is_watched = seat.awake.load(Ordering::Relaxed) && !scheduler.stopped.load(Ordering::Relaxed);
+        is_watched && seat.brisk.load(Ordering::Relaxed) && (1..=FEW).contains(&scheduler.injector.len())
+    }
+
+    /// Leaves what is ready to the runners.
+    pub(crate) fn pass(&self) {
+        if !self.seat().awake.load(Ordering::Relaxed) {
+            return;
         }
-        let mut stays = true;
-        if scheduler.injector.is_empty() {
-            // Nothing came of it.
-        } else if seat.brisk.load(Ordering::Relaxed) && scheduler.injector.len() <= FEW {
-            scheduler.wake_monitor();
-            seat.brings.store(true, Ordering::SeqCst);
-            let began = clock::fine();
-            self.run_some(began);
-            self.runner.measure(began, BRISK);
-            stays = seat.brings.swap(false, Ordering::SeqCst);
-        } else {
+        if !self.runner.scheduler.injector.is_empty() {
             // Slow ones are tried again after a while.
             self.runner.forget_pace(BRISK);
         }
+        self.rest();
+    }
+
+    /// Runs what is ready, if that is little, and leaves the rest to the runners. False if the monitor has seen this thread stand
+    /// still meanwhile: somebody else waits for work by now (G-2).
+    pub(crate) fn run(&self) -> bool {
+        if !self.has_little_to_do() {
+            self.pass();
+            return true;
+        }
+        self.runner.scheduler.wake_monitor();
+        self.seat().brings.store(true, Ordering::SeqCst);
+        let began = clock::fine();
+        self.run_some(began);
+        self.runner.measure(began, BRISK);
+        let stays = self.seat().brings.swap(false, Ordering::SeqCst);
         self.rest();
         stays
     }
@@ -87,8 +99,12 @@ impl Guest {
         }
         self.runner.send_off();
         RUNNER.set(ptr::null());
-        // G-1.
-        while let Some(task) = self.runner.queue.pop().or_else(|| self.seat().next.take()) {
+        self.hand_over();
+    }
+
+    /// G-1.
+    fn hand_over(&self) {
+        while let Some(task) = self.runner.queue.pop().or_else(|| self.seat().next.lock().take()) {
             self.runner.scheduler.injector.push(task);
         }
     }
@@ -106,6 +122,13 @@ impl Guest {
 
 impl Drop for Guest {
     fn drop(&mut self) {
+        if RUNNER.get() == &raw const *self.runner {
+            // A panic has ended its run, and the thread goes on.
+            RUNNER.set(ptr::null());
+            self.seat().brings.store(false, Ordering::SeqCst);
+            self.seat().serial.store(0, Ordering::Relaxed);
+            self.hand_over();
+        }
         self.rest();
         self.runner.leave();
     }

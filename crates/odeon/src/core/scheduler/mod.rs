@@ -47,8 +47,10 @@ pub(crate) type Task = Arc<dyn AnyCell>;
 const SLOT_TURNS: u32 = 32;
 /// Every so many activations the injector goes first.
 const INJECTOR_EVERY: u64 = 64;
-/// Cells that may run between a message's way into the link's queue and the link being told.
-const UNSENT_TURNS: u32 = 16;
+/// Cells that may run between a message's way into the link's queue and the link being told; and more, up to the second number, while
+/// they take less than [`UNSENT_NANOS`] together. A write costs what dozens of short turns do.
+const UNSENT_TURNS: (u32, u32) = (16, 128);
+const UNSENT_NANOS: u64 = 100_000;
 /// How often the monitor looks while something runs.
 const TICK: Duration = Duration::from_millis(1);
 /// Ticks without work after which the monitor sleeps until it is woken.
@@ -123,7 +125,7 @@ thread_local! {
     /// The scheduler whose runners are to be woken later, and how many cells became ready meanwhile.
     static GATHERING: Cell<(*const Scheduler, usize)> = const { Cell::new((ptr::null(), 0)) };
     static RUNNER: Cell<*const Runner> = const { Cell::new(ptr::null()) };
-    static SCRATCH: RefCell<Option<Scratch>> = const { RefCell::new(None) };
+    static SCRATCH: RefCell<Scratch> = RefCell::new(Scratch::new());
 }
 
 impl Scheduler {
@@ -366,7 +368,8 @@ pub(crate) fn schedule_last(task: Task) {
     queue(task, Runner::schedule_last);
 }
 
-fn queue(task: Task, here: fn(&Runner, Task)) {
+#[inline]
+fn queue(task: Task, here: impl FnOnce(&Runner, Task)) {
     let head = task.head();
     if head.kind.options.blocking {
         run::run_blocking(task);
@@ -380,9 +383,15 @@ fn queue(task: Task, here: fn(&Runner, Task)) {
         }
     });
     if let Some(task) = task {
-        let scheduler = task.head().system.scheduler.clone();
-        scheduler.inject(task);
+        inject(task);
     }
+}
+
+#[inline(never)]
+fn inject(task: Task) {
+    // The cell may have ended, and its system with it, before the push returns.
+    let scheduler = task.head().system.scheduler.clone();
+    scheduler.inject(task);
 }
 
 /// Wakes a cell whose future waits.
@@ -407,7 +416,8 @@ pub(crate) fn wake_any(cell: &Task) {
 }
 
 /// Whether the cell has become `Queued`.
-fn woken(cell: &dyn AnyCell) -> bool {
+#[inline]
+fn woken(cell: &(dyn AnyCell + 'static)) -> bool {
     let mut inbox = cell.head().inbox.lock();
     match inbox.state {
         CellState::Suspended => {
@@ -422,10 +432,11 @@ fn woken(cell: &dyn AnyCell) -> bool {
     }
 }
 
-/// This thread's scratch buffer, for the length of a call.
+/// This thread's scratch buffer, for the length of a call; a new one for a call within that.
+#[inline]
 pub(crate) fn with_scratch<T>(call: impl FnOnce(&mut Scratch) -> T) -> T {
-    let mut scratch = SCRATCH.with(|kept| kept.borrow_mut().take()).unwrap_or_else(Scratch::new);
-    let result = call(&mut scratch);
-    SCRATCH.with(|kept| *kept.borrow_mut() = Some(scratch));
-    result
+    SCRATCH.with(|kept| {
+        let (mut kept, mut new) = (kept.try_borrow_mut().ok(), None);
+        call(kept.as_deref_mut().unwrap_or_else(|| new.insert(Scratch::new())))
+    })
 }

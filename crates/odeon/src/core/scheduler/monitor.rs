@@ -40,6 +40,15 @@ impl Scheduler {
             self.monitor.asleep.store(false, Ordering::SeqCst);
             quiet = 0;
         }
+        // Nobody would see a guest stand still from here on, and its thread may be an agent's.
+        self.used().iter().for_each(|seat| self.relieve_guest(seat));
+    }
+
+    /// Has another thread bring work, if a guest runs actors at that seat (G-2).
+    fn relieve_guest(&self, seat: &RunnerSeat) {
+        if seat.brings.swap(false, Ordering::SeqCst) && !self.replace_guest.get().is_some_and(|replace| replace()) {
+            seat.brings.store(true, Ordering::SeqCst);
+        }
     }
 
     fn busy(&self) -> bool {
@@ -67,12 +76,8 @@ impl Scheduler {
                 // It has been at one actor since the last tick at least.
                 seat.hurry.store(true, Ordering::Relaxed);
                 self.send_off(seat);
-                if seat.brings.swap(false, Ordering::SeqCst)
-                    && !self.replace_guest.get().is_some_and(|replace| replace())
-                {
-                    seat.brings.store(true, Ordering::SeqCst);
-                }
-                waiting |= seat.next.is_some() || !seat.stealer.is_empty();
+                self.relieve_guest(seat);
+                waiting |= seat.next.lock().is_some() || !seat.stealer.is_empty();
             }
             if seen.beats != beats || seen.activations != activations {
                 *seen = SeenRunner { activations, beats, since: now };

@@ -1,6 +1,8 @@
 //! A runner: where its next cell comes from, and when it sleeps.
 
-use super::{INJECTOR_EVERY, Runner, RunnerBacklog, SLOT_TURNS, SPARE_LINGERS, Scheduler, Task, UNSENT_TURNS};
+use super::{
+    INJECTOR_EVERY, Runner, RunnerBacklog, SLOT_TURNS, SPARE_LINGERS, Scheduler, Task, UNSENT_NANOS, UNSENT_TURNS,
+};
 use crate::core::{clock, run};
 use crossbeam_deque::{Steal, Worker};
 use std::{
@@ -16,6 +18,8 @@ use std::{
 const LATE: u64 = 50_000;
 /// One turn in so many is measured.
 const MEASURED: u64 = 32;
+/// After one in so many short turns it is looked at what waits.
+const RELIEVES: u64 = 4;
 /// What one measured turn counts for at most: the thread may have lost its core meanwhile.
 const TURN_COUNTS: u64 = 8 * LATE;
 
@@ -45,13 +49,15 @@ impl Runner {
     }
 
     /// Runs it after the cell that runs now, on a warm core; the monitor sees to it if that takes long.
+    #[inline]
     pub(super) fn schedule_next(&self, task: Task) {
-        let displaced = self.scheduler.here(self.seat).next.replace(task);
+        let displaced = self.scheduler.here(self.seat).next.lock().replace(task);
         if let Some(displaced) = displaced {
             self.schedule_last(displaced);
         }
     }
 
+    #[inline(never)]
     pub(super) fn schedule_last(&self, task: Task) {
         self.queue.push(task);
         if !self.scheduler.here(self.seat).brisk.load(Ordering::Relaxed) {
@@ -60,11 +66,9 @@ impl Runner {
     }
 
     /// Wakes another runner once something has waited for long, in the own queue or for any.
+    #[inline(never)]
     fn relieve(&self) {
         let scheduler = &*self.scheduler;
-        if scheduler.sleeping.load(Ordering::Relaxed) == 0 {
-            return;
-        }
         let (mut waiting, here) = (self.waiting.get(), scheduler.here(self.seat));
         let (queued, injected) = (self.queue.len(), !scheduler.injector.is_empty());
         if queued == 0 && !injected {
@@ -133,7 +137,11 @@ impl Runner {
         if let Some(began) = began {
             self.measure(began, LATE);
         }
-        self.relieve();
+        // Not after each of the short turns that cells give one another: it takes a tenth of such a turn.
+        let is_due = self.turn_over.get() || activations.is_multiple_of(RELIEVES);
+        if (is_due || self.pace.get() > LATE / RELIEVES / 4) && self.scheduler.sleeping.load(Ordering::Relaxed) > 0 {
+            self.relieve();
+        }
         if here.hurry.load(Ordering::Relaxed) {
             here.hurry.store(false, Ordering::Relaxed);
         }
@@ -141,8 +149,10 @@ impl Runner {
             self.scheduler.blocked.fetch_sub(1, Ordering::SeqCst);
         }
         if here.unsent.load(Ordering::Relaxed) {
-            self.unsent_turns.set(self.unsent_turns.get() + 1);
-            if self.turn_over.get() || self.unsent_turns.get() >= UNSENT_TURNS {
+            let (turns, (least, most)) = (self.unsent_turns.get() + 1, UNSENT_TURNS);
+            self.unsent_turns.set(turns);
+            let has_waited = turns >= most || turns >= least && u64::from(turns) * self.pace.get() >= UNSENT_NANOS;
+            if self.turn_over.get() || has_waited {
                 self.send_off();
             }
         }
@@ -165,16 +175,17 @@ impl Runner {
             return Some(task);
         }
         if self.turns.get() < SLOT_TURNS || self.queue.is_empty() {
-            let next = here.next.take();
+            let next = here.next.lock().take();
             if next.is_some() {
                 self.turns.set(self.turns.get() + 1);
                 return next;
             }
         }
         self.turns.set(0);
-        self.own().or_else(|| self.injected()).or_else(|| self.stolen()).or_else(|| here.next.take())
+        self.own().or_else(|| self.injected()).or_else(|| self.stolen()).or_else(|| here.next.lock().take())
     }
 
+    #[inline(never)]
     fn injected(&self) -> Option<Task> {
         loop {
             match self.scheduler.injector.steal_batch_with_limit_and_pop(&self.queue, 16) {
@@ -185,6 +196,7 @@ impl Runner {
         }
     }
 
+    #[inline(never)]
     fn stolen(&self) -> Option<Task> {
         let seats = self.scheduler.used();
         let from = self.random() as usize % seats.len();
@@ -198,7 +210,7 @@ impl Runner {
                 }
             }
         }
-        others().map(|seat| &seats[seat]).filter(|seat| seat.is_stuck()).find_map(|seat| seat.next.take())
+        others().map(|seat| &seats[seat]).filter(|seat| seat.is_stuck()).find_map(|seat| seat.next.lock().take())
     }
 
     fn random(&self) -> u64 {
@@ -210,10 +222,13 @@ impl Runner {
         state
     }
 
-    fn anything(&self) -> bool {
+    /// Whether there is a cell that it could take.
+    pub(super) fn anything(&self) -> bool {
         let scheduler = &*self.scheduler;
         !scheduler.injector.is_empty()
             || !self.queue.is_empty()
+            // Sending off may have woken a cell that waited for room.
+            || scheduler.here(self.seat).next.lock().is_some()
             || scheduler.used().iter().any(|seat| seat.gives() && !seat.stealer.is_empty())
     }
 

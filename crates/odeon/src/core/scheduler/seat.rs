@@ -1,22 +1,23 @@
 //! What others see of a runner.
 
 use super::Task;
-use crate::core::envelope::MessageTable;
+use crate::core::{envelope::MessageTable, spin::SpinLock};
 use crossbeam_deque::{Stealer, Worker};
 use parking_lot::Mutex;
 use std::{
-    cell::UnsafeCell,
     ptr,
     sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering},
     thread::Thread,
 };
 
-/// What others see of a runner.
+/// What others see of a runner. On cache lines of its own: its runner writes to it for each message.
+#[repr(align(128))]
 pub(crate) struct RunnerSeat {
     pub(super) stealer: Stealer<Task>,
     /// Where the queue's own end waits while no thread sits here.
     pub(super) queue: Mutex<Option<Worker<Task>>>,
-    pub(super) next: NextSlot,
+    /// The cell that runs next, on the same core.
+    pub(super) next: SpinLock<Option<Task>>,
     /// Counts activations; stands still while one lasts.
     pub(super) activations: AtomicU64,
     /// Counts messages; stands still while one handler is polled.
@@ -43,43 +44,6 @@ pub(crate) struct RunnerSeat {
     pub(super) thread: Mutex<Option<Thread>>,
 }
 
-/// Room for one cell, behind a lock whose opening is a plain store: it is taken twice for every message of an ask, and
-/// held for a few instructions.
-///
-/// - **S-1.** `task` is touched only between `lock` and the store that opens it again.
-#[derive(Default)]
-pub(super) struct NextSlot {
-    locked: AtomicBool,
-    task: UnsafeCell<Option<Task>>,
-}
-
-// SAFETY: S-1.
-unsafe impl Sync for NextSlot {}
-
-impl NextSlot {
-    fn with<T>(&self, change: impl FnOnce(&mut Option<Task>) -> T) -> T {
-        while self.locked.swap(true, Ordering::Acquire) {
-            std::thread::yield_now();
-        }
-        // SAFETY: S-1; `change` is one of the three below, which do not panic.
-        let result = change(unsafe { &mut *self.task.get() });
-        self.locked.store(false, Ordering::Release);
-        result
-    }
-
-    pub(super) fn replace(&self, task: Task) -> Option<Task> {
-        self.with(|slot| slot.replace(task))
-    }
-
-    pub(super) fn take(&self) -> Option<Task> {
-        self.with(Option::take)
-    }
-
-    pub(super) fn is_some(&self) -> bool {
-        self.with(|slot| slot.is_some())
-    }
-}
-
 impl RunnerSeat {
     /// Whether its runner has been at one actor for a while.
     pub(super) fn is_stuck(&self) -> bool {
@@ -102,7 +66,7 @@ impl RunnerSeat {
         Self {
             stealer: queue.stealer(),
             queue: Mutex::new(Some(queue)),
-            next: NextSlot::default(),
+            next: SpinLock::default(),
             activations: AtomicU64::new(0),
             beats: AtomicU64::new(0),
             message: AtomicPtr::new(ptr::null_mut()),

@@ -40,10 +40,13 @@ mod waiting;
 use odeon_protocol::{address::Direct, frame::FLOW_ORDER_BITS, id::Serial};
 pub(crate) use receiver::{EndReport, FlowLedger, MessageEnd, Wishes};
 pub(crate) use sender::{FlowFence, News, Sending, SentEnd, Via};
-use std::{hash::Hash, sync::Arc};
+use std::{
+    hash::{BuildHasher, Hash, Hasher, RandomState},
+    sync::{Arc, LazyLock},
+};
 
 /// Who is sent to.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FlowTarget {
     /// An actor by its place.
     Direct(Direct),
@@ -51,6 +54,17 @@ pub(crate) enum FlowTarget {
     Name(Arc<str>),
     /// A troupe.
     Troupe(Direct),
+}
+
+/// For tables with a fast hash, which only a name, the one thing that strangers choose, needs to be guarded from.
+impl Hash for FlowTarget {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        static OF_NAMES: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        match self {
+            Self::Direct(place) | Self::Troupe(place) => place.hash(state),
+            Self::Name(name) => state.write_u64(OF_NAMES.hash_one(name)),
+        }
+    }
 }
 
 /// Where a flow's messages go.

@@ -147,11 +147,11 @@ impl FlowLedger {
         Counts { taken, handled, given_back, waiting, ..Counts::default() }
     }
 
-    /// Takes the counts out of a flow that is idle.
-    pub(crate) fn take_counts(&mut self) -> Counts {
-        let counts = self.counts();
-        (self.taken, self.handled, self.given_back) = (0, 0, 0);
-        counts
+    /// Moves the counts of a flow that is idle to a sum.
+    pub(crate) fn move_counts_to(&mut self, sum: &mut Counts) {
+        sum.taken += mem::take(&mut self.taken);
+        sum.handled += mem::take(&mut self.handled);
+        sum.given_back += mem::take(&mut self.given_back);
     }
 
     /// Whether there is nothing to remember.

@@ -99,7 +99,7 @@ pub(super) struct SenderFlow<K> {
     bytes: u64,
     route: FlowRoute,
     opened: u64,
-    fencing: Option<Fencing>,
+    fencing: Option<Box<Fencing>>,
     waiting: WaitingWakers,
     /// The numbers and bytes of large messages that are outstanding.
     large: Vec<(u32, usize)>,
@@ -122,7 +122,7 @@ impl<K> SenderFlow<K> {
     }
 
     /// The fence, if it has ended.
-    fn take_ended_fence(&mut self) -> Option<Fencing> {
+    fn take_ended_fence(&mut self) -> Option<Box<Fencing>> {
         let number = self.fencing.as_ref()?.number;
         if self.is_outstanding(number) { None } else { self.fencing.take() }
     }
@@ -164,7 +164,7 @@ impl<K> SenderFlow<K> {
                 self.next.wrapping_sub(1)
             }
         };
-        self.fencing = Some(Fencing { number, then });
+        self.fencing = Some(Box::new(Fencing { number, then }));
         number
     }
 
@@ -179,7 +179,9 @@ impl<K> SenderFlow<K> {
 
     /// All waiting senders, of small and large messages.
     fn take_waiting(&mut self) -> Vec<Waker> {
-        [self.waiting.take_all(), self.waiting_large.take_all()].concat()
+        let mut all = self.waiting.take_all();
+        all.append(&mut self.waiting_large.take_all());
+        all
     }
 
     /// The numbers of the first of several fences; the last way goes first.
@@ -196,10 +198,10 @@ impl<K> SenderFlow<K> {
 /// The sender's side of many flows. `K` says who sends to whom.
 #[derive(Debug)]
 pub(crate) struct Sending<K> {
-    pub(super) ids: HashMap<K, u32>,
+    pub(super) ids: HashMap<K, u32, FastHash>,
     pub(super) flows: HashMap<u32, SenderFlow<K>, FastHash>,
     /// The order of flows beside one another, and how many they are besides the first; seldom any.
-    orders: HashMap<K, (u32, u32)>,
+    orders: HashMap<K, (u32, u32), FastHash>,
     /// How many flows go to each name: thousands may be open when it is asked whether one does.
     named: HashMap<Arc<str>, u32>,
     /// The flow that was used last: most messages follow another one of theirs.
@@ -218,9 +220,9 @@ impl<K: Lane> Sending<K> {
     /// A table that gives out the ids `first`, `first + stride`, …; 0 is never given.
     pub(crate) fn new(first: u32, stride: u32) -> Self {
         Self {
-            ids: HashMap::new(),
+            ids: HashMap::default(),
             flows: HashMap::default(),
-            orders: HashMap::new(),
+            orders: HashMap::default(),
             named: HashMap::new(),
             last: None,
             next_id: first,
@@ -296,6 +298,7 @@ impl<K: Lane> Sending<K> {
         })
     }
 
+    #[inline(never)]
     fn open(&mut self, key: &K, now: CurrentRoute) -> Option<u32> {
         if self.flows.len() >= self.limit {
             return None;

@@ -454,7 +454,7 @@ fn what_ends_twice_at_its_receiver_counts_once() {
     (1..=256).for_each(|sequence| ledger.receive(sequence, NO_WISH).unwrap());
     assert_eq!(ledger.end(0, MessageEnd::Answered), EndReport::None { idle: false });
     assert_eq!(ledger.counts().waiting, 256);
-    let counts = ledger.take_counts();
+    let counts = ledger.counts();
     assert_eq!((counts.check(), counts.taken, counts.handled), (Ok(()), 257, 1));
 }
 
@@ -566,7 +566,7 @@ impl World {
                 sending.settled(*flow, first, count);
             }
             if ledger.is_idle() {
-                received.add(&ledger.take_counts());
+                ledger.move_counts_to(received);
             }
             !ledger.is_idle()
         });

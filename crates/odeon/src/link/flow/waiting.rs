@@ -11,22 +11,26 @@ const COMPARED: usize = 16;
 
 /// Wakers, each with the nanosecond since which it waits, the longest first.
 #[derive(Debug, Default)]
-pub(super) struct WaitingWakers(VecDeque<(u64, Waker)>);
+#[expect(clippy::box_collection, reason = "in most flows nobody ever waits, and each ask opens one")]
+pub(super) struct WaitingWakers(Option<Box<VecDeque<(u64, Waker)>>>);
 
 impl WaitingWakers {
     /// Registers a waker. Answers those that have been here for too long, to be woken outside any lock.
     pub(super) fn add(&mut self, waker: &Waker, now: u64) -> Vec<Waker> {
+        let waiting = self.0.get_or_insert_default();
         let is_old = |(since, _): &mut (u64, Waker)| u128::from(now.saturating_sub(*since)) >= KEPT_FOR.as_nanos();
-        let old = std::iter::from_fn(|| self.0.pop_front_if(is_old)).map(|(_, waker)| waker).collect();
-        if !self.0.iter().rev().take(COMPARED).any(|(_, waiting)| waiting.will_wake(waker)) {
-            self.0.push_back((now, waker.clone()));
+        let old = std::iter::from_fn(|| waiting.pop_front_if(is_old)).map(|(_, waker)| waker).collect();
+        if !waiting.iter().rev().take(COMPARED).any(|(_, known)| known.will_wake(waker)) {
+            waiting.push_back((now, waker.clone()));
         }
         old
     }
 
     /// Takes those out that have waited longest, at most so many.
+    #[inline]
     pub(super) fn take(&mut self, most: usize) -> Vec<Waker> {
-        self.0.drain(..most.min(self.0.len())).map(|(_, waker)| waker).collect()
+        let Some(waiting) = &mut self.0 else { return Vec::new() };
+        waiting.drain(..most.min(waiting.len())).map(|(_, waker)| waker).collect()
     }
 
     /// Takes all out.
@@ -52,7 +56,7 @@ mod tests {
         let sleepers: Vec<_> = (0..3).map(|_| Waker::from(Arc::new(Sleeper))).collect();
         assert!(waiting.add(&sleepers[0], 0).is_empty() && waiting.add(&sleepers[0], second).is_empty());
         assert!(waiting.add(&sleepers[1], 5 * second).is_empty());
-        assert_eq!(waiting.0.len(), 2);
+        assert_eq!(waiting.0.as_ref().unwrap().len(), 2);
         let old = waiting.add(&sleepers[2], 10 * second);
         assert!(old.len() == 1 && old[0].will_wake(&sleepers[0]));
         assert!(waiting.take(1)[0].will_wake(&sleepers[1]) && waiting.take_all()[0].will_wake(&sleepers[2]));

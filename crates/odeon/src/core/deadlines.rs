@@ -1,0 +1,175 @@
+//! What is to happen at which time. No clock, no lock: [`Timers`](super::timers::Timers) has those.
+//!
+//! Asks come and go by the million, with deadlines in the order in which they were made, and nearly all are answered long before.
+//! So what is armed in order stands in a queue, from whose front each new entry takes those that are over; only the rest needs a
+//! heap. What is over behind a live entry goes when such entries fill half of the whole.
+
+use std::{
+    cmp::Ordering,
+    collections::{BinaryHeap, VecDeque},
+    mem,
+    sync::Arc,
+};
+
+/// Entries from which on all are looked through for those that are over.
+pub(super) const SWEEP_FROM: usize = 1024;
+
+/// Something that happens at a deadline, unless it is over by then.
+pub(crate) trait Expire: Send + Sync {
+    /// The time has come.
+    fn expire(self: Arc<Self>);
+    /// Whether it does not matter any more.
+    fn is_over(&self) -> bool;
+}
+
+struct Due {
+    at: u64,
+    what: Arc<dyn Expire>,
+}
+
+impl PartialEq for Due {
+    fn eq(&self, other: &Self) -> bool {
+        self.at == other.at
+    }
+}
+impl Eq for Due {}
+impl PartialOrd for Due {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+impl Ord for Due {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The heap gives the greatest first, and the earliest is wanted.
+        other.at.cmp(&self.at)
+    }
+}
+
+/// See the module's head. It drops no entry itself: that may drop a user's value, which is not to happen under a lock.
+#[derive(Default)]
+pub(super) struct Deadlines {
+    in_order: VecDeque<Due>,
+    others: BinaryHeap<Due>,
+    /// How many were left by the last sweep.
+    swept_to: usize,
+}
+
+impl Deadlines {
+    /// Adds an entry. Answers one that is over, if that was first in the queue.
+    #[inline]
+    pub(super) fn add(&mut self, at: u64, what: Arc<dyn Expire>) -> Option<Arc<dyn Expire>> {
+        let over = self.in_order.pop_front_if(|due| due.what.is_over());
+        // A far deadline at the end would keep all nearer ones out of the queue.
+        if let Some(later) = self.in_order.pop_back_if(|last| last.at > at) {
+            self.others.push(later);
+        }
+        match self.in_order.back() {
+            Some(last) if last.at > at => self.others.push(Due { at, what }),
+            _ => self.in_order.push_back(Due { at, what }),
+        }
+        over.map(|due| due.what)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.in_order.len() + self.others.len()
+    }
+
+    /// Whether so many have come since the last [`Deadlines::sweep`] that another one pays.
+    #[inline]
+    pub(super) fn wants_sweep(&self) -> bool {
+        self.len() >= SWEEP_FROM.max(2 * self.swept_to)
+    }
+
+    /// Takes all that are over.
+    #[cold]
+    pub(super) fn sweep(&mut self) -> Vec<Arc<dyn Expire>> {
+        let (mut in_order, mut others) =
+            (Vec::from(mem::take(&mut self.in_order)), mem::take(&mut self.others).into_vec());
+        let is_over = |due: &mut Due| due.what.is_over();
+        let over = in_order.extract_if(.., is_over).chain(others.extract_if(.., is_over)).map(|due| due.what).collect();
+        (self.in_order, self.others) = (in_order.into(), others.into());
+        self.swept_to = self.len();
+        over
+    }
+
+    /// Takes what is due, the earliest first, and what is over before the next live entry; answers when that one is due.
+    pub(super) fn take_due(&mut self, now: u64, due: &mut Vec<Arc<dyn Expire>>) -> Option<u64> {
+        loop {
+            // The greater is the earlier, and nothing is less than anything.
+            let is_queued = self.in_order.front() >= self.others.peek();
+            let first = if is_queued { self.in_order.front() } else { self.others.peek() }?;
+            if first.at > now && !first.what.is_over() {
+                return Some(first.at);
+            }
+            let first = if is_queued { self.in_order.pop_front() } else { self.others.pop() };
+            due.extend(first.map(|first| first.what));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use parking_lot::Mutex;
+    use proptest::prelude::*;
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+    /// Notes its time when it expires.
+    struct Noted {
+        at: u64,
+        is_over: AtomicBool,
+        expired: Arc<Mutex<Vec<u64>>>,
+    }
+
+    impl Expire for Noted {
+        fn expire(self: Arc<Self>) {
+            if !self.is_over() {
+                self.expired.lock().push(self.at);
+            }
+        }
+
+        fn is_over(&self) -> bool {
+            self.is_over.load(Relaxed)
+        }
+    }
+
+    fn noted(at: u64, expired: &Arc<Mutex<Vec<u64>>>) -> Arc<Noted> {
+        Arc::new(Noted { at, is_over: AtomicBool::new(false), expired: expired.clone() })
+    }
+
+    proptest! {
+        #[test]
+        #[cfg_attr(miri, ignore = "no unsafe code, and many cases")]
+        fn deadlines_expire_in_order_and_none_that_lives_is_lost(
+            armed in prop::collection::vec((0..100_u64, any::<bool>(), any::<bool>()), 0..60),
+            now in 0..100_u64,
+        ) {
+            let (mut deadlines, expired, mut live) = (Deadlines::default(), Arc::default(), Vec::new());
+            for (at, ends, sweeps) in armed {
+                let entry = noted(at, &expired);
+                prop_assert!(deadlines.add(at, entry.clone()).is_none_or(|taken| taken.is_over()));
+                entry.is_over.store(ends, Relaxed);
+                live.extend((!ends).then_some(at));
+                prop_assert!(!sweeps || deadlines.sweep().iter().all(|taken| taken.is_over()));
+            }
+            live.sort_unstable();
+            let later = live.split_off(live.partition_point(|at| *at <= now));
+            let mut due = Vec::new();
+            prop_assert_eq!(deadlines.take_due(now, &mut due), later.first().copied());
+            due.into_iter().for_each(Expire::expire);
+            prop_assert_eq!(&*expired.lock(), &live);
+        }
+    }
+
+    #[test]
+    fn deadlines_of_answered_asks_do_not_gather_behind_a_far_one() {
+        let (mut deadlines, expired) = (Deadlines::default(), Arc::default());
+        deadlines.add(1_000_000, noted(1_000_000, &expired));
+        for at in 0..100 {
+            let ask = noted(at, &expired);
+            deadlines.add(at, ask.clone());
+            ask.is_over.store(true, Relaxed);
+            assert_eq!(deadlines.len(), 2);
+        }
+    }
+}

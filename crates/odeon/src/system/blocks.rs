@@ -1,0 +1,74 @@
+//! The blocks of serials that are a process's own: looked at for each message that comes or goes.
+
+use parking_lot::RwLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Blocks that are read without a lock. A process begins with two, and gets another for each million actors that it creates.
+const FIRST: usize = 4;
+const NONE: u64 = u64::MAX;
+
+/// See the module's head.
+pub(super) struct OwnBlocks {
+    /// A copy of the beginning of `all`.
+    first: [AtomicU64; FIRST],
+    all: RwLock<Vec<u64>>,
+}
+
+impl OwnBlocks {
+    pub(super) fn new(block: u64) -> Self {
+        let blocks = Self { first: [const { AtomicU64::new(NONE) }; FIRST], all: RwLock::default() };
+        blocks.add(block);
+        blocks
+    }
+
+    pub(super) fn add(&self, block: u64) {
+        self.change(|all| all.push(block));
+    }
+
+    /// These in the place of all.
+    pub(super) fn replace(&self, blocks: &[u64]) {
+        self.change(|all| *all = blocks.to_vec());
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<u64>)) {
+        let mut all = self.all.write();
+        change(&mut all);
+        for (number, first) in self.first.iter().enumerate() {
+            first.store(all.get(number).copied().unwrap_or(NONE), Ordering::Release);
+        }
+    }
+
+    pub(super) fn first(&self) -> u64 {
+        self.first[0].load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn contains(&self, block: u64) -> bool {
+        for first in &self.first {
+            match first.load(Ordering::Acquire) {
+                NONE => return false,
+                own if own == block => return true,
+                _ => {}
+            }
+        }
+        // Most actors that live are of the latest blocks.
+        self.all.read().iter().rev().any(|own| *own == block)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_blocks_are_found_however_many_and_none_after_they_were_replaced() {
+        let blocks = OwnBlocks::new(0);
+        for last in 1..10 {
+            blocks.add(2 * last);
+            assert!((0..30).all(|block| blocks.contains(block) == (block % 2 == 0 && block <= 2 * last)), "{last}");
+        }
+        blocks.replace(&[7, 4]);
+        assert!((0..30).all(|block| blocks.contains(block) == (block == 7 || block == 4)));
+        assert_eq!(blocks.first(), 7);
+    }
+}
