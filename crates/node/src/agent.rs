@@ -336,7 +336,7 @@ impl Drop for Agent {
 
 impl EmbeddedHandle {
     fn connect(&self) -> Socket {
-        let (ours, theirs) = Socket::memory_on(self.kit.router.runtime().clone());
+        let (ours, theirs) = self.kit.router.link_inside();
         let (kit, id) = (self.kit.clone(), self.kit.next_id());
         self.kit.router.spawn(async move {
             if let Err(why) = workers::greet(&kit, id, ProcessGreeting::Embedded, ours).await {

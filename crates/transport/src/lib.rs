@@ -3,6 +3,8 @@
 //! | module | what |
 //! |---|---|
 //! | [`frame_io`] | frames in and out of a byte stream, many at a time |
+//! | [`busy_poll`] | when a thread looks for more work instead of sleeping |
+//! | [`lending`] | a runtime whose thread runs actors between two turns |
 //! | [`socket`] | one end of a link between a process and its agent, over [`unix`] or [`memory`] |
 //! | [`tls`] | keys, certificates, the convention's authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
@@ -10,6 +12,7 @@
 
 #[cfg(feature = "quic")]
 mod base32;
+pub mod busy_poll;
 pub mod frame_io;
 #[cfg(feature = "quic")]
 #[doc(hidden)]
@@ -17,6 +20,7 @@ pub mod fuzz;
 mod halves;
 #[cfg(feature = "quic")]
 pub mod join;
+pub mod lending;
 pub mod memory;
 #[cfg(feature = "quic")]
 pub mod quic;

@@ -2,6 +2,7 @@
 //!
 //! Descriptors travel beside the bytes, in a queue for each direction.
 
+use crate::lending::LendingRuntime;
 use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
@@ -22,6 +23,8 @@ pub struct MemoryStream {
     pub(crate) stream: DuplexStream,
     /// Where the other end is served, if this one may be, too.
     pub(crate) runtime: Option<Handle>,
+    /// The same, if it lends its thread.
+    pub(crate) lender: Option<LendingRuntime>,
     outgoing: Descriptors,
     incoming: Descriptors,
 }
@@ -32,8 +35,8 @@ pub fn pair() -> (MemoryStream, MemoryStream) {
     let (left, right) = tokio::io::duplex(BUFFER_BYTES);
     let (one, two) = (Descriptors::default(), Descriptors::default());
     (
-        MemoryStream { stream: left, runtime: None, outgoing: one.clone(), incoming: two.clone() },
-        MemoryStream { stream: right, runtime: None, outgoing: two, incoming: one },
+        MemoryStream { stream: left, runtime: None, lender: None, outgoing: one.clone(), incoming: two.clone() },
+        MemoryStream { stream: right, runtime: None, lender: None, outgoing: two, incoming: one },
     )
 }
 

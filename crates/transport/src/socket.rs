@@ -6,6 +6,7 @@
 use crate::{
     frame_io::{BlockingFrames, Inlet},
     halves::{self, WriteHalf},
+    lending::LendingRuntime,
     memory::{self, MemoryStream},
     unix,
 };
@@ -105,11 +106,11 @@ impl Socket {
     }
 
     /// As [`Socket::memory`]; the first end is served on that runtime, and the second may be, so that no thread wakes another
-    /// on the way between them.
+    /// on the way between them. `lender` is the same runtime, if it lends its thread.
     #[must_use]
-    pub fn memory_on(runtime: Handle) -> (Self, Self) {
+    pub fn memory_on(runtime: Handle, lender: Option<LendingRuntime>) -> (Self, Self) {
         let (left, mut right) = memory::pair();
-        right.runtime = Some(runtime);
+        (right.runtime, right.lender) = (Some(runtime), lender);
         (left.into(), right.into())
     }
 
@@ -118,6 +119,15 @@ impl Socket {
     pub const fn runtime(&self) -> Option<&Handle> {
         match &self.0 {
             SocketKind::Memory(memory) => memory.runtime.as_ref(),
+            SocketKind::Unix(_) => None,
+        }
+    }
+
+    /// The runtime of [`Socket::runtime`], if it lends its thread.
+    #[must_use]
+    pub const fn lender(&self) -> Option<&LendingRuntime> {
+        match &self.0 {
+            SocketKind::Memory(memory) => memory.lender.as_ref(),
             SocketKind::Unix(_) => None,
         }
     }

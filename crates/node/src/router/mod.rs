@@ -28,7 +28,9 @@ use odeon_protocol::{
     frame::{Class, Extension, Header, Kind, write},
 };
 use odeon_transport::{
+    busy_poll,
     frame_io::{FrameGate, Inlet, Outbox, read_frames, write_frames},
+    lending::LendingRuntime,
     quic::{Undelivered, yield_after_sends},
     socket::{Socket, SocketReader},
 };
@@ -66,6 +68,8 @@ pub(crate) const NOBODY: (Direct, u32) = (Direct::NONE, 0);
 pub(crate) struct RouterHandle {
     state: Arc<Mutex<Router>>,
     runtime: runtime::Handle,
+    /// The same, unless it is a simulation's.
+    lender: Option<LendingRuntime>,
     events: Arc<Queue<ControllerEvent>>,
     me: Direct,
 }
@@ -73,6 +77,8 @@ pub(crate) struct RouterHandle {
 /// The router's thread, before there is anything to route, and one beside it for large frames.
 pub(crate) struct Thread {
     runtime: runtime::Handle,
+    /// The same, unless it is a simulation's.
+    lender: Option<LendingRuntime>,
     large: runtime::Handle,
     stop: CancellationToken,
 }
@@ -81,15 +87,15 @@ impl Thread {
     /// Starts both.
     pub(crate) fn start() -> io::Result<Self> {
         let stop = CancellationToken::new();
-        let runtime = run_thread("odeon-router", || {}, stop.clone())?;
-        let large = run_thread("odeon-large", yield_after_sends, stop.clone())?;
-        Ok(Self { runtime, large, stop })
+        let large = run_large(stop.clone())?;
+        let lender = LendingRuntime::start("odeon-router").inspect_err(|_| stop.cancel())?;
+        Ok(Self { runtime: lender.handle().clone(), lender: Some(lender), large, stop })
     }
 
     /// The current runtime in place of both: nothing is started.
     pub(crate) fn current() -> Self {
         let runtime = runtime::Handle::current();
-        Self { large: runtime.clone(), runtime, stop: CancellationToken::new() }
+        Self { large: runtime.clone(), runtime, lender: None, stop: CancellationToken::new() }
     }
 
     /// Runs a task on the thread.
@@ -103,14 +109,13 @@ impl Thread {
     }
 }
 
-/// A runtime on a thread of its own, which begins with `first`, until `stop`.
-fn run_thread(name: &str, first: fn(), stop: CancellationToken) -> io::Result<runtime::Handle> {
+/// The runtime for large frames, on a thread of its own until `stop`.
+fn run_large(stop: CancellationToken) -> io::Result<runtime::Handle> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
-    thread::Builder::new().name(name.to_owned()).spawn(move || {
-        first();
+    thread::Builder::new().name("odeon-large".to_owned()).spawn(move || {
+        yield_after_sends();
         runtime.block_on(stop.cancelled());
-        // Links end with their tasks; their processes see the end of the stream.
         runtime.shutdown_background();
     })?;
     Ok(handle)
@@ -119,13 +124,14 @@ fn run_thread(name: &str, first: fn(), stop: CancellationToken) -> io::Result<ru
 impl Drop for Thread {
     fn drop(&mut self) {
         self.stop.cancel();
+        self.lender.iter().for_each(LendingRuntime::stop);
     }
 }
 
 impl RouterHandle {
-    /// That of the router's thread.
-    pub(crate) const fn runtime(&self) -> &runtime::Handle {
-        &self.runtime
+    /// Both ends of a link inside this process, served on the router's thread; the first is the router's.
+    pub(crate) fn link_inside(&self) -> (Socket, Socket) {
+        Socket::memory_on(self.runtime.clone(), self.lender.clone())
     }
 
     /// A router on that thread.
@@ -137,7 +143,7 @@ impl RouterHandle {
     ) -> Self {
         let me = Direct { node, boot, serial: Serial(0) };
         let state = Arc::new(Mutex::new(Router::new(me, peers, events.clone(), metrics)));
-        let handle = Self { state, runtime: thread.runtime.clone(), events, me };
+        let handle = Self { state, runtime: thread.runtime.clone(), lender: thread.lender.clone(), events, me };
         let ticking = handle.clone();
         handle.spawn(async move { ticking.tick().await });
         handle
@@ -228,6 +234,7 @@ impl RouterHandle {
 
     /// Frames from another agent.
     pub(crate) fn take_from_peer(&self, peer: NodeId, frames: Vec<BytesMut>) {
+        busy_poll::runtime_worked();
         self.with(|router| router.take_from_peer(peer, frames));
     }
 
@@ -411,6 +418,7 @@ async fn serve(
 async fn read(state: &Mutex<Router>, id: WorkerId, reader: Paced<SocketReader>, inlet: Inlet) -> Option<String> {
     let (fault, stop) = (Mutex::new(None), Notify::new());
     let reading = read_frames(reader, inlet, |frames| {
+        busy_poll::runtime_worked();
         let mut router = state.lock();
         router.now = crate::convention::now();
         if let Err(why) = router.take(id, frames) {

@@ -3,7 +3,7 @@
 use super::{
     Link,
     handshake::{Admitted, handshake},
-    reading,
+    reading::{self, BorrowedReader},
     receiving::LAZY,
 };
 use crate::{
@@ -187,10 +187,15 @@ fn begin_reading(link: &Arc<Link>, socket: Socket) -> io::Result<(ReadingFuture,
         };
         return Ok((Box::pin(reading), writer));
     }
+    let borrowed =
+        link.system().zip(socket.lender().cloned()).map(|(system, lender)| BorrowedReader::new(&system, lender));
     let (reader, writer) = socket.split()?;
     let (taking, inlet) = (link.clone(), link.inlet());
     let reading = read_frames(reader, inlet, move |batch| {
-        taking.take_batch(batch);
+        match &borrowed {
+            Some(borrowed) => borrowed.take(|| taking.take_batch(batch)),
+            None => taking.take_batch(batch),
+        }
         taking.start_reading_large();
     });
     Ok((Box::pin(reading), writer))

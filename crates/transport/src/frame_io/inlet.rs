@@ -1,10 +1,11 @@
 //! Frames on their way in: chunks become frames again, credits go to the queue in the other direction.
 
 use super::{FrameGate, Outbox, memory};
+use crate::busy_poll::BusyPoll;
 use bytes::BytesMut;
 use odeon_protocol::frame::{FrameError, HEADER_BYTES, Header, Kind, Splitter, kind_of};
 use rustix::{
-    event::{PollFd, PollFlags, poll},
+    event::{PollFd, PollFlags, Timespec, poll},
     io::retry_on_intr,
 };
 use std::{
@@ -148,6 +149,7 @@ pub struct BlockingFrames {
     read: Box<[u8]>,
     /// The last read took all there was.
     is_dry: bool,
+    busy_poll: BusyPoll,
 }
 
 impl fmt::Debug for BlockingFrames {
@@ -159,7 +161,7 @@ impl fmt::Debug for BlockingFrames {
 impl BlockingFrames {
     pub(crate) fn new(socket: Arc<UnixStream>, inlet: Inlet) -> Self {
         let cutter = Cutter { splitter: Splitter::default(), inlet };
-        Self { socket, cutter, read: vec![0; READ_BYTES].into(), is_dry: true }
+        Self { socket, cutter, read: vec![0; READ_BYTES].into(), is_dry: true, busy_poll: BusyPoll::default() }
     }
 
     /// Ends the reading when it is dropped; what has come by then is still read.
@@ -175,8 +177,7 @@ impl BlockingFrames {
     pub fn read(&mut self, woken: impl FnOnce(), mut on_batch: impl FnMut(Vec<BytesMut>)) -> Result<bool, ReadError> {
         let bytes = loop {
             if self.is_dry {
-                retry_on_intr(|| poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], None))
-                    .map_err(io::Error::from)?;
+                self.wait()?;
             }
             match (&*self.socket).read(&mut self.read) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_dry = true,
@@ -185,12 +186,22 @@ impl BlockingFrames {
             }
         };
         self.is_dry = bytes < self.read.len();
+        self.busy_poll.worked();
         woken();
         if bytes == 0 {
             return self.cutter.end().map(|()| false);
         }
         self.cutter.buffer().extend_from_slice(&self.read[..bytes]);
         self.cutter.cut(&mut on_batch).map(|()| true)
+    }
+
+    /// Waits until the socket can be read.
+    fn wait(&mut self) -> io::Result<()> {
+        let look = |within| retry_on_intr(|| poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], within));
+        if !self.busy_poll.wait(|| look(Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) != Ok(0)) {
+            look(None)?;
+        }
+        Ok(())
     }
 }
 

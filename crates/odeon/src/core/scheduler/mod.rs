@@ -1,7 +1,8 @@
 //! Threads that run cells: queues, waking, and the monitor.
 //!
 //! Each runner has a slot for the cell that its handler has just scheduled (it runs next, on the same core), a queue that
-//! others steal from, and all share an injector. A runner without work sleeps.
+//! others steal from, and all share an injector. A runner without work sleeps, unless work comes back to back: then it polls
+//! for a moment first ([`BusyPoll`]).
 //!
 //! A sleeping runner is woken for what has waited, not for what is queued: while a runner's turns are short it gets to its
 //! queue sooner than another one wakes up, and two that take each other's cells are slower than one (`runner::relieve`).
@@ -30,6 +31,7 @@ use super::{
 };
 use crossbeam_deque::{Injector, Steal, Worker};
 use odeon_protocol::limits::SPARE_RUNNERS_MAX;
+use odeon_transport::busy_poll::BusyPoll;
 use parking_lot::{Condvar, Mutex};
 use std::{
     cell::{Cell, RefCell},
@@ -216,12 +218,16 @@ impl Scheduler {
         *self.seats[seat].thread.lock() = Some(std::thread::current());
         self.seats[seat].awake.store(true, Ordering::SeqCst);
         RUNNER.set(&raw const runner);
+        let mut busy_poll = BusyPoll::default();
         while !self.stopped.load(Ordering::Relaxed) {
             match runner.next() {
-                Some(task) => runner.activate(task),
+                Some(task) => {
+                    busy_poll.worked();
+                    runner.activate(task);
+                }
                 None => {
                     runner.send_off();
-                    if !runner.sleep(spare) {
+                    if !busy_poll.wait(|| runner.anything()) && !runner.sleep(spare) {
                         break;
                     }
                 }

@@ -1,9 +1,13 @@
-//! A program that talks to actors, and the agent of its host, which ends and starts again.
+//! An agent in this process, with a worker inside it and a program that talks to its actors.
 
 use odeon::{HostChange, System, prelude::*};
 use odeon_node::{Agent, AgentConfig, Bind};
 use std::{
     path::Path,
+    sync::{
+        Barrier,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
@@ -26,13 +30,46 @@ impl Counter {
     }
 }
 
+#[message(reply = String)]
+struct WhichThread;
+
+/// Keeps the thread if it is the router's, until [`RELEASED`].
+#[message(reply = bool)]
+struct HoldRouter;
+
+static HOLDS: AtomicBool = AtomicBool::new(false);
+static RELEASED: Barrier = Barrier::new(2);
+
+#[derive(Default)]
+struct Lodger;
+
+fn thread_name() -> String {
+    std::thread::current().name().unwrap_or_default().to_owned()
+}
+
+#[actor("test.lodger")]
+impl Lodger {
+    fn which_thread(&self, _: WhichThread) -> String {
+        thread_name()
+    }
+
+    fn hold_router(&self, _: HoldRouter) -> bool {
+        let holds = thread_name() == "odeon-router";
+        if holds {
+            HOLDS.store(true, Ordering::SeqCst);
+            RELEASED.wait();
+        }
+        holds
+    }
+}
+
 async fn start(data: &Path) -> (Agent, System) {
     let mut config = AgentConfig::new("h1", data);
     config.listen = Bind::asked(([127, 0, 0, 1], 0).into());
     config.http = None;
     config.bootstrap = true;
     let agent = Agent::start(config).await.expect("it starts");
-    let worker = odeon::worker![Counter].attach(agent.connect()).await.expect("it is let in");
+    let worker = odeon::worker![Counter, Lodger].attach(agent.connect()).await.expect("it is let in");
     assert!(agent.ready().await);
     (agent, worker)
 }
@@ -74,5 +111,27 @@ async fn references_and_streams_outlive_the_agent() {
     let another = system.create::<Counter>(()).await.expect("it is made");
     assert!(another != own && another.ask(Count).await.unwrap() == 1 && own.ask(Count).await.unwrap() == 3);
     system.stop().await;
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_handler_that_keeps_the_routers_thread_keeps_nothing_back() {
+    let data = tempfile::tempdir().expect("a folder");
+    let (agent, _) = start(data.path()).await;
+    let system = System::connect_to(agent.socket_path()).await.expect("it listens");
+    let (holder, other) = (system.named::<Lodger>("holder"), system.named::<Lodger>("other"));
+    // A runner may be first, and slow turns send the next ones to the runners for a while.
+    let holding = tokio::spawn(async move { while !holder.ask(HoldRouter).timeout(2 * PATIENCE).await.unwrap() {} });
+    let begun = Instant::now();
+    while !HOLDS.load(Ordering::SeqCst) {
+        assert!(begun.elapsed() < PATIENCE, "no handler runs on the router's thread");
+        sleep(Duration::from_millis(5)).await;
+    }
+    other.ask(WhichThread).await.expect("another thread routes");
+    RELEASED.wait();
+    holding.await.expect("the held ask is answered");
+    while other.ask(WhichThread).await.expect("it goes on") != "odeon-router" {
+        assert!(begun.elapsed() < PATIENCE, "the new thread is never lent");
+    }
     agent.stop().await;
 }

@@ -1,0 +1,176 @@
+//! A runtime on one thread, which it lends between two turns of its tasks.
+//!
+//! The router's thread is one: actors that live in the agent's process run on it where their messages arrive, without waking another
+//! thread. A task could not do that, since a handler that blocks would take the whole runtime with it. Between two turns the runtime
+//! belongs to no thread, so another one can go on with it.
+//!
+//! - **LD-1.** One thread at a time drives the runtime.
+//! - **LD-2.** A thread ends only once its successor runs, or the runtime has stopped: not by what a job does.
+
+use crate::busy_poll;
+use parking_lot::Mutex;
+use std::{
+    collections::VecDeque,
+    fmt, io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+};
+use tokio::{
+    runtime::{Handle, Runtime},
+    sync::Notify,
+};
+
+/// What the thread is lent for.
+pub type ThreadJob = Arc<dyn Fn() + Send + Sync>;
+
+/// See the module's head. Clones are the same runtime.
+#[derive(Clone)]
+pub struct LendingRuntime(Arc<LendingInner>);
+
+struct LendingInner {
+    name: &'static str,
+    handle: Handle,
+    /// Locked by the thread that drives it; nothing once it has stopped.
+    runtime: Mutex<Option<Runtime>>,
+    /// Each job at most once; nothing once the runtime is to stop.
+    jobs: Mutex<Option<VecDeque<ThreadJob>>>,
+    jobs_changed: Notify,
+    /// Threads that have begun to drive it; the last one stays.
+    threads: AtomicU64,
+}
+
+impl fmt::Debug for LendingRuntime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LendingRuntime").field(&self.0.name).finish()
+    }
+}
+
+impl LendingRuntime {
+    /// Starts a [`busy_poll::runtime`] on a thread of that name. It runs until [`LendingRuntime::stop`].
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn start(name: &'static str) -> io::Result<Self> {
+        let runtime = busy_poll::runtime()?;
+        let lending = Self(Arc::new(LendingInner {
+            name,
+            handle: runtime.handle().clone(),
+            runtime: Mutex::new(Some(runtime)),
+            jobs: Mutex::new(Some(VecDeque::new())),
+            jobs_changed: Notify::new(),
+            threads: AtomicU64::new(0),
+        }));
+        lending.replace_thread().inspect_err(|_| lending.0.shut_down())?;
+        Ok(lending)
+    }
+
+    /// Where tasks are spawned.
+    #[must_use]
+    pub fn handle(&self) -> &Handle {
+        &self.0.handle
+    }
+
+    /// Has the thread do this job once the tasks that are ready have had a turn. No task runs meanwhile.
+    pub fn lend(&self, job: &ThreadJob) {
+        if let Some(jobs) = &mut *self.0.jobs.lock()
+            && !jobs.iter().any(|queued| Arc::ptr_eq(queued, job))
+        {
+            jobs.push_back(job.clone());
+            self.0.jobs_changed.notify_one();
+        }
+    }
+
+    /// A job keeps the thread: a new one drives the runtime from now on.
+    ///
+    /// # Errors
+    /// No thread can be started.
+    pub fn replace_thread(&self) -> io::Result<()> {
+        let inner = self.0.clone();
+        thread::Builder::new().name(self.0.name.to_owned()).spawn(move || inner.drive()).map(drop)
+    }
+
+    /// Ends the runtime and its tasks; jobs that have not begun are dropped.
+    pub fn stop(&self) {
+        let jobs = self.0.jobs.lock().take();
+        self.0.jobs_changed.notify_one();
+        drop(jobs);
+    }
+}
+
+impl LendingInner {
+    fn drive(&self) {
+        let number = self.threads.fetch_add(1, Ordering::SeqCst) + 1;
+        while self.threads.load(Ordering::SeqCst) == number {
+            let job = self.runtime.lock().as_ref().and_then(|runtime| runtime.block_on(self.next_job()));
+            let Some(job) = job else { return self.shut_down() };
+            // The panic hook has told of it.
+            let _ = catch_unwind(AssertUnwindSafe(&*job));
+        }
+    }
+
+    /// Nothing once the runtime is to stop.
+    async fn next_job(&self) -> Option<ThreadJob> {
+        loop {
+            let job = self.jobs.lock().as_mut()?.pop_front();
+            if job.is_some() {
+                return job;
+            }
+            self.jobs_changed.notified().await;
+        }
+    }
+
+    fn shut_down(&self) {
+        // Links end with their tasks; their processes see the end of the stream.
+        let runtime = self.runtime.lock().take();
+        runtime.into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{
+        sync::mpsc::{self, RecvTimeoutError},
+        time::Duration,
+    };
+
+    const LONG: Duration = Duration::from_secs(30);
+
+    fn thread_of_tasks(lending: &LendingRuntime) -> mpsc::Receiver<thread::ThreadId> {
+        let (say, said) = mpsc::channel();
+        lending.handle().spawn(async move { say.send(thread::current().id()) });
+        said
+    }
+
+    #[test]
+    fn a_lent_runtime_outlives_a_job_that_panics_or_keeps_its_thread_until_it_is_stopped() {
+        let lending = LendingRuntime::start("test-lending").unwrap();
+        let first = thread_of_tasks(&lending).recv_timeout(LONG).unwrap();
+        let panics: ThreadJob = Arc::new(|| panic!("on purpose"));
+        lending.lend(&panics);
+        let ((begin, begun), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+        let released = Mutex::new(released);
+        let job: ThreadJob = Arc::new(move || {
+            begin.send(thread::current().id()).unwrap();
+            released.lock().recv().unwrap_err();
+        });
+        lending.lend(&job);
+        assert_eq!(begun.recv_timeout(LONG), Ok(first));
+        let waiting = thread_of_tasks(&lending);
+        lending.replace_thread().unwrap();
+        assert_ne!(waiting.recv_timeout(LONG).unwrap(), first);
+        drop((release, job));
+        assert_eq!(begun.recv_timeout(LONG), Err(RecvTimeoutError::Disconnected), "the job has ended");
+        let (held, dropped) = mpsc::channel::<()>();
+        lending.handle().spawn(async move {
+            let _held = held;
+            std::future::pending::<()>().await;
+        });
+        lending.stop();
+        assert_eq!(dropped.recv_timeout(LONG), Err(RecvTimeoutError::Disconnected));
+    }
+}
