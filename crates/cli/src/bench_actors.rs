@@ -6,6 +6,10 @@ use std::time::Instant;
 const OUTSTANDING: usize = 1000;
 /// Actors that are told something one after the other.
 const CROWD: usize = 10_000;
+/// Asks inside a process between two pauses. Without pauses the two actors would never need a free thread.
+const BURST: usize = 50;
+/// Handlers hold their threads for so long before asks beside them count.
+const HELD_BEFORE: Duration = Duration::from_secs(1);
 
 /// 64 bytes of fields, to be counted.
 #[message]
@@ -29,6 +33,19 @@ pub(crate) struct Ping {
     item: Item,
 }
 
+/// Holds the thread for so long, asleep or computing, as no handler should.
+#[message]
+pub(crate) struct Hold {
+    ms: u64,
+    computes: bool,
+}
+
+/// Asks an actor of the same process for so long.
+#[message(reply = Measured)]
+pub(crate) struct AskNeighbour {
+    ms: u64,
+}
+
 /// Counts and echoes.
 #[derive(Debug, Default)]
 pub(crate) struct Echo {
@@ -48,6 +65,20 @@ impl Echo {
     }
     fn ping(&mut self, ping: Ping) -> Item {
         ping.item
+    }
+    fn hold(&mut self, hold: Hold) {
+        let (from, limit) = (Instant::now(), Duration::from_millis(hold.ms));
+        if !hold.computes {
+            #[expect(clippy::disallowed_methods, reason = "what it does to others is measured")]
+            std::thread::sleep(limit);
+        }
+        while from.elapsed() < limit {
+            std::hint::black_box((0..1000).map(std::hint::black_box).sum::<u64>());
+        }
+    }
+    async fn ask_neighbour(&mut self, run: AskNeighbour, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+        let neighbour = ctx.create::<Self>(()).await?;
+        ask_in_turn(&neighbour, Duration::from_millis(run.ms), Some(BURST)).await
     }
 }
 
@@ -72,6 +103,8 @@ pub(crate) struct Measured {
     pub(crate) p50: f64,
     /// 99th percentile of an ask.
     pub(crate) p99: f64,
+    /// The same of an ask from the receiver's own process, where both are measured.
+    pub(crate) p99_inside: f64,
 }
 
 impl Measured {
@@ -80,8 +113,24 @@ impl Measured {
         let rate = times.len() as f64 / from.elapsed().as_secs_f64();
         times.sort_unstable();
         let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e6;
-        Self { rate, p50: at(0.5), p99: at(0.99) }
+        Self { rate, p50: at(0.5), p99: at(0.99), p99_inside: 0.0 }
     }
+}
+
+/// Asks an echo for so long, one at a time, with a pause after each burst if there are any; then stops it.
+async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> odeon::Result<Measured> {
+    let (from, mut times) = (Instant::now(), Vec::new());
+    while times.is_empty() || from.elapsed() < limit {
+        let start = Instant::now();
+        echo.ask(Ping { item: Item { a: [1; 8] } }).await?;
+        times.push(start.elapsed());
+        if burst.is_some_and(|burst| times.len() % burst == 0) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+    let measured = Measured::of(times, from);
+    echo.stop();
+    Ok(measured)
 }
 
 /// Waits until these have handled all that was sent, then stops them.
@@ -129,6 +178,15 @@ pub(crate) struct AskNew {
 pub(crate) struct AskOne {
     host: String,
     ms: u64,
+}
+
+/// As [`AskOne`], beside handlers that hold threads of the echo's worker: half of the time from here, half from that worker.
+#[message(reply = Measured)]
+pub(crate) struct AskBeside {
+    host: String,
+    ms: u64,
+    holders: usize,
+    computes: bool,
 }
 
 /// Asks an echo on that host for so long, from a thousand actors.
@@ -217,16 +275,26 @@ impl Driver {
 
     async fn ask_one(&mut self, run: AskOne, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
-        let mut times = Vec::new();
-        while from.elapsed() < limit {
-            let start = Instant::now();
-            echo.ask(Ping { item: Item { a: [1; 8] } }).await?;
-            times.push(start.elapsed());
+        ask_in_turn(&echo, Duration::from_millis(run.ms), None).await
+    }
+
+    async fn ask_beside(&mut self, run: AskBeside, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+        let mut holders = Vec::new();
+        for _ in 0..run.holders + 2 {
+            holders.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
         }
-        let measured = Measured::of(times, from);
-        echo.stop();
-        Ok(measured)
+        let (asked, half) = (holders.split_off(run.holders), run.ms / 2);
+        let held = HELD_BEFORE + Duration::from_millis(run.ms);
+        for holder in &holders {
+            holder.tell(Hold { ms: held.as_millis() as u64, computes: run.computes }).await?;
+        }
+        tokio::time::sleep(HELD_BEFORE).await;
+        let measured = ask_in_turn(&asked[0], Duration::from_millis(half), None).await?;
+        let inside = asked[1].ask(AskNeighbour { ms: half }).timeout(2 * held).await?;
+        // The next run begins with free threads.
+        holders.extend(asked.into_iter().skip(1));
+        count(&holders, 0, Instant::now()).await?;
+        Ok(Measured { p99_inside: inside.p99, ..measured })
     }
 
     async fn ask_many(&mut self, run: AskMany, ctx: &mut Context<Self>) -> odeon::Result<odeon::Deferred> {

@@ -40,6 +40,8 @@ pub(super) enum MeasuredKind {
     TellCrowd,
     /// Asks, one at a time.
     Ask,
+    /// The same beside so many handlers that hold their threads, asleep or computing.
+    AskBeside { holders: usize, computes: bool },
     /// A thousand asks at once.
     AskMany,
     /// Asks to global names that are new, one at a time.
@@ -82,6 +84,7 @@ impl MeasuredKind {
             Self::TellText(_) => "TellText",
             Self::TellCrowd => "TellCrowd",
             Self::Ask => "AskOne",
+            Self::AskBeside { .. } => "AskBeside",
             Self::AskMany => "AskMany",
             Self::AskNew => "AskNew",
             Self::AskByHttp => "Ping",
@@ -93,6 +96,7 @@ impl MeasuredKind {
         match self {
             Self::Tell | Self::TellText(_) | Self::TellCrowd | Self::AskMany => &[("rate", "1/s")],
             Self::Ask | Self::AskNew => &[("p50", "µs"), ("p99", "µs")],
+            Self::AskBeside { .. } => &[("p50", "µs"), ("p99", "µs"), ("p99_inside", "µs")],
             Self::AskByHttp => &[("rate", "1/s"), ("p50", "µs"), ("p99", "µs")],
         }
     }
@@ -193,8 +197,12 @@ async fn run(
 ) -> Result<Value, CommandFailure> {
     let ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     let mut fields = json!({ "host": layout.host_of_echo(), "ms": ms });
-    if let MeasuredKind::TellText(bytes) = kind {
-        fields["bytes"] = bytes.into();
+    match kind {
+        MeasuredKind::TellText(bytes) => fields["bytes"] = bytes.into(),
+        MeasuredKind::AskBeside { holders, computes } => {
+            (fields["holders"], fields["computes"]) = (holders.into(), computes.into());
+        }
+        _ => {}
     }
     let answer = client.ask(driver, kind.message(), &fields.to_string(), length + PATIENCE).await?;
     serde_json::from_str(&answer).map_err(CommandFailure::failed)

@@ -7,7 +7,8 @@
 //! - `embedded.*`: the same, the actors inside the agents' processes.
 //!
 //! `tell1k`, `tell64k` and `tell1m` send texts of that size, `crowd` tells ten thousand actors in turn, `new` asks global names
-//! that nobody has yet, `http` asks through the agent's gateway.
+//! that nobody has yet, `http` asks through the agent's gateway. `sleeping` asks beside 16 handlers that hold their threads asleep,
+//! `computing` beside one that computes, `unheld` in the same way beside none.
 //!
 //! Every figure is the median of several runs after one to warm up. Nothing that was started outlives the command.
 
@@ -62,7 +63,7 @@ const fn between(name: &'static str, layout: Layout, kind: MeasuredKind) -> Path
 }
 
 /// All paths, in the order in which they are measured and shown.
-const PATHS: [Path; 28] = [
+const PATHS: [Path; 31] = [
     inside("local.tell", bench::tell, 1),
     inside("local.fanin", bench::fan_in, 1),
     inside("local.crowd", bench::crowd, 1),
@@ -88,6 +89,9 @@ const PATHS: [Path; 28] = [
     between("hosts.ask", Layout::Hosts, MeasuredKind::Ask),
     between("hosts.ask1000", Layout::Hosts, MeasuredKind::AskMany),
     between("hosts.new", Layout::Hosts, MeasuredKind::AskNew),
+    between("hosts.unheld", Layout::Hosts, MeasuredKind::AskBeside { holders: 0, computes: false }),
+    between("hosts.sleeping", Layout::Hosts, MeasuredKind::AskBeside { holders: 16, computes: false }),
+    between("hosts.computing", Layout::Hosts, MeasuredKind::AskBeside { holders: 1, computes: true }),
     between("embedded.tell", Layout::Embedded, MeasuredKind::Tell),
     between("embedded.ask", Layout::Embedded, MeasuredKind::Ask),
     between("embedded.ask1000", Layout::Embedded, MeasuredKind::AskMany),
