@@ -109,11 +109,11 @@ impl IntoResponse for Problem {
 fn checked(body: &[u8]) -> Result<Response, Problem> {
     let read: Response = serde_json::from_slice(body).map_err(|error| wrong_shape(body, &error))?;
     // Whoever types leaves blanks behind, and means the same.
-    let trimmed = |text: &str| text.trim().to_owned();
+    let trimmed = |text: String| if text.trim().len() == text.len() { text } else { text.trim().to_owned() };
     let response = Response {
-        question: trimmed(&read.question),
-        answer: trimmed(&read.answer),
-        respondent: read.respondent.iter().map(|(key, value)| (trimmed(key), trimmed(value))).collect(),
+        question: trimmed(read.question),
+        answer: trimmed(read.answer),
+        respondent: read.respondent.into_iter().map(|(key, value)| (trimmed(key), trimmed(value))).collect(),
     };
     check_text("question", &response.question, QUESTION_BYTES)?;
     check_text("answer", &response.answer, TEXT_BYTES)?;
@@ -122,14 +122,14 @@ fn checked(body: &[u8]) -> Result<Response, Problem> {
         return Err(Problem::invalid(StatusCode::UNPROCESSABLE_ENTITY, Some("respondent".into()), why));
     }
     for (demographic, value) in &response.respondent {
-        let beginning: String = demographic.chars().take(40).collect();
-        check_text(&format!("respondent.{beginning}"), demographic, TEXT_BYTES)?;
-        check_text(&format!("respondent.{beginning}"), value, TEXT_BYTES)?;
+        for text in [demographic, value] {
+            check_text(format_args!("respondent.{demographic:.40}"), text, TEXT_BYTES)?;
+        }
     }
     Ok(response)
 }
 
-fn check_text(field: &str, text: &str, limit: usize) -> Result<(), Problem> {
+fn check_text(field: impl std::fmt::Display, text: &str, limit: usize) -> Result<(), Problem> {
     let why = if text.trim().is_empty() {
         "is empty".to_owned()
     } else if text.len() > limit {
@@ -139,7 +139,7 @@ fn check_text(field: &str, text: &str, limit: usize) -> Result<(), Problem> {
     } else {
         return Ok(());
     };
-    Err(Problem::invalid(StatusCode::UNPROCESSABLE_ENTITY, Some(field.to_owned()), why))
+    Err(Problem::invalid(StatusCode::UNPROCESSABLE_ENTITY, Some(field.to_string()), why))
 }
 
 /// Says which field is not what it should be. Slow, as it reads the body again; only for what has failed.

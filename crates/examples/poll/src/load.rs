@@ -15,8 +15,9 @@ use tokio::time::Instant;
 
 /// Analytics asked for per second.
 const GETS_PER_SECOND: u64 = 200;
-/// Connections that ask for analytics.
+/// Connections that ask for analytics, at least; of many, one in [`GETS_SHARE`].
 const GET_CONNECTIONS: usize = 6;
+const GETS_SHARE: usize = 16;
 /// Questions on which freshness is watched, each over one connection that posts and one that looks.
 const WATCHED: usize = 2;
 /// How often each of them is.
@@ -45,6 +46,14 @@ impl Default for Options {
     fn default() -> Self {
         Self { rate: 1000, polls: 500, seconds: 10, connections: 64, retries: true }
     }
+}
+
+/// Connections for so many responses a second. A response waits for the disks of two hosts and keeps its connection meanwhile: with too
+/// few, the load would measure itself. At most what a process may have open by default.
+#[must_use]
+pub fn connections_for(rate: u64) -> usize {
+    const ANSWERS_A_SECOND: u64 = 16;
+    (rate / ANSWERS_A_SECOND).clamp(64, 960) as usize
 }
 
 /// What was measured. Latencies in milliseconds, from when the request was due.
@@ -184,10 +193,11 @@ async fn run(
     let progress = Arc::new(progress);
     let mut running = JoinSet::new();
     let client = |n| if options.retries { Client::new(urls, n) } else { Client::new(urls, n).patience(Duration::ZERO) };
-    for n in 0..options.connections.saturating_sub(CONNECTIONS_MIN - 1).max(1) {
+    let getting = GET_CONNECTIONS.max(options.connections / GETS_SHARE);
+    for n in 0..options.connections.saturating_sub(getting + 2 * WATCHED).max(1) {
         running.spawn(post(client(n), Arc::clone(polls), Arc::clone(&posts), Arc::clone(&progress)));
     }
-    for n in 0..GET_CONNECTIONS {
+    for n in 0..getting {
         running.spawn(get(client(n), Arc::clone(polls), Arc::clone(&gets)));
     }
     for n in 0..WATCHED {

@@ -79,6 +79,9 @@ struct Load {
     /// For how long.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
+    /// Connections, all together [default: one for each 16 responses a second, from 64 to 960].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(load::CONNECTIONS_MIN as i64..))]
+    connections: Option<u16>,
     /// Count a request as failed also where sending it again is harmless.
     #[arg(long)]
     no_retries: bool,
@@ -111,7 +114,8 @@ fn main() -> ExitCode {
 }
 
 fn block_on(command: impl Future<Output = Done>) -> Done {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(command)
+    // One thread: two would wake each other, on cores that the service may need.
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }
 
 impl Replay {
@@ -182,7 +186,8 @@ impl Load {
     async fn run(self) -> Done {
         let bar = bar(self.rate * self.seconds);
         let Self { rate, polls, seconds, .. } = self;
-        let options = load::Options { rate, polls, seconds, retries: !self.no_retries, ..load::Options::default() };
+        let connections = self.connections.map_or_else(|| load::connections_for(rate), usize::from);
+        let options = load::Options { rate, polls, seconds, connections, retries: !self.no_retries };
         let progress = bar.clone();
         let measured = load::load(&self.urls, options, move |done| progress.set_position(done)).await?;
         bar.finish_and_clear();

@@ -36,7 +36,8 @@ impl Tally {
     /// Counts one response.
     pub fn add(&mut self, response: Response) {
         self.total += 1;
-        let is_full = self.texts_bytes() >= TEXTS_BYTES;
+        // Adding the texts up takes longer than all else, and matters only for one that is new.
+        let is_full = !self.knows(&response) && self.texts_bytes() >= TEXTS_BYTES;
         let limit = |limit: usize| if is_full { 0 } else { limit };
         let answer = count(&mut self.answers, &response.answer, limit(ANSWERS), |given| *given += 1);
         for (demographic, value) in &response.respondent {
@@ -47,6 +48,13 @@ impl Tally {
                 });
             });
         }
+    }
+
+    /// Whether all of its texts are kept apart already.
+    fn knows(&self, response: &Response) -> bool {
+        let has_answer = |answers: &Answers| answers.contains_key(&response.answer);
+        let answers_of = |(demographic, value)| self.by.get::<String>(demographic)?.get::<String>(value);
+        has_answer(&self.answers) && response.respondent.iter().all(|given| answers_of(given).is_some_and(has_answer))
     }
 
     /// How much it takes to keep them, with what is counted under each.
