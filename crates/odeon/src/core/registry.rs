@@ -1,10 +1,9 @@
 //! Which serial is which cell.
 
 use super::{cell::AnyCell, spin::SpinLock};
-use odeon_protocol::Serial;
+use odeon_protocol::{Serial, fast_hash::CountingHash};
 use std::{
     collections::HashMap,
-    hash::{BuildHasherDefault, Hasher},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -16,14 +15,19 @@ const SHARDS: usize = 64;
 /// All live cells of a system.
 pub(crate) struct Registry {
     shards: Box<[SpinLock<CellShard>]>,
-    live: AtomicUsize,
+    live: LiveCount,
 }
 
-type CellShard = HashMap<u64, Arc<dyn AnyCell>, BuildHasherDefault<SerialHasher>>;
+/// On cache lines of its own: it changes with each actor, and every thread reads what lies beside it.
+#[derive(Default)]
+#[repr(align(128))]
+struct LiveCount(AtomicUsize);
+
+type CellShard = HashMap<u64, Arc<dyn AnyCell>, CountingHash>;
 
 impl Registry {
     pub(crate) fn new() -> Self {
-        Self { shards: (0..SHARDS).map(|_| SpinLock::default()).collect(), live: AtomicUsize::new(0) }
+        Self { shards: (0..SHARDS).map(|_| SpinLock::default()).collect(), live: LiveCount::default() }
     }
 
     fn shard(&self, serial: Serial) -> &SpinLock<CellShard> {
@@ -34,14 +38,14 @@ impl Registry {
     pub(crate) fn insert(&self, serial: Serial, cell: Arc<dyn AnyCell>) {
         let before = self.shard(serial).lock().insert(serial.0, cell);
         if before.is_none() {
-            self.live.fetch_add(1, Ordering::SeqCst);
+            self.live.0.fetch_add(1, Ordering::SeqCst);
         }
     }
 
     pub(crate) fn remove(&self, serial: Serial) {
         let removed = self.shard(serial).lock().remove(&serial.0);
         if removed.is_some() {
-            self.live.fetch_sub(1, Ordering::SeqCst);
+            self.live.0.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
@@ -50,7 +54,7 @@ impl Registry {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.live.load(Ordering::SeqCst)
+        self.live.0.load(Ordering::SeqCst)
     }
 
     /// Whether any cell fits. Creations wait meanwhile, some at a time.
@@ -61,23 +65,5 @@ impl Registry {
     /// All cells, in no order.
     pub(crate) fn all(&self) -> Vec<Arc<dyn AnyCell>> {
         self.shards.iter().flat_map(|shard| shard.lock().values().cloned().collect::<Vec<_>>()).collect()
-    }
-}
-
-/// Serials are distinct small numbers that nobody outside chooses; a multiplication spreads them well enough.
-#[derive(Default)]
-pub(crate) struct SerialHasher(u64);
-
-impl Hasher for SerialHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 }

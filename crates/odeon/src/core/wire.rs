@@ -10,60 +10,40 @@ use postcard::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
-    cell::Cell,
+    cell::RefCell,
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
 /// Bytes for which a message has room from the start.
 const SMALL: usize = 112;
 
+/// Bytes of a number below 2³⁵.
+const NUMBER_BYTES: usize = 5;
+
 /// Memory that a thread keeps for the next message, at most.
 const KEPT_BYTES: usize = 4 << 10;
 
-/// A value's bytes, or how many there are where that is more than was asked for.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum EncodedValue {
-    Bytes(Vec<u8>),
-    Larger(usize),
-}
-
-impl EncodedValue {
-    pub(crate) const fn bytes(&self) -> usize {
-        match self {
-            Self::Bytes(bytes) => bytes.len(),
-            Self::Larger(bytes) => *bytes,
-        }
-    }
-}
-
 /// What can be written, whatever it is.
 pub(crate) trait Writable {
-    /// Its bytes, unless they are more than `most`: those are only counted.
-    fn write_up_to(&self, codec: Codec, most: usize) -> Result<EncodedValue>;
+    /// Answers how many bytes it has. Unless they are more than `most`, they are in `out`, which was empty.
+    fn write_up_to(&self, codec: Codec, most: usize, out: &mut Vec<u8>) -> Result<usize, Box<Error>>;
     /// Appends its bytes. On an error some are there already.
     fn append(&self, codec: Codec, out: &mut BytesMut) -> Result;
 }
 
 impl<T: Serialize> Writable for T {
-    fn write_up_to(&self, codec: Codec, most: usize) -> Result<EncodedValue> {
+    fn write_up_to(&self, codec: Codec, most: usize, out: &mut Vec<u8>) -> Result<usize, Box<Error>> {
         if codec != Codec::Postcard {
-            let bytes = write(codec, self)?;
-            return Ok(if bytes.len() <= most {
-                EncodedValue::Bytes(bytes)
-            } else {
-                EncodedValue::Larger(bytes.len())
-            });
+            *out = write(codec, self)?;
+            return Ok(out.len());
         }
-        let mut bytes = KEPT.take();
-        bytes.reserve(SMALL);
-        let up_to = UpTo { bytes, most };
-        serialize_with_flavor(self, up_to).map(EncodedValue::Bytes).or_else(|error| {
-            // Too many, or it cannot be written at all: which of them is seen by counting.
-            match serialize_with_flavor(self, Size::default()) {
-                Ok(bytes) if bytes > most => Ok(EncodedValue::Larger(bytes)),
-                _ => Err(cannot::<T>("be written", &error)),
-            }
-        })
+        let Err(error) = serialize_with_flavor(self, UpTo { bytes: out, most }) else { return Ok(out.len()) };
+        // Too many, or it cannot be written at all: which of them is seen by counting.
+        match serialize_with_flavor(self, Size::default()) {
+            Ok(bytes) if bytes > most => Ok(bytes),
+            _ => Err(cannot::<T>("be written", &error).into()),
+        }
     }
 
     fn append(&self, codec: Codec, out: &mut BytesMut) -> Result {
@@ -90,37 +70,50 @@ pub(crate) fn write<T: Serialize + ?Sized>(codec: Codec, value: &T) -> Result<Ve
 /// As [`write`], into this thread's memory for the next message: for bytes that go to [`keep`] soon.
 pub(crate) fn write_short_lived<T: Serialize>(codec: Codec, value: &T) -> Result<Vec<u8>> {
     match codec {
-        Codec::Postcard => postcard(value, KEPT.take()).map_err(|error| cannot::<T>("be written", &error)),
+        Codec::Postcard => postcard(value, with_memory(mem::take)).map_err(|error| cannot::<T>("be written", &error)),
         _ => write(codec, value),
     }
 }
 
 /// Appends a value to `bytes`.
-pub(crate) fn postcard<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
-    serialize_with_flavor(value, UpTo { bytes, most: usize::MAX })
+pub(crate) fn postcard<T: Serialize + ?Sized>(value: &T, mut bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
+    serialize_with_flavor(value, UpTo { bytes: &mut bytes, most: usize::MAX })?;
+    Ok(bytes)
 }
 
 thread_local! {
     /// Memory for the next message that is written on this thread.
-    static KEPT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static KEPT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Calls with this thread's memory, which is empty; with other memory within such a call, as writing a message may send one.
+#[inline(always)]
+pub(crate) fn with_memory<T>(call: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    KEPT.with(|kept| {
+        let (mut kept, mut other) = (kept.try_borrow_mut().ok(), Vec::new());
+        let memory = kept.as_deref_mut().unwrap_or(&mut other);
+        memory.clear();
+        let answer = call(memory);
+        if memory.capacity() > KEPT_BYTES {
+            *memory = Vec::new();
+        }
+        answer
+    })
 }
 
 /// Keeps the memory of a message that is queued.
-pub(crate) fn keep(mut bytes: Vec<u8>) {
-    if bytes.capacity() <= KEPT_BYTES {
-        bytes.clear();
-        KEPT.set(bytes);
-    }
+pub(crate) fn keep(bytes: Vec<u8>) {
+    with_memory(|memory| *memory = bytes);
 }
 
 /// Takes at most so many bytes.
-struct UpTo {
-    bytes: Vec<u8>,
+struct UpTo<'a> {
+    bytes: &'a mut Vec<u8>,
     most: usize,
 }
 
-impl Flavor for UpTo {
-    type Output = Vec<u8>;
+impl Flavor for UpTo<'_> {
+    type Output = ();
 
     #[inline]
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
@@ -136,18 +129,17 @@ impl Flavor for UpTo {
         if bytes.len() > self.most - self.bytes.len() {
             return Err(postcard::Error::SerializeBufferFull);
         }
-        // Most are numbers of a few bytes, for which a call to copy them takes longer than all else.
-        match *bytes {
-            [one] => self.bytes.push(one),
-            [one, two] => self.bytes.extend_from_slice(&[one, two]),
-            [one, two, three] => self.bytes.extend_from_slice(&[one, two, three]),
-            _ => self.bytes.extend_from_slice(bytes),
+        // Most are short numbers that were just written byte by byte: a copy of several at once would wait for those stores.
+        if bytes.len() <= NUMBER_BYTES {
+            bytes.iter().for_each(|byte| self.bytes.push(*byte));
+        } else {
+            self.bytes.extend_from_slice(bytes);
         }
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.bytes)
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
     }
 }
 
@@ -216,16 +208,26 @@ mod tests {
         let value = (7_u64, "a text".to_owned(), vec![1_u8; 1000], format_args!("{:>200}", 1).to_string());
         for codec in [Codec::Postcard, Codec::Json] {
             let whole = write(codec, &value).unwrap();
-            for most in 0..whole.len() {
-                assert_eq!(value.write_up_to(codec, most).unwrap(), EncodedValue::Larger(whole.len()), "up to {most}");
-            }
-            for most in [whole.len(), whole.len() + 1, usize::MAX] {
-                assert_eq!(value.write_up_to(codec, most).unwrap(), EncodedValue::Bytes(whole.clone()), "up to {most}");
+            for most in (0..=whole.len() + 1).chain([usize::MAX]) {
+                let mut out = Vec::new();
+                assert_eq!(value.write_up_to(codec, most, &mut out).unwrap(), whole.len(), "up to {most}");
+                assert!(most < whole.len() || out == whole, "up to {most}");
             }
             let mut out = BytesMut::from(&b"before"[..]);
             value.append(codec, &mut out).unwrap();
             assert_eq!(out, [b"before", &whole[..]].concat());
         }
+    }
+
+    #[test]
+    fn a_message_that_is_written_within_another_has_memory_of_its_own() {
+        with_memory(|outer| {
+            outer.push(1);
+            keep(write_short_lived(Codec::Postcard, &2_u8).unwrap());
+            with_memory(|inner| inner.push(3));
+            assert_eq!(outer, &[1]);
+        });
+        assert_eq!(write_short_lived(Codec::Postcard, &4_u8).unwrap(), [4]);
     }
 
     #[test]
@@ -255,11 +257,11 @@ mod tests {
             }
         }
         for most in [0, 10, 1000] {
-            let error = Never.write_up_to(Codec::Postcard, most).unwrap_err();
+            let error = Never.write_up_to(Codec::Postcard, most, &mut Vec::new()).unwrap_err();
             assert_eq!(error.reason(), Reason::Decode, "{error}");
             assert!(error.to_string().contains("Never cannot be written"), "{error}");
         }
         assert!(Never.append(Codec::Postcard, &mut BytesMut::new()).is_err());
-        assert!(().write_up_to(Codec::Raw, 10).is_err());
+        assert!(().write_up_to(Codec::Raw, 10, &mut Vec::new()).is_err());
     }
 }

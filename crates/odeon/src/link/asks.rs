@@ -1,7 +1,7 @@
 //! Asks of this process whose answers come from elsewhere.
 
 use crate::core::{reply::AnySlot, spin::SpinLock};
-use odeon_protocol::{fast_hash::FastHash, limits::ASKS_MAX};
+use odeon_protocol::{fast_hash::CountingHash, limits::ASKS_MAX};
 use std::{
     collections::HashMap,
     sync::{
@@ -29,7 +29,7 @@ pub(crate) struct PendingAsks {
 
 #[derive(Default)]
 #[repr(align(128))]
-struct AskShard(SpinLock<HashMap<u64, PendingAsk, FastHash>>);
+struct AskShard(SpinLock<HashMap<u64, PendingAsk, CountingHash>>);
 
 impl Default for PendingAsks {
     fn default() -> Self {
@@ -43,7 +43,7 @@ impl PendingAsks {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn shard(&self, correlation: u64) -> &SpinLock<HashMap<u64, PendingAsk, FastHash>> {
+    fn shard(&self, correlation: u64) -> &SpinLock<HashMap<u64, PendingAsk, CountingHash>> {
         // Runs of asks stay together: who makes them and who takes their answers each keep one lock in their cache for a while.
         &self.shards[(correlation / 64 % SHARDS) as usize].0
     }

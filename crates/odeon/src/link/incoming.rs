@@ -48,9 +48,9 @@ impl Link {
                 drop(gathering.take());
                 gathering = Some(system.scheduler.gather());
             }
-            match Frame::read(share(bytes)) {
-                Ok(frame) if self.puts_aside(&system, &frame) => {}
-                Ok(frame) => self.take(&system, &frame, &mut last),
+            match &Frame::read(share(bytes)) {
+                Ok(frame) if self.puts_aside(&system, frame) => {}
+                Ok(frame) => self.take(&system, frame, &mut last),
                 Err(error) => return self.break_off(&error.to_string()),
             }
         }

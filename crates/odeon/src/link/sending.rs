@@ -12,10 +12,7 @@ use super::{
     names::Lookup,
 };
 use crate::{
-    core::{
-        Envelope, MailboxEntry, MessageOrigin, cell, clock, current,
-        wire::{self, EncodedValue},
-    },
+    core::{Envelope, MailboxEntry, MessageOrigin, cell, clock, current, wire},
     error::Error,
     outside::{OutgoingMessage, SendOutcome},
     system::SystemInner,
@@ -136,14 +133,14 @@ impl Link {
                 }
             };
             let way = Numbered { sender: &sender, target: &key.to, starts, numbers };
-            match self.write(&way, &mut envelope) {
+            match wire::with_memory(|body| self.write(&way, &mut envelope, body)) {
                 Ok(()) => {
                     self.counting.sent(numbers.flow);
                     return SendOutcome::Accepted;
                 }
                 Err(SendFailure::Never(error)) => {
                     self.undo(numbers);
-                    return SendOutcome::Refused(error, envelope);
+                    return SendOutcome::Refused(*error, envelope);
                 }
                 Err(SendFailure::NoRoom { large }) => {
                     self.undo(numbers);
@@ -317,14 +314,14 @@ impl Link {
     }
 
     #[inline(always)]
-    fn write(&self, way: &Numbered<'_>, envelope: &mut Envelope) -> Result<(), SendFailure> {
+    fn write(&self, way: &Numbered<'_>, envelope: &mut Envelope, body: &mut Vec<u8>) -> Result<(), SendFailure> {
         let slot = if envelope.table().is_ask { envelope.slot() } else { None };
         let forwarded = slot.as_ref().and_then(|slot| slot.remote());
         // A forwarded ask keeps its asker's codec, so that the answer comes in it too.
         let codec = forwarded.map_or(Codec::Postcard, |(_, _, codec)| codec);
-        let body = envelope.value().write_up_to(codec, SMALL_BODY_BYTES_MAX).map_err(SendFailure::Never)?;
-        check_size(envelope.table().name, body.bytes(), false).map_err(SendFailure::Never)?;
-        if body.bytes() > FLOW_SMALL_BYTES && !way.numbers.within_first {
+        let bytes = envelope.value().write_up_to(codec, SMALL_BODY_BYTES_MAX, body).map_err(SendFailure::Never)?;
+        check_size(envelope.table().name, bytes, false)?;
+        if bytes > FLOW_SMALL_BYTES && !way.numbers.within_first {
             return Err(SendFailure::BeyondFirstWindow);
         }
         self.declare(envelope.table());
@@ -347,20 +344,14 @@ impl Link {
                 let pending = PendingAsk { slot, flow, sequence };
                 if !self.asks.insert(header.correlation, pending) {
                     let text = "this process has as many asks outstanding as it may".to_owned();
-                    return Err(SendFailure::Never(Error::new(Reason::Full, text)));
+                    return Err(Error::new(Reason::Full, text).into());
                 }
             }
         }
-        let pushed = match body {
-            EncodedValue::Bytes(body) => {
-                let pushed = self.push_small(&header, &extensions, &body);
-                if body.len() > NOTED_BYTES && header.flow != 0 {
-                    self.shard_of_flow(header.flow).lock().weigh(header.flow, body.len());
-                }
-                wire::keep(body);
-                pushed
-            }
-            EncodedValue::Larger(bytes) => self.push_large(&header, &extensions, bytes, envelope),
+        let pushed = if bytes > SMALL_BODY_BYTES_MAX {
+            self.push_large(&header, &extensions, bytes, envelope)
+        } else {
+            self.push_small(&header, &extensions, body)
         };
         if let Err(failed) = pushed {
             drop(self.asks.take(header.correlation));
@@ -381,7 +372,11 @@ impl Link {
 impl Link {
     fn push_small(&self, header: &Header, extensions: &[Extension<'_>], body: &[u8]) -> Result<(), SendFailure> {
         let write = |buffer: &mut BytesMut| _ = frame::write(buffer, header, extensions, body);
-        self.queue(class(header), write).map_err(|error| self.not_queued(error, false))
+        let pushed = self.queue(class(header), write).map_err(|error| self.not_queued(error, false));
+        if body.len() > NOTED_BYTES && header.flow != 0 {
+            self.shard_of_flow(header.flow).lock().weigh(header.flow, body.len());
+        }
+        pushed
     }
 
     /// Writes a large message straight into its frame, once it may go.
@@ -402,12 +397,12 @@ impl Link {
         }
         let mut bytes = memory_for(body_bytes);
         let before = HEADER_BYTES + frame::begin(&mut bytes, header, extensions, body_bytes);
-        envelope.value().append(codec, &mut bytes).map_err(SendFailure::Never)?;
+        envelope.value().append(codec, &mut bytes)?;
         if bytes.len() != before + body_bytes {
             let (name, now) = (envelope.table().name, bytes.len() - before);
             let text =
                 format!("{name} was written as {body_bytes} bytes, and then as {now}: its bytes must not change");
-            return Err(SendFailure::Never(Error::new(Reason::Decode, text)));
+            return Err(Error::new(Reason::Decode, text).into());
         }
         let pushed = self.outbox.try_push_large(class(header), share(bytes));
         pushed.map_err(|error| self.not_queued(error, true))
@@ -416,7 +411,7 @@ impl Link {
     fn not_queued(&self, error: PushError, large: bool) -> SendFailure {
         match error {
             PushError::Full => SendFailure::NoRoom { large },
-            PushError::Closed => SendFailure::Never(self.gone()),
+            PushError::Closed => self.gone().into(),
         }
     }
 }
@@ -429,14 +424,20 @@ const fn class(header: &Header) -> Class {
 /// Why a message was not queued.
 enum SendFailure {
     /// The queue towards the agent is full.
-    NoRoom {
-        large: bool,
-    },
+    NoRoom { large: bool },
     /// The message is not small, and more messages of its flow are outstanding than the first window allows. The flow is narrowed to that.
     BeyondFirstWindow,
     /// Too many bytes of large messages of its flow are outstanding.
     MuchOutstanding,
-    Never(Error),
+    /// Boxed, so that success is answered in registers.
+    Never(Box<Error>),
+}
+
+impl From<Error> for SendFailure {
+    #[cold]
+    fn from(error: Error) -> Self {
+        Self::Never(Box::new(error))
+    }
 }
 
 /// For a message that must not wait and finds every window full: it belongs to no flow.

@@ -86,12 +86,18 @@ impl LinkShapes {
     #[inline]
     pub(super) fn written_as(&self, header: &Header, own: u64) -> WrittenAs {
         let mut written = WrittenAs { codec: header.codec, fingerprint: header.fingerprint, shape: None };
-        if written.differs_from(own)
-            && let Some(KnownShape::Known(shape)) = self.known.read().get(&header.fingerprint)
-        {
-            written.shape = Some(shape.clone());
+        if written.differs_from(own) {
+            written.shape = self.shape_of(header.fingerprint);
         }
         written
+    }
+
+    #[cold]
+    fn shape_of(&self, fingerprint: u64) -> Option<Arc<WrittenShape>> {
+        match self.known.read().get(&fingerprint) {
+            Some(KnownShape::Known(shape)) => Some(shape.clone()),
+            _ => None,
+        }
     }
 
     fn learn(&self, fingerprint: u64, shape: Option<&[u8]>) {

@@ -83,7 +83,8 @@ pub(crate) struct Counters {
     pub(crate) unheard: AtomicU64,
 }
 
-/// What the parts of a system share.
+/// What the parts of a system share. Aligned, so that its reference count, which each new actor changes, has cache lines of its own.
+#[repr(align(128))]
 pub(crate) struct SystemInner {
     /// The agent's node and start; a program that only talks to actors may see several.
     node: AtomicU64,
@@ -134,7 +135,8 @@ pub(crate) enum ServicePhase {
     Retired,
 }
 
-/// Numbers for new actors.
+/// Numbers for new actors. On cache lines of their own: runners read what lies beside them.
+#[repr(align(128))]
 struct Serials {
     /// The next number and the end of its block.
     now: (u64, u64),

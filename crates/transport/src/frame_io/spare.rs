@@ -38,6 +38,7 @@ pub fn memory(bytes: usize) -> BytesMut {
 
 /// The frame for several owners. Where it is large, its memory is not let go by the last of them.
 #[must_use]
+#[inline]
 pub fn share(frame: BytesMut) -> Bytes {
     if frame.len() > WORTH_BYTES { Bytes::from_owner(Owned(frame)) } else { frame.freeze() }
 }

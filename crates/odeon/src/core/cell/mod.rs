@@ -25,7 +25,7 @@ use crate::{
     supervision::{ChildExited, Returned},
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct, Serial, control::Policy, fast_hash::FastHash, simulated::RandomState};
+use odeon_protocol::{Address, Direct, Serial, control::Policy, fast_hash::CountingHash, simulated::RandomState};
 use std::{
     cell::UnsafeCell,
     collections::HashSet,
@@ -104,7 +104,7 @@ pub(crate) struct HeldName {
 pub(crate) struct Extra {
     pub(crate) timers: ActorTimers,
     /// Actors of this process that it created and that hold no global name.
-    pub(crate) children: HashSet<Serial, FastHash>,
+    pub(crate) children: HashSet<Serial, CountingHash>,
     /// Those of other processes, troupes, and whoever else has a record at the agent.
     pub(crate) away: HashSet<Direct, RandomState>,
     pub(crate) tasks: Vec<tokio::task::AbortHandle>,
