@@ -13,7 +13,7 @@ use crate::{
     router::PeerFrames,
     task::boxed,
 };
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     NodeId, Reason,
     frame::{Kind, kind_of, order_of},
@@ -126,6 +126,11 @@ impl PeerFrames for Backlog {
             self.runtime.spawn(boxed(self.clone().drain(way)));
         }
         Ok(())
+    }
+
+    fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
+        let all = self.waiting.lock();
+        all.0.is_empty() && self.convention.send_run(node, run)
     }
 
     fn take_back(&self, node: NodeId, fits: &dyn Fn(&[u8]) -> bool) -> Undelivered {

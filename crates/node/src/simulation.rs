@@ -51,6 +51,10 @@ impl PeerFrames for SimulatedLinks {
         lanes.send(order_of(&frame), frame).map_err(|_| Reason::Full)
     }
 
+    fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
+        self.0.lock().get(&node).zip(run.first()).is_some_and(|(lanes, first)| lanes.send_run(order_of(first), run))
+    }
+
     fn queued(&self) -> usize {
         self.0.lock().values().map(Lanes::queued).sum()
     }

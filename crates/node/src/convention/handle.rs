@@ -15,7 +15,7 @@ use crate::convention::{
     shared::ConventionCore,
 };
 use crate::{doctor::DoctorFacts, medium::Medium, recovery::Backup};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use odeon_cluster::{
     Liveness, capability,
     directory::{Answer, Command, Denied, Directory, NameRecord, RequestId, Role, Token, TokenId},
@@ -265,6 +265,11 @@ impl ConventionHandle {
     /// the error.
     pub fn send(&self, node: NodeId, frame: Bytes) -> Result<(), Unsent> {
         self.shared.peers.links.send(node, frame)
+    }
+
+    /// Queues small frames of one flow: all of them, or none. Then [`ConventionHandle::send`] takes them, or says why not.
+    pub(crate) fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
+        self.shared.peers.links.send_run(node, run)
     }
 
     /// How often a host was suspected to be down, by this one or by others that told it.

@@ -53,6 +53,9 @@ pub(crate) trait PeerFrames: Send + Sync + 'static {
     /// such host is known. Never waits, never calls back.
     fn send(&self, node: NodeId, frame: Bytes) -> Result<(), Reason>;
 
+    /// Queues small frames of one flow: all of them, or none. Never waits, never calls back.
+    fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool;
+
     /// Bytes that wait for other agents.
     fn queued(&self) -> usize;
 

@@ -133,6 +133,13 @@ impl PeerLinks {
         Ok(())
     }
 
+    /// Queues small frames of one flow: all of them, or none where [`PeerLinks::send`] would have more to do.
+    pub(crate) fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
+        let links = self.links.lock();
+        let lanes = links.get(&node).map(|link| &link.lanes).filter(|lanes| lanes.is_connected());
+        lanes.zip(run.first()).is_some_and(|(lanes, first)| lanes.send_run(order_of(first), run))
+    }
+
     /// Waits until a frame like this one may be taken.
     pub(crate) async fn room(&self, node: NodeId, like: &[u8]) {
         if let Some(lanes) = self.lanes(node) {

@@ -15,6 +15,7 @@ mod letters;
 mod loss;
 mod members;
 mod names;
+mod runs;
 mod way_back;
 
 use super::{
@@ -206,16 +207,14 @@ impl Router {
     /// Frames from a process of this host. An error says why its link is to be closed.
     pub(crate) fn take(&mut self, from: WorkerId, frames: Vec<BytesMut>) -> Result<(), String> {
         self.weigh();
-        for frame in frames {
+        let mut frames = frames.into_iter();
+        while let Some(frame) = self.next_behind_runs(FrameOrigin::Process(from), &mut frames) {
             let (header, _) = Header::read(&frame).map_err(|error| error.to_string())?;
             if header.kind == Kind::Control {
                 let waits = self.processes.get(&from).map(|process| process.pace.one_more());
                 self.events.push(ControllerEvent::Control { process: from, body: body_of(frame)?, waits });
             } else if self.table.owns(from, header.from) {
-                self.metrics.frames_from_processes.add(1);
-                if is_of_light_client(&header) {
-                    self.metrics.client_messages.add(1);
-                }
+                self.count_from_process(&header, 1);
                 if self.is_too_late(&header) {
                     self.refuse_late(&header, &frame);
                 } else {
@@ -229,6 +228,13 @@ impl Router {
             }
         }
         Ok(())
+    }
+
+    fn count_from_process(&self, like: &Header, frames: u64) {
+        self.metrics.frames_from_processes.add(frames);
+        if is_of_light_client(like) {
+            self.metrics.client_messages.add(frames);
+        }
     }
 
     /// Whether a named actor sends this after its host's lease has run out. Fences carry no message and may pass.
@@ -281,7 +287,8 @@ impl Router {
     /// Frames from another agent.
     pub(crate) fn take_from_peer(&mut self, peer: NodeId, frames: Vec<BytesMut>) {
         self.weigh();
-        for frame in frames {
+        let mut frames = frames.into_iter();
+        while let Some(frame) = self.next_behind_runs(FrameOrigin::Peer(peer), &mut frames) {
             match Header::read(&frame) {
                 Ok((header, _)) if self.may_come_from(peer, &header) => {
                     self.metrics.frames_from_peers.add(1);

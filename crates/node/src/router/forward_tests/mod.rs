@@ -1,6 +1,7 @@
 //! The router without its sockets: frames in, frames out.
 
 mod limits;
+mod runs;
 mod troupes;
 mod way_back;
 
@@ -36,6 +37,7 @@ const NOWHERE: NodeId = NodeId(99);
 struct Sent {
     frames: Mutex<Vec<(NodeId, Frame)>>,
     full: Mutex<bool>,
+    runs: Mutex<usize>,
 }
 
 impl PeerFrames for Sent {
@@ -48,6 +50,12 @@ impl PeerFrames for Sent {
         }
         self.frames.lock().push((node, Frame::read(frame).unwrap()));
         Ok(())
+    }
+
+    fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
+        let is_sent = run.iter().all(|frame| self.send(node, frame.clone().freeze()).is_ok());
+        *self.runs.lock() += usize::from(is_sent);
+        is_sent
     }
 
     fn queued(&self) -> usize {

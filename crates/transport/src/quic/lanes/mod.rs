@@ -210,6 +210,17 @@ impl Lanes {
         Ok(())
     }
 
+    /// Queues small frames of one order: all of them, or none where the lane is full or they have to follow a large one.
+    #[must_use]
+    pub fn send_run(&self, order: u64, run: &[BytesMut]) -> bool {
+        if self.shared.takes_large_lane(order, &[]) {
+            return false;
+        }
+        let Some(writer) = self.shared.outbound[lane_of(order)].lock().push_run(run) else { return false };
+        writer.into_iter().for_each(Waker::wake);
+        true
+    }
+
     /// Waits until the lane that such a frame takes has room. Others may take it first: send again in a loop.
     pub async fn room(&self, order: u64, like: &[u8]) {
         let shared = &self.shared;

@@ -108,6 +108,19 @@ impl Outbound {
         Ok(self.writer.take())
     }
 
+    /// Queues small frames, if there is room; returns the writer to wake.
+    pub(super) fn push_run(&mut self, run: &[BytesMut]) -> Option<Option<Waker>> {
+        if !self.has_room() || self.bytes() >= self.limits.all {
+            return None;
+        }
+        let bytes = run.iter().map(BytesMut::len).sum();
+        self.gathering.reserve(bytes);
+        run.iter().for_each(|frame| self.gathering.extend_from_slice(frame));
+        self.unsent_bytes += bytes;
+        self.gathered += run.len() as u64;
+        Some(self.writer.take())
+    }
+
     /// Queues a large frame, or a small one that follows large ones and has always room.
     pub(super) fn push_large(&mut self, frame: Bytes, after: LanePosition) -> Result<Option<Waker>, Bytes> {
         let small = frame.len() <= LARGE_FRAME_BYTES;
