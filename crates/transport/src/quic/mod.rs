@@ -16,6 +16,7 @@
 
 mod connection;
 mod control;
+mod datagrams;
 mod endpoint;
 pub(crate) mod fuzz;
 mod greeting;
@@ -30,9 +31,10 @@ mod socket;
 
 pub use connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, ConnectionRank, Peer, stays};
 pub use control::{Control, DatagramError, Publisher, RequestError, ServePeer, Subscription, Urgency};
+pub use datagrams::yield_after_sends;
 pub use endpoint::{DialError, Door, Endpoint};
 pub use lanes::{Lanes, Receive, SendError, Undelivered, lane_of};
 pub(crate) use settings::no_common_protocol;
 pub use settings::{EndpointError, Settings};
 pub(crate) use socket::endpoint_on;
-pub use socket::{SocketFacts, try_socket, yield_after_sends};
+pub use socket::{SocketFacts, try_socket};

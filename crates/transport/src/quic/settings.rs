@@ -15,6 +15,10 @@ pub(crate) const RECEIVE_WINDOW: VarInt = VarInt::from_u32(32 << 20);
 /// The same of a peer without certificate, who can send no more than a join request.
 const STRANGERS_WINDOW: VarInt = VarInt::from_u32(2 * JOIN_REQUEST_BYTES_MAX as u32);
 
+/// The largest UDP payload that a connection tries; it begins with 1,200 bytes and uses what the way is found to carry. Ten packets
+/// leave with one system call, which takes less than 64 KiB.
+pub(super) const PACKET_BYTES_MAX: u16 = 6400;
+
 /// How an endpoint behaves. The defaults suit a data centre.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -28,8 +32,6 @@ pub struct Settings {
     pub dial_within: Duration,
     /// What is asked of the operating system for the socket, each way.
     pub socket_buffer_bytes: usize,
-    /// The largest UDP payload to try; for networks with jumbo frames.
-    pub mtu_max: Option<u16>,
     /// The runtime that carries connections of large frames; the one that dials or accepts if there is none.
     pub large: Option<runtime::Handle>,
     /// Which recovery of the directory this agent goes by. Connections exist between agents that go by the same one only.
@@ -46,7 +48,6 @@ impl Settings {
             keep_alive: Duration::from_secs(1),
             dial_within: Duration::from_secs(5),
             socket_buffer_bytes: 4 << 20,
-            mtu_max: None,
             large: None,
             recovery: GoesBy::default(),
         }
@@ -72,9 +73,7 @@ impl Settings {
         // The tail-loss timer includes the peer's delay: 25 ms by default.
         acks.max_ack_delay(Some(Duration::from_millis(5)));
         let mut discovery = MtuDiscoveryConfig::default();
-        if let Some(mtu) = self.mtu_max {
-            discovery.upper_bound(mtu);
-        }
+        discovery.upper_bound(PACKET_BYTES_MAX);
         let mut transport = TransportConfig::default();
         transport
             // A lost first packet costs three times this.

@@ -1,21 +1,17 @@
 //! The UDP socket of an endpoint, and what the operating system gave for it.
 
-use super::settings::Settings;
-use odeon_protocol::Boot;
-use quinn::{
-    AsyncUdpSocket, EndpointConfig, UdpPoller,
-    udp::{RecvMeta, Transmit},
+use super::{
+    datagrams::DatagramSocket,
+    settings::{PACKET_BYTES_MAX, Settings},
 };
+use odeon_protocol::Boot;
+use quinn::{AsyncUdpSocket, EndpointConfig};
 use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
 use socket2::SockRef;
 use std::{
-    cell::Cell,
-    io::{self, IoSliceMut},
+    io,
     net::{SocketAddr, UdpSocket},
-    pin::Pin,
     sync::{Arc, Weak},
-    task::{Context, Poll},
-    thread,
 };
 
 /// What the operating system gave for a UDP socket.
@@ -64,9 +60,7 @@ pub(crate) fn endpoint_on(
     let (socket, granted) = open(socket, settings)?;
     log_buffers(granted);
     let mut config = EndpointConfig::default();
-    if let Some(mtu) = settings.mtu_max {
-        config.max_udp_payload_size(mtu).map_err(io::Error::other)?;
-    }
+    config.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
     let view = SocketView { granted, socket: Arc::downgrade(&socket) };
     let endpoint = quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime()?)?;
     Ok((endpoint, view))
@@ -77,13 +71,12 @@ fn runtime() -> io::Result<Arc<dyn quinn::Runtime>> {
 }
 
 fn open(socket: UdpSocket, settings: &Settings) -> io::Result<(Arc<dyn AsyncUdpSocket>, SocketFacts)> {
-    socket.set_nonblocking(true)?;
     let wanted_bytes = settings.socket_buffer_bytes;
     ask_for_buffers(&socket, wanted_bytes);
     // Linux says twice what it grants, for its bookkeeping.
     let about = SockRef::from(&socket);
     let (send_bytes, receive_bytes) = (about.send_buffer_size()? / 2, about.recv_buffer_size()? / 2);
-    let socket: Arc<dyn AsyncUdpSocket> = Arc::new(Yielding(runtime()?.wrap_udp_socket(socket)?));
+    let socket: Arc<dyn AsyncUdpSocket> = Arc::new(DatagramSocket::new(socket)?);
     let segments = socket.max_transmit_segments();
     Ok((socket, SocketFacts { send_bytes, receive_bytes, wanted_bytes, segments }))
 }
@@ -109,58 +102,5 @@ fn log_buffers(granted: SocketFacts) {
         );
     } else {
         tracing::debug!(send, receive, "the UDP socket's buffers");
-    }
-}
-
-thread_local! {
-    static YIELDS: Cell<bool> = const { Cell::new(false) };
-}
-
-/// From now on this thread lets others run after each of its sends. For the thread that moves large frames: it never lacks
-/// work, and would keep its core for whole time slices while small frames wait.
-pub fn yield_after_sends() {
-    YIELDS.set(true);
-}
-
-/// A socket whose sends heed [`yield_after_sends`].
-#[derive(Debug)]
-struct Yielding(Arc<dyn AsyncUdpSocket>);
-
-impl AsyncUdpSocket for Yielding {
-    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        self.0.clone().create_io_poller()
-    }
-
-    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let sent = self.0.try_send(transmit);
-        if YIELDS.get() {
-            thread::yield_now();
-        }
-        sent
-    }
-
-    fn poll_recv(
-        &self,
-        cx: &mut Context<'_>,
-        buffers: &mut [IoSliceMut<'_>],
-        about: &mut [RecvMeta],
-    ) -> Poll<io::Result<usize>> {
-        self.0.poll_recv(cx, buffers, about)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
-    }
-
-    fn max_transmit_segments(&self) -> usize {
-        self.0.max_transmit_segments()
-    }
-
-    fn max_receive_segments(&self) -> usize {
-        self.0.max_receive_segments()
-    }
-
-    fn may_fragment(&self) -> bool {
-        self.0.may_fragment()
     }
 }

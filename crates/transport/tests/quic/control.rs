@@ -192,6 +192,14 @@ async fn a_subscriber_that_goes_ends_the_publisher() {
 }
 
 #[tokio::test]
+async fn packets_grow_beyond_ethernets_where_the_way_carries_them() {
+    let pair = pair().await;
+    crate::common::until("large packets on loopback", || pair.client.datagram_max() > 6000).await;
+    let large = Bytes::from(vec![7; 1 << 20]);
+    assert_eq!(pair.client.request(large.clone(), WITHIN, Ordinary).await.unwrap(), large);
+}
+
+#[tokio::test]
 async fn datagrams_go_both_ways_up_to_the_limit() {
     let mut pair = pair().await;
     assert!(pair.client.datagram_max() >= 1150, "{}", pair.client.datagram_max());

@@ -1,0 +1,118 @@
+//! Datagrams in and out of an endpoint's socket. As quinn's own, with one system call less for each packet that comes alone.
+
+use quinn::{
+    AsyncUdpSocket, UdpPoller,
+    udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
+};
+use std::{
+    cell::Cell,
+    fmt,
+    io::{self, IoSliceMut},
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    thread,
+};
+use tokio::{io::Interest, net::UdpSocket};
+
+thread_local! {
+    static YIELDS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// From now on this thread lets others run after each of its sends. For the thread that moves large frames: it never lacks
+/// work, and would keep its core for whole time slices while small frames wait.
+pub fn yield_after_sends() {
+    YIELDS.set(true);
+}
+
+/// See the module's head.
+#[derive(Debug)]
+pub(super) struct DatagramSocket {
+    socket: UdpSocket,
+    state: UdpSocketState,
+}
+
+impl DatagramSocket {
+    /// Has to be called within a tokio runtime.
+    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self { state: UdpSocketState::new((&socket).into())?, socket: UdpSocket::from_std(socket)? })
+    }
+}
+
+impl AsyncUdpSocket for DatagramSocket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(DatagramRoom { socket: self, waiting: None })
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let sent = self.socket.try_io(Interest::WRITABLE, || self.state.send((&self.socket).into(), transmit));
+        if YIELDS.get() {
+            thread::yield_now();
+        }
+        sent
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        about: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let mut received = 0;
+        while received == 0 {
+            ready!(self.socket.poll_recv_ready(cx))?;
+            // Errors are those of single datagrams, which QUIC takes for lost.
+            let _ = self.socket.try_io(Interest::READABLE, || {
+                received = self.state.recv((&self.socket).into(), buffers, about)?;
+                // Fewer than there was room for: the socket is empty, and epoll tells of the next one.
+                if received < buffers.len().min(BATCH_SIZE) { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            });
+        }
+        Poll::Ready(Ok(received))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.state.max_gso_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.state.gro_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.state.may_fragment()
+    }
+}
+
+/// Where one connection waits for room in the socket.
+struct DatagramRoom {
+    socket: Arc<DatagramSocket>,
+    waiting: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
+}
+
+impl UdpPoller for DatagramRoom {
+    fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { socket, waiting } = &mut *self;
+        if waiting.is_none() && socket.socket.try_io(Interest::WRITABLE, || Ok(())).is_ok() {
+            return Poll::Ready(Ok(()));
+        }
+        // By a future, since `poll_send_ready` would wake the last of several connections only.
+        let socket = socket.clone();
+        let room = waiting.get_or_insert_with(|| Box::pin(async move { socket.socket.writable().await }));
+        let room = ready!(room.as_mut().poll(cx));
+        *waiting = None;
+        Poll::Ready(room)
+    }
+}
+
+impl fmt::Debug for DatagramRoom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DatagramRoom").field("waits", &self.waiting.is_some()).finish_non_exhaustive()
+    }
+}
