@@ -55,7 +55,7 @@ impl SimulatedWorker {
     pub async fn join(socket: &mut Socket, worker: Worker, tokio: tokio::runtime::Handle) -> Result<Self> {
         // A run is the same whatever executable it is part of.
         let hello = Hello { name: "simulated".into(), pid: 1, ..worker.hello() };
-        let welcome = handshake(socket, hello).await?.welcome;
+        let welcome = handshake(socket, hello, None).await?.welcome;
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
         process.link.exchange_shapes(true);

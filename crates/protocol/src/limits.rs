@@ -102,6 +102,8 @@ pub const LARGE_QUEUE_BYTES: usize = BODY_BYTES_MAX;
 pub const ACTORS_LISTED_MAX: usize = 100_000;
 /// Bytes queued towards one worker, client or agent before senders have to wait.
 pub const LINK_QUEUE_BYTES: usize = 8 << 20;
+/// Bytes on their way between a process and its agent in the memory that they share, each way. Builds that differ in it use their socket.
+pub const LINK_RING_BYTES: usize = 512 << 10;
 /// Bytes that an agent holds for names being resolved or started.
 pub const HELD_BYTES: usize = 64 << 20;
 /// Bytes that wait in one agent before it gives messages back.

@@ -4,12 +4,14 @@
 //! can be written whenever its peer has read: the thread behind it would wake up for nothing once for each message. So what
 //! reads is tokio's end of a pipe, which has one direction; the system calls are the same.
 
+use bytes::BytesMut;
 use rustix::{
+    event::{PollFd, PollFlags, poll},
     io::retry_on_intr,
-    net::{SendFlags, send},
+    net::{RecvFlags, SendFlags, recv, send},
 };
 use std::{
-    io,
+    fmt, io,
     net::Shutdown,
     os::{fd::AsFd, unix::net::UnixStream},
     pin::Pin,
@@ -17,6 +19,47 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::{io::AsyncWrite, net::unix::pipe};
+
+/// One end of a link, for threads that use it without a runtime.
+pub(crate) trait LinkEnd: fmt::Debug + Send + Sync {
+    /// Writes as much as is taken at once; `WouldBlock` if that is nothing.
+    fn write_now(&self, bytes: &[u8]) -> io::Result<usize>;
+
+    /// Appends at most so many bytes of what has come; `WouldBlock` if nothing has, and 0 at the stream's end.
+    fn read_now(&self, into: &mut BytesMut, most: usize) -> io::Result<usize>;
+
+    /// Sleeps until something may have come.
+    fn sleep(&self) -> io::Result<()>;
+
+    /// Ends the stream for its reader, behind what has come.
+    fn end_reading(&self);
+}
+
+impl LinkEnd for UnixStream {
+    fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(retry_on_intr(|| send(self, bytes, SendFlags::NOSIGNAL))?)
+    }
+
+    #[expect(unsafe_code, reason = "a copy from another buffer takes 2 % of the time of a stream of tells")]
+    fn read_now(&self, into: &mut BytesMut, most: usize) -> io::Result<usize> {
+        into.reserve(most);
+        let spare = &mut into.spare_capacity_mut()[..most];
+        let bytes =
+            retry_on_intr(|| recv(self, &mut *spare, RecvFlags::DONTWAIT).map(|((filled, _), _)| filled.len()))?;
+        // SAFETY: so many bytes behind those that were there are written now.
+        unsafe { into.set_len(into.len() + bytes) };
+        Ok(bytes)
+    }
+
+    fn sleep(&self) -> io::Result<()> {
+        Ok(retry_on_intr(|| poll(&mut [PollFd::new(self, PollFlags::IN)], None)).map(drop)?)
+    }
+
+    fn end_reading(&self) {
+        // It may have ended before.
+        let _ = self.shutdown(Shutdown::Read);
+    }
+}
 
 /// The half that is read.
 pub(crate) type ReadHalf = pipe::Receiver;
@@ -41,13 +84,8 @@ pub(crate) fn split_blocking(stream: tokio::net::UnixStream) -> io::Result<(Arc<
     Ok((socket.clone(), WriteHalf { socket, blocked: None }))
 }
 
-/// Writes as much as the socket takes at once.
-pub(crate) fn write_now(socket: &UnixStream, bytes: &[u8]) -> io::Result<usize> {
-    Ok(retry_on_intr(|| send(socket, bytes, SendFlags::NOSIGNAL))?)
-}
-
 impl WriteHalf {
-    /// The socket, for [`write_now`].
+    /// The socket, for who writes without waiting.
     pub(crate) fn socket(&self) -> &Arc<UnixStream> {
         &self.socket
     }
@@ -56,7 +94,7 @@ impl WriteHalf {
 impl AsyncWrite for WriteHalf {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if self.blocked.is_none() {
-            match write_now(&self.socket, bytes) {
+            match self.socket.write_now(bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => return Poll::Ready(written),
             }

@@ -6,6 +6,7 @@
 //! | [`busy_poll`] | when a thread looks for more work instead of sleeping |
 //! | [`lending`] | a runtime whose thread runs actors between two turns |
 //! | [`socket`] | one end of a link between a process and its agent, over [`unix`] or [`memory`] |
+//! | [`shared`] | such a link's bytes through memory that both processes map |
 //! | [`tls`] | keys, certificates, the convention's authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
 //! | [`quic`] | connections between agents (feature `quic`) |
@@ -24,6 +25,7 @@ pub mod lending;
 pub mod memory;
 #[cfg(feature = "quic")]
 pub mod quic;
+pub mod shared;
 pub mod socket;
 #[cfg(feature = "quic")]
 pub mod tls;

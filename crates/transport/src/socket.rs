@@ -5,9 +5,10 @@
 
 use crate::{
     frame_io::{BlockingFrames, Inlet},
-    halves::{self, WriteHalf},
+    halves::{self, LinkEnd, WriteHalf},
     lending::LendingRuntime,
     memory::{self, MemoryStream},
+    shared::{SharedLink, SharedMemory, SharedReader, SharedWriter},
     unix,
 };
 use bytes::BytesMut;
@@ -38,7 +39,8 @@ pub struct Socket(SocketKind);
 
 #[derive(Debug)]
 enum SocketKind {
-    Unix(UnixStream),
+    /// With the memory that the frames after the first go through, if there is any.
+    Unix(UnixStream, Option<SharedMemory>),
     Memory(MemoryStream),
 }
 
@@ -51,14 +53,16 @@ pub struct SocketWriter(WriterKind);
 #[derive(Debug)]
 enum WriterKind {
     Unix(WriteHalf),
+    Shared(SharedWriter),
     Memory(tokio::io::WriteHalf<DuplexStream>),
 }
 
 impl SocketWriter {
-    /// The socket, for who writes without waiting.
-    pub(crate) fn socket(&self) -> Option<&Arc<std::os::unix::net::UnixStream>> {
+    /// The link, for who writes without waiting.
+    pub(crate) fn link(&self) -> Option<Arc<dyn LinkEnd>> {
         match &self.0 {
-            WriterKind::Unix(half) => Some(half.socket()),
+            WriterKind::Unix(half) => Some(half.socket().clone()),
+            WriterKind::Shared(half) => Some(half.link.clone()),
             WriterKind::Memory(_) => None,
         }
     }
@@ -66,6 +70,7 @@ impl SocketWriter {
     fn half(self: Pin<&mut Self>) -> Pin<&mut (dyn AsyncWrite + Send + Unpin)> {
         Pin::new(match &mut self.get_mut().0 {
             WriterKind::Unix(half) => half,
+            WriterKind::Shared(half) => half,
             WriterKind::Memory(half) => half,
         })
     }
@@ -87,7 +92,7 @@ impl AsyncWrite for SocketWriter {
 
 impl From<UnixStream> for Socket {
     fn from(stream: UnixStream) -> Self {
-        Self(SocketKind::Unix(stream))
+        Self(SocketKind::Unix(stream, None))
     }
 }
 
@@ -119,7 +124,7 @@ impl Socket {
     pub const fn runtime(&self) -> Option<&Handle> {
         match &self.0 {
             SocketKind::Memory(memory) => memory.runtime.as_ref(),
-            SocketKind::Unix(_) => None,
+            SocketKind::Unix(..) => None,
         }
     }
 
@@ -128,7 +133,7 @@ impl Socket {
     pub const fn lender(&self) -> Option<&LendingRuntime> {
         match &self.0 {
             SocketKind::Memory(memory) => memory.lender.as_ref(),
-            SocketKind::Unix(_) => None,
+            SocketKind::Unix(..) => None,
         }
     }
 
@@ -138,7 +143,7 @@ impl Socket {
     /// The stream's.
     pub async fn send_first(&mut self, frame: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
         match &mut self.0 {
-            SocketKind::Unix(stream) => unix::send(stream, frame, descriptors).await,
+            SocketKind::Unix(stream, _) => unix::send(stream, frame, descriptors).await,
             SocketKind::Memory(memory) => {
                 memory.pass(descriptors)?;
                 memory.stream.write_all(frame).await
@@ -178,7 +183,7 @@ impl Socket {
 
     async fn receive(&mut self, buffer: &mut [u8], descriptors: &mut Vec<OwnedFd>) -> io::Result<()> {
         match &mut self.0 {
-            SocketKind::Unix(stream) => unix::receive(stream, buffer, descriptors).await,
+            SocketKind::Unix(stream, _) => unix::receive(stream, buffer, descriptors).await,
             SocketKind::Memory(memory) => memory.stream.read_exact(buffer).await.map(drop),
         }
     }
@@ -189,7 +194,11 @@ impl Socket {
     /// No more descriptors may be open.
     pub fn split(self) -> io::Result<(SocketReader, SocketWriter)> {
         Ok(match self.0 {
-            SocketKind::Unix(stream) => {
+            SocketKind::Unix(stream, Some(memory)) => {
+                let link = SharedLink::new(stream.into_std()?, memory);
+                (Box::new(SharedReader::new(link.clone())?), SocketWriter(WriterKind::Shared(SharedWriter::new(link)?)))
+            }
+            SocketKind::Unix(stream, None) => {
                 let (reader, writer) = halves::split(stream)?;
                 (Box::new(reader), SocketWriter(WriterKind::Unix(writer)))
             }
@@ -208,14 +217,30 @@ impl Socket {
         matches!(self.0, SocketKind::Memory(_))
     }
 
+    /// Once it is split, frames go through that memory; the other end has to do the same. A link inside the process needs none.
+    pub fn share(&mut self, memory: SharedMemory) {
+        if let SocketKind::Unix(_, shared) = &mut self.0 {
+            *shared = Some(memory);
+        }
+    }
+
     /// The frames of a Unix socket, for a thread that waits for them itself, and the half that is written.
     ///
     /// # Errors
     /// Both ends are in this process.
     pub fn split_blocking(self, inlet: Inlet) -> io::Result<(BlockingFrames, SocketWriter)> {
-        let SocketKind::Unix(stream) = self.0 else { return Err(io::ErrorKind::Unsupported.into()) };
-        let (socket, writer) = halves::split_blocking(stream)?;
-        Ok((BlockingFrames::new(socket, inlet), SocketWriter(WriterKind::Unix(writer))))
+        let (link, writer): (Arc<dyn LinkEnd>, _) = match self.0 {
+            SocketKind::Unix(stream, Some(memory)) => {
+                let link = SharedLink::new(stream.into_std()?, memory);
+                (link.clone(), WriterKind::Shared(SharedWriter::new(link)?))
+            }
+            SocketKind::Unix(stream, None) => {
+                let (socket, writer) = halves::split_blocking(stream)?;
+                (socket, WriterKind::Unix(writer))
+            }
+            SocketKind::Memory(_) => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        Ok((BlockingFrames::new(link, inlet), SocketWriter(writer)))
     }
 }
 

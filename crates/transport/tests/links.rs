@@ -1,4 +1,4 @@
-//! The same suite over both transports of a host: a Unix socket pair and memory.
+//! The same suite over all transports of a host: a Unix socket pair, memory that two processes share, and memory within one.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::BytesMut;
@@ -7,18 +7,23 @@ use odeon_protocol::{
     limits::{BODY_BYTES_MAX, CHUNK_BYTES, CHUNKS_AHEAD, LARGE_FRAME_BYTES, LARGE_QUEUE_BYTES},
 };
 use odeon_transport::{
+    busy_poll,
     frame_io::{FrameGate, Inlet, Outbox, PushError, ReadError, read_frames, write_frames},
+    lending::LendingRuntime,
+    shared::{MemoryOffer, SharedMemory},
     socket::Socket,
     unix,
 };
 use std::{
     io::{ErrorKind, Write},
+    mem,
     net::{TcpListener, TcpStream},
     os::{
         fd::AsFd,
         unix::fs::{FileTypeExt, PermissionsExt},
     },
     sync::{Arc, Mutex},
+    thread,
     time::Duration,
 };
 use tokio::{io::AsyncWriteExt, time::timeout};
@@ -28,6 +33,14 @@ const LONG: Duration = Duration::from_secs(20);
 fn unix_pair() -> (Socket, Socket) {
     let (ours, theirs) = unix::pair().unwrap();
     (ours.into(), unix::adopt(theirs).unwrap().into())
+}
+
+fn shared_pair() -> (Socket, Socket) {
+    let ((mut ours, mut theirs), offer) = (unix_pair(), MemoryOffer::new().unwrap());
+    let (memory, bell) = SharedMemory::accept(&offer.as_fd().try_clone_to_owned().unwrap()).unwrap();
+    ours.share(memory);
+    theirs.share(offer.taken(bell));
+    (ours, theirs)
 }
 
 fn frame(correlation: u64, body: usize) -> Frame {
@@ -90,23 +103,88 @@ fn credit(inlet: &mut Inlet) {
     inlet.take(&mut vec![BytesMut::from(&Frame::new(credit, &[], b"").bytes()[..])]).unwrap();
 }
 
-macro_rules! both {
-    ($($name:ident),*) => {
-        mod over_unix { $(#[tokio::test] async fn $name() { super::$name(super::unix_pair()).await; })* }
-        mod over_memory { $(#[tokio::test] async fn $name() { super::$name(super::Socket::memory()).await; })* }
+macro_rules! over {
+    ($module:ident, $pair:expr, [$($name:ident),*]) => {
+        mod $module { use super::*; $(#[tokio::test] async fn $name() { super::$name($pair).await; })* }
     };
 }
-both!(
-    frames_of_many_threads_arrive_whole_and_in_order,
-    the_first_frame_carries_descriptors,
-    garbage_is_refused,
-    good_frames_before_garbage_are_delivered,
-    an_end_within_a_frame_is_an_error,
-    a_peer_that_is_gone_leaves_the_unsent,
-    closing_sends_what_is_queued,
-    small_frames_pass_a_large_one_and_its_own_flow_does_not,
-    the_largest_frame_travels_whole
+macro_rules! over_all {
+    (first: [$($first:ident),*], frames: [$($frames:ident),*], threads: [$($threads:ident),*]) => {
+        over!(over_unix, unix_pair(), [$($first,)* $($frames,)* $($threads),*]);
+        over!(over_shared, shared_pair(), [$($frames,)* $($threads),*]);
+        over!(over_memory, Socket::memory(), [$($first,)* $($frames),*]);
+    };
+}
+over_all!(
+    first: [the_first_frame_carries_descriptors, garbage_is_refused],
+    frames: [
+        frames_of_many_threads_arrive_whole_and_in_order,
+        good_frames_before_garbage_are_delivered,
+        an_end_within_a_frame_is_an_error,
+        a_peer_that_is_gone_leaves_the_unsent,
+        nothing_counts_as_sent_once_the_peer_is_seen_to_be_gone,
+        closing_sends_what_is_queued,
+        small_frames_pass_a_large_one_and_its_own_flow_does_not,
+        the_largest_frame_travels_whole
+    ],
+    threads: [no_wake_is_lost_between_a_thread_and_a_router, a_thread_reads_what_has_come_before_its_guard_went]
 );
+
+/// A thread sends frames one at a time or in heaps, with pauses about as long as polling lasts; a polling runtime sends them back.
+async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, Socket)) {
+    let (there, back) = (Outbox::default(), Outbox::default());
+    let router = LendingRuntime::start("test-router").unwrap();
+    let echoing = router.handle().spawn(async move {
+        let (reader, writer) = right.split().unwrap();
+        let echo = |batch: Vec<BytesMut>| {
+            busy_poll::runtime_worked();
+            batch.iter().for_each(|frame| back.try_push_bytes(Class::Urgent, frame).unwrap());
+        };
+        let reading = async { read_frames(reader, alone(), echo).await.map(|()| back.close()) };
+        let (read, written) = tokio::join!(reading, write_frames(&back, writer));
+        (read.unwrap(), written.unwrap())
+    });
+    let (mut frames, writer) = left.split_blocking(alone()).unwrap();
+    let (_guard, sending) = (frames.guard(), there.clone());
+    there.write_directly(&writer);
+    let asking = tokio::task::spawn_blocking(move || {
+        let (mut sent, mut got) = (0, 0);
+        for turn in 0..3000_u64 {
+            for _ in 0..if turn % 500 == 0 { 400 } else { 1 } {
+                let write = |out: &mut BytesMut| out.extend_from_slice(frame(sent, 4000).bytes());
+                sending.try_push_quietly(Class::Urgent, write).unwrap();
+                sent += 1;
+            }
+            sending.flush();
+            while got < sent {
+                let mut check =
+                    |frame: &BytesMut| assert_eq!(correlation(frame), mem::replace(&mut got, correlation(frame) + 1));
+                assert!(frames.read(|| {}, |batch| batch.iter().for_each(&mut check)).unwrap());
+            }
+            if turn % 10 == 0 {
+                thread::park_timeout(busy_poll::WINDOW * (turn % 97) as u32 / 64);
+            }
+        }
+        sending.close();
+        assert!(!frames.read(|| {}, |_| panic!("all has come")).unwrap());
+    });
+    let all = async { tokio::join!(asking, echoing, write_frames(&there, writer)) };
+    let (asked, echoed, written) = timeout(3 * LONG, all).await.unwrap();
+    router.stop();
+    assert!(asked.is_ok() && echoed.is_ok() && written.is_ok(), "{asked:?} {echoed:?} {written:?}");
+}
+
+async fn a_thread_reads_what_has_come_before_its_guard_went((left, right): (Socket, Socket)) {
+    let ((_reader, mut writer), (mut frames, _writer)) =
+        (left.split().unwrap(), right.split_blocking(alone()).unwrap());
+    writer.write_all(frame(7, 9).bytes()).await.unwrap();
+    drop(frames.guard());
+    let mut got = Vec::new();
+    while frames.read(|| {}, |batch| got.extend(batch.iter().map(correlation))).unwrap() {}
+    assert_eq!(got, [7]);
+    let more = timeout(LONG, writer.write_all(&vec![0; 8 << 20])).await.unwrap();
+    assert_eq!(more.unwrap_err().kind(), ErrorKind::BrokenPipe);
+}
 
 async fn small_frames_pass_a_large_one_and_its_own_flow_does_not(sockets: (Socket, Socket)) {
     let outbox = Outbox::default();
@@ -361,6 +439,15 @@ async fn a_peer_that_is_gone_leaves_the_unsent((left, right): (Socket, Socket)) 
     // Every frame that the writer did not hand over whole is there, up to the last; none twice.
     assert!(unsent.len() > 50 && unsent[0] > 0, "{unsent:?}");
     assert!(unsent.iter().copied().eq(unsent[0]..200));
+}
+
+async fn nothing_counts_as_sent_once_the_peer_is_seen_to_be_gone((left, right): (Socket, Socket)) {
+    let (outbox, (reader, writer)) = (Outbox::default(), left.split().unwrap());
+    drop(right);
+    timeout(LONG, read_frames(reader, alone(), |_| panic!("no frame came"))).await.unwrap().unwrap();
+    outbox.try_push_bytes(Class::Normal, frame(7, 10).bytes()).unwrap();
+    timeout(LONG, write_frames(&outbox, writer)).await.unwrap().unwrap_err();
+    assert_eq!(outbox.take_unsent().iter().map(correlation).collect::<Vec<_>>(), [7]);
 }
 
 async fn closing_sends_what_is_queued((left, right): (Socket, Socket)) {

@@ -25,14 +25,14 @@ use odeon_protocol::{
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::{HELLO_WAIT, STOP_GRACE},
 };
-use odeon_transport::socket::Socket;
+use odeon_transport::{shared::SharedMemory, socket::Socket, unix};
 use output::Tail;
 use process::WatchedProcess;
 pub use process::{SimulatedProcess, SpawnSimulated};
 pub(crate) use spawner::Spawner;
 use std::{
     io,
-    os::fd::AsFd,
+    os::fd::{AsFd, OwnedFd},
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -338,7 +338,7 @@ async fn admit(
     kit: &Kit,
     id: WorkerId,
     greeting: ProcessGreeting,
-    hello: ProcessHello,
+    (hello, memory): (ProcessHello, Option<OwnedFd>),
     mut socket: Socket,
 ) -> Result<(), String> {
     let (reply, answer) = oneshot::channel();
@@ -353,9 +353,12 @@ async fn admit(
     };
     let blocks = [welcome.block, welcome.placed_block];
     let frame = control_frame(&FromAgent::Welcome(*welcome));
-    let frame = frame
-        .with_header(Header { flags: frame.header.flags | if is_staged { flags::STAGED } else { 0 }, ..frame.header });
-    let passed: Vec<_> = descriptors.iter().map(AsFd::as_fd).collect();
+    let staged = if is_staged { flags::STAGED } else { 0 };
+    let has_room = descriptors.len() < unix::DESCRIPTORS_MAX;
+    let bell = memory.filter(|_| has_room).and_then(|memory| share_memory(&mut socket, &memory, &name));
+    let shares = if bell.is_some() { flags::SHARES_MEMORY } else { 0 };
+    let frame = frame.with_header(Header { flags: frame.header.flags | staged | shares, ..frame.header });
+    let passed: Vec<_> = descriptors.iter().map(AsFd::as_fd).chain(bell.iter().map(AsFd::as_fd)).collect();
     let sent = match time::timeout(HELLO_WAIT, socket.send_first(frame.bytes(), &passed)).await {
         Ok(sent) => sent.map_err(|error| format!("its socket: {error}")),
         Err(_) => Err("it does not read its socket".to_owned()),
@@ -366,12 +369,24 @@ async fn admit(
     Ok(())
 }
 
-async fn hello(socket: &mut Socket) -> Result<ProcessHello, String> {
-    let (bytes, _) = socket.receive_first().await.map_err(|error| format!("what it says is no hello: {error}"))?;
+/// Has the link's frames go through the memory that its process offers. Answers the descriptor that the process needs for it.
+fn share_memory(socket: &mut Socket, offered: &OwnedFd, process: &str) -> Option<OwnedFd> {
+    let accepted = SharedMemory::accept(offered);
+    let (memory, bell) =
+        accepted.inspect_err(|error| info!(process, %error, "shares no memory: its link is slower")).ok()?;
+    socket.share(memory);
+    Some(bell)
+}
+
+/// A process's greeting, and the memory that it offers.
+async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), String> {
+    let (bytes, mut descriptors) =
+        socket.receive_first().await.map_err(|error| format!("what it says is no hello: {error}"))?;
     let frame = Frame::read(bytes.freeze()).map_err(|error| error.to_string())?;
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
-            Ok(ProcessHello { hello, keeps_states: frame.header.has(flags::KEEPS_STATES) })
+            let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
+            Ok((ProcessHello { hello, keeps_states: frame.header.has(flags::KEEPS_STATES) }, memory))
         }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it speaks protocol version {} (Odeon {}), this agent {PROTOCOL_VERSION} (Odeon {}): build it with the agent's version",

@@ -3,13 +3,24 @@
 use super::common::{self, Does, Process, agent, spec, until};
 use odeon_node::Agent;
 use odeon_protocol::{
-    Address, Boot, Direct, Reason, Serial,
-    control::{FromAgent, Policy, Role, ToAgent},
-    frame::{Class, Codec, Extension, Frame, Header, Kind},
+    Address, Boot, Direct, PROTOCOL_VERSION, Reason, Serial,
+    control::{FromAgent, Policy, Role, ToAgent, decode},
+    frame::{Class, Codec, Extension, Frame, Header, Kind, Splitter, flags, kind_of},
     limits::{HELD_BYTES, UNREAD_BYTES},
 };
-use odeon_transport::socket::{Socket, SocketReader, SocketWriter};
-use std::time::Duration;
+use odeon_transport::{
+    shared::MemoryOffer,
+    socket::{Socket, SocketReader, SocketWriter},
+    unix,
+};
+use std::{
+    fs::File,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::fs::FileExt,
+    },
+    time::Duration,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{Instant, timeout},
@@ -53,6 +64,25 @@ impl World {
         let (reader, writer) = socket.split().expect("two halves");
         Rogue { me: Direct { node: welcome.node, boot: welcome.boot, serial }, reader, writer }
     }
+
+    /// The same over the agent's socket, with these descriptors for that memory; and whether it was taken.
+    async fn rogue_offering(&self, offer: MemoryOffer, descriptors: &[OwnedFd]) -> (Rogue, bool) {
+        let mut socket = Socket::from(unix::connect(self.agent.socket_path()).await.expect("the agent"));
+        let hello = common::control(&ToAgent::Hello(common::hello(PROTOCOL_VERSION, Role::Client, Vec::new())));
+        let hello = hello.with_header(Header { flags: flags::SHARES_MEMORY, ..hello.header });
+        let passed: Vec<_> = descriptors.iter().map(AsFd::as_fd).collect();
+        socket.send_first(hello.bytes(), &passed).await.expect("sent");
+        let (answer, mut bell) = socket.receive_first().await.expect("an answer");
+        let answer = Frame::read(answer.freeze()).expect("a frame");
+        let Ok(FromAgent::Welcome(welcome)) = decode(&answer.body()) else { panic!("{answer:?}") };
+        let is_taken = answer.header.has(flags::SHARES_MEMORY);
+        if is_taken {
+            socket.share(offer.taken(bell.pop().expect("a bell")));
+        }
+        let serial = Serial(Serial::first_of(welcome.block).0 + 1);
+        let (reader, writer) = socket.split().expect("two halves");
+        (Rogue { me: Direct { node: welcome.node, boot: welcome.boot, serial }, reader, writer }, is_taken)
+    }
 }
 
 struct Rogue {
@@ -68,6 +98,24 @@ impl Rogue {
         let read = self.reader.read_to_end(&mut said);
         // An error is an end, too.
         let _ = timeout(common::PATIENCE, read).await.expect("the agent closes the link");
+    }
+
+    /// Asks, and waits for the reply.
+    async fn is_answered(&mut self, to: Direct) {
+        let tell = self.tell(to, b"body");
+        let ask = tell.with_header(Header { kind: Kind::Ask, correlation: 7, ..tell.header });
+        self.writer.write_all(ask.bytes()).await.expect("sent");
+        let mut splitter = Splitter::default();
+        loop {
+            match splitter.next_frame().expect("frames") {
+                Some(frame) if kind_of(&frame) == Some(Kind::Reply) => return,
+                Some(_) => {}
+                None => {
+                    let read = timeout(DEADLINE, self.reader.read_buf(splitter.buffer())).await;
+                    assert!(read.expect("an answer in time").expect("a link") > 0, "the link is closed");
+                }
+            }
+        }
     }
 
     fn tell(&self, to: Direct, body: &[u8]) -> Frame {
@@ -116,6 +164,35 @@ async fn garbage_ends_the_link_it_came_on() {
         rogue.is_closed().await;
         world.is_undisturbed().await;
     }
+    world.agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_offers_what_is_no_memory_is_served_through_its_socket() {
+    let world = World::new().await;
+    for offered in [vec![], vec![tempfile::tempfile().unwrap().into()], vec![unix::pair().unwrap().1]] {
+        let (mut rogue, is_taken) = world.rogue_offering(MemoryOffer::new().unwrap(), &offered).await;
+        assert!(!is_taken, "{offered:?}");
+        rogue.is_answered(world.place).await;
+    }
+    world.agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_overwrites_the_memory_that_it_shares_ends_its_own_link() {
+    let world = World::new().await;
+    let offer = MemoryOffer::new().unwrap();
+    let descriptors = [offer.as_fd().try_clone_to_owned().unwrap()];
+    let (mut rogue, is_taken) = world.rogue_offering(offer, &descriptors).await;
+    assert!(is_taken);
+    rogue.is_answered(world.place).await;
+    let [file] = descriptors;
+    File::from(file).write_all_at(&[0x55; 4096], 0).unwrap();
+    // The agent finds it when it has something to write.
+    world.client.send(&world.client.direct(Kind::Ask, rogue.me, 9));
+    let back = timeout(DEADLINE, world.client.back(9)).await.expect("an answer in time");
+    assert_eq!(back.reason().map(|(reason, _)| reason), Some(Reason::WorkerLost), "{back:?}");
+    world.is_undisturbed().await;
     world.agent.stop().await;
 }
 

@@ -106,7 +106,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::connect`].
     pub async fn over(mut socket: Socket) -> Result<Self, Failure> {
-        let admitted = handshake(&mut socket, hello(Role::Client)).await.map_err(|error| Failure {
+        let admitted = handshake(&mut socket, hello(Role::Client), None).await.map_err(|error| Failure {
             reason: error.reason(),
             text: error.to_string(),
             may_have_run: false,

@@ -7,8 +7,8 @@ use odeon_protocol::{
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::HELLO_WAIT,
 };
-use odeon_transport::socket::Socket;
-use std::os::fd::OwnedFd;
+use odeon_transport::{shared::MemoryOffer, socket::Socket};
+use std::os::fd::{AsFd, OwnedFd};
 use tokio::time::timeout;
 
 /// What a process learns when it is admitted.
@@ -47,15 +47,23 @@ pub(crate) fn control_frame(message: &ToAgent) -> Frame {
     Frame::new(header, NONE, &control::encode(message))
 }
 
+/// Memory for a link that lasts; nothing where it is not needed or not to be had.
+pub(crate) fn offer_memory(socket: &Socket) -> Option<MemoryOffer> {
+    let offer = (!socket.is_inside()).then(MemoryOffer::new)?;
+    offer.inspect_err(|error| tracing::debug!(%error, "no memory is shared with the agent")).ok()
+}
+
 /// Says hello and waits for the answer.
-pub(crate) async fn handshake(socket: &mut Socket, hello: Hello) -> Result<Admitted> {
+pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<MemoryOffer>) -> Result<Admitted> {
     let exchange = async {
         let hello = control_frame(&ToAgent::Hello(hello));
-        let hello = hello.with_header(Header { flags: flags::KEEPS_STATES, ..hello.header });
-        socket.send_first(hello.bytes(), &[]).await?;
+        let shares = if offer.is_some() { flags::SHARES_MEMORY } else { 0 };
+        let hello = hello.with_header(Header { flags: flags::KEEPS_STATES | shares, ..hello.header });
+        let passed: Vec<_> = offer.iter().map(AsFd::as_fd).collect();
+        socket.send_first(hello.bytes(), &passed).await?;
         socket.receive_first().await
     };
-    let (bytes, listeners) = match timeout(HELLO_WAIT, exchange).await {
+    let (bytes, mut listeners) = match timeout(HELLO_WAIT, exchange).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => return Err(Error::new(Reason::Unreachable, format!("the agent does not greet: {error}"))),
         Err(_) => {
@@ -66,6 +74,11 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello) -> Result<Admit
     };
     let wrong = |text: String| Error::new(Reason::Protocol, format!("the agent's greeting: {text}"));
     let frame = Frame::read(bytes.freeze()).map_err(|error| wrong(error.to_string()))?;
+    if let Some(offer) = offer.filter(|_| frame.header.has(flags::SHARES_MEMORY)) {
+        let bell =
+            listeners.pop().ok_or_else(|| wrong("a descriptor is missing: are too many files open?".to_owned()))?;
+        socket.share(offer.taken(bell));
+    }
     match control::decode::<FromAgent>(&frame.body()).map_err(|error| wrong(error.to_string()))? {
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));

@@ -2,7 +2,7 @@
 
 use super::{
     Link,
-    handshake::{Admitted, handshake},
+    handshake::{Admitted, handshake, offer_memory},
     reading::{self, BorrowedReader},
     receiving::LAZY,
 };
@@ -99,7 +99,8 @@ pub(crate) async fn greet(dial: AgentDial, hello: Hello) -> Result<Greeted> {
 async fn keep(dial: AgentDial, hello: Hello, sender: oneshot::Sender<Result<Greeted>>) {
     let greeting = async {
         let mut socket = dial.connect().await?;
-        let admitted = handshake(&mut socket, hello).await?;
+        let offer = offer_memory(&socket);
+        let admitted = handshake(&mut socket, hello, offer).await?;
         Ok((socket, admitted))
     };
     let (socket, admitted) = match greeting.await {

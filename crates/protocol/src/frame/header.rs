@@ -116,6 +116,9 @@ pub mod flags {
     pub const KEEPS_STATES: u16 = 1 << 8;
     /// Of the agent's answer to a greeting: the worker is a new version that is being checked, and serves nobody yet.
     pub const STAGED: u16 = 1 << 9;
+    /// Of a greeting: its descriptor is memory for the link's frames. Of the agent's answer: that is taken, and the last descriptor is
+    /// the socket by which either side says that there is room again.
+    pub const SHARES_MEMORY: u16 = 1 << 10;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

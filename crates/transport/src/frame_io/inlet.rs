@@ -1,21 +1,10 @@
 //! Frames on their way in: chunks become frames again, credits go to the queue in the other direction.
 
 use super::{FrameGate, Outbox, memory};
-use crate::busy_poll::BusyPoll;
+use crate::{busy_poll::BusyPoll, halves::LinkEnd};
 use bytes::BytesMut;
 use odeon_protocol::frame::{FrameError, HEADER_BYTES, Header, Kind, Splitter, kind_of};
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::retry_on_intr,
-};
-use std::{
-    fmt,
-    io::{self, Read},
-    mem,
-    net::Shutdown,
-    os::unix::net::UnixStream,
-    sync::Arc,
-};
+use std::{fmt, io, mem, sync::Arc};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Bytes asked of the stream at once.
@@ -144,9 +133,8 @@ impl Cutter {
 
 /// A link's frames for a thread that waits for them itself, without a runtime.
 pub struct BlockingFrames {
-    socket: Arc<UnixStream>,
+    link: Arc<dyn LinkEnd>,
     cutter: Cutter,
-    read: Box<[u8]>,
     /// The last read took all there was.
     is_dry: bool,
     busy_poll: BusyPoll,
@@ -154,20 +142,20 @@ pub struct BlockingFrames {
 
 impl fmt::Debug for BlockingFrames {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BlockingFrames").field("socket", &self.socket).finish_non_exhaustive()
+        f.debug_struct("BlockingFrames").field("link", &self.link).finish_non_exhaustive()
     }
 }
 
 impl BlockingFrames {
-    pub(crate) fn new(socket: Arc<UnixStream>, inlet: Inlet) -> Self {
+    pub(crate) fn new(link: Arc<dyn LinkEnd>, inlet: Inlet) -> Self {
         let cutter = Cutter { splitter: Splitter::default(), inlet };
-        Self { socket, cutter, read: vec![0; READ_BYTES].into(), is_dry: true, busy_poll: BusyPoll::default() }
+        Self { link, cutter, is_dry: true, busy_poll: BusyPoll::default() }
     }
 
     /// Ends the reading when it is dropped; what has come by then is still read.
     #[must_use]
     pub fn guard(&self) -> BlockingGuard {
-        BlockingGuard(self.socket.clone())
+        BlockingGuard(self.link.clone())
     }
 
     /// Waits for bytes, then calls `woken`, and hands over the frames that are whole with them. False at the stream's end.
@@ -175,44 +163,38 @@ impl BlockingFrames {
     /// # Errors
     /// As [`read_frames`].
     pub fn read(&mut self, woken: impl FnOnce(), mut on_batch: impl FnMut(Vec<BytesMut>)) -> Result<bool, ReadError> {
-        let bytes = loop {
-            if self.is_dry {
-                self.wait()?;
-            }
-            match (&*self.socket).read(&mut self.read) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_dry = true,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                read => break read?,
-            }
-        };
-        self.is_dry = bytes < self.read.len();
+        let bytes = self.receive()?;
         self.busy_poll.worked();
         woken();
         if bytes == 0 {
             return self.cutter.end().map(|()| false);
         }
-        self.cutter.buffer().extend_from_slice(&self.read[..bytes]);
         self.cutter.cut(&mut on_batch).map(|()| true)
     }
 
-    /// Waits until the socket can be read.
-    fn wait(&mut self) -> io::Result<()> {
-        let look = |within| retry_on_intr(|| poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], within));
-        if !self.busy_poll.wait(|| look(Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) != Ok(0)) {
-            look(None)?;
+    /// Waits for bytes and answers how many came.
+    fn receive(&mut self) -> io::Result<usize> {
+        let (link, buffer, mut received) = (&*self.link, self.cutter.buffer(), Ok(0));
+        let mut look = || {
+            received = link.read_now(buffer, READ_BYTES);
+            !received.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        };
+        let mut has_come = !self.is_dry && look();
+        while !has_come {
+            has_come = self.busy_poll.wait(&mut look) || link.sleep().map(|()| look())?;
         }
-        Ok(())
+        self.is_dry = !matches!(received, Ok(READ_BYTES));
+        received
     }
 }
 
 /// See [`BlockingFrames::guard`].
 #[derive(Debug)]
-pub struct BlockingGuard(Arc<UnixStream>);
+pub struct BlockingGuard(Arc<dyn LinkEnd>);
 
 impl Drop for BlockingGuard {
     fn drop(&mut self) {
-        // It may have ended before.
-        let _ = self.0.shutdown(Shutdown::Read);
+        self.0.end_reading();
     }
 }
 

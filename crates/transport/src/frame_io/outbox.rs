@@ -1,7 +1,7 @@
 //! The queue of frames towards one peer, and its writer.
 
 use super::large::LargeFrames;
-use crate::{halves::write_now, socket::SocketWriter};
+use crate::{halves::LinkEnd, socket::SocketWriter};
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     frame::{self, Class, Header, Kind, Splitter, is_bulk, kind_of, order_of},
@@ -13,7 +13,6 @@ use std::{
     fmt,
     future::poll_fn,
     io, mem,
-    os::unix::net::UnixStream,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -41,7 +40,7 @@ struct OutboxInner {
     /// As in `state`, for a look without the lock.
     is_closed: AtomicBool,
     /// Where [`Outbox::flush`] writes by itself.
-    socket: OnceLock<Arc<UnixStream>>,
+    link: OnceLock<Arc<dyn LinkEnd>>,
     /// What was lent is back.
     given_back: Condvar,
 }
@@ -150,9 +149,9 @@ impl Outbox {
     /// A queue of at most `limit` bytes, or `urgent_limit` with urgent frames: for a peer that is not trusted to read.
     #[must_use]
     pub fn with_urgent_limit(limit: usize, urgent_limit: usize) -> Self {
-        let (state, socket, given_back) = (Mutex::default(), OnceLock::new(), Condvar::new());
+        let (state, link, given_back) = (Mutex::default(), OnceLock::new(), Condvar::new());
         let is_closed = AtomicBool::new(false);
-        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, socket, given_back }) }
+        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, link, given_back }) }
     }
 
     /// Queues what `write` appends, which must be whole frames. It runs under the lock: keep it short.
@@ -185,15 +184,15 @@ impl Outbox {
     /// From now on [`Outbox::flush`] writes to that link itself, as far as it takes the bytes at once: the thread that does
     /// [`write_frames`] need not wake up for it. Of a link inside the process nothing changes.
     pub fn write_directly(&self, writer: &SocketWriter) {
-        if let Some(socket) = writer.socket() {
+        if let Some(link) = writer.link() {
             // Set once: an outbox has one link.
-            let _ = self.shared.socket.set(socket.clone());
+            let _ = self.shared.link.set(link);
         }
     }
 
     /// Has what is queued written.
     pub fn flush(&self) {
-        let Some(socket) = self.shared.socket.get() else {
+        let Some(link) = self.shared.link.get() else {
             let mut state = self.shared.state.lock();
             let writer = if state.filling.is_empty() { None } else { state.writer.take() };
             drop(state);
@@ -202,7 +201,7 @@ impl Outbox {
         for _ in 0..ROUNDS {
             let Some(batch) = self.borrow() else { return };
             // An error shows again when the rest is written.
-            let done = write_now(socket, &batch).unwrap_or_default();
+            let done = link.write_now(&batch).unwrap_or_default();
             self.give_back(batch, done);
         }
         // Others send so much that this thread would write for them alone.

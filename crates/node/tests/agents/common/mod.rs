@@ -227,17 +227,7 @@ impl Process {
 
     async fn greet(agent: &Agent, protocol: u8, (role, types): (Role, Vec<TypeInfo>)) -> (FromAgent, Socket) {
         let mut socket = agent.connect();
-        let hello = Hello {
-            protocol,
-            version: "test".into(),
-            role,
-            name: "test".into(),
-            pid: std::process::id(),
-            types,
-            listeners: Vec::new(),
-            capabilities: Vec::new(),
-        };
-        socket.send_first(control(&ToAgent::Hello(hello)).bytes(), &[]).await.unwrap();
+        socket.send_first(control(&ToAgent::Hello(hello(protocol, role, types))).bytes(), &[]).await.unwrap();
         let (bytes, _) = socket.receive_first().await.unwrap();
         (decode(&Frame::read(bytes.freeze()).unwrap().body()).unwrap(), socket)
     }
@@ -452,6 +442,11 @@ impl Process {
     pub fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
+}
+
+pub fn hello(protocol: u8, role: Role, types: Vec<TypeInfo>) -> Hello {
+    let (version, name, pid) = ("test".into(), "test".into(), std::process::id());
+    Hello { protocol, version, role, name, pid, types, listeners: Vec::new(), capabilities: Vec::new() }
 }
 
 pub fn control(message: &ToAgent) -> Frame {

@@ -8,19 +8,20 @@
 //! - **BP-2 (it has to pay).** Where one poll in five finds nothing, or other threads keep the core that was yielded, polling
 //!   pauses, twice as long each time up to [`PAUSE_MAX`].
 
+mod runtime;
+
+pub(crate) use runtime::runtime_watches;
+pub use runtime::{runtime, runtime_worked};
+
 use std::{
-    cell::RefCell,
-    sync::{Arc, LazyLock},
+    sync::LazyLock,
     thread,
     time::{Duration, Instant},
 };
-use tokio::{
-    runtime::{Builder, Runtime},
-    sync::Notify,
-};
 
-/// How long a thread polls before it sleeps.
-pub const WINDOW: Duration = Duration::from_micros(200);
+/// How long a thread polls before it sleeps. An ask between hosts has to fit into it while the other threads on its way still sleep:
+/// else each of them gives up because the others have.
+pub const WINDOW: Duration = Duration::from_micros(400);
 /// A wait that would fit into [`WINDOW`] if all threads on a message's way polled.
 const CLOSE: Duration = Duration::from_micros(800);
 /// So many of them in a row start the polling.
@@ -162,40 +163,6 @@ impl BusyPoll {
     }
 }
 
-thread_local! {
-    /// The polling of a thread that drives a [`runtime`].
-    static RUNTIME_POLL: RefCell<BusyPoll> = RefCell::default();
-}
-
-/// A runtime for one thread that polls its sockets, while its tasks say by [`runtime_worked`] that work comes back to back.
-///
-/// # Errors
-/// The operating system's.
-pub fn runtime() -> std::io::Result<Runtime> {
-    let look = Arc::new(Notify::new());
-    let looks = look.clone();
-    // No task is ready. A runtime does not sleep if this makes one so.
-    let before_sleep = move || {
-        if RUNTIME_POLL.with_borrow_mut(BusyPoll::give_way) {
-            look.notify_one();
-        }
-    };
-    let runtime = Builder::new_current_thread().enable_all().on_thread_park(before_sleep).build()?;
-    runtime.spawn(async move {
-        loop {
-            looks.notified().await;
-            // While a task yields, the runtime looks at its sockets and timers without sleeping.
-            tokio::task::yield_now().await;
-        }
-    });
-    Ok(runtime)
-}
-
-/// Work has come to the [`runtime`] of this thread. On other threads it does nothing.
-pub fn runtime_worked() {
-    RUNTIME_POLL.with_borrow_mut(BusyPoll::worked);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -237,7 +204,7 @@ mod tests {
 
     #[test]
     fn polling_that_finds_too_little_costs_next_to_nothing() {
-        let steady: [&[u32]; 5] = [&[1_000], &[250], &[20, 1_000], &[20, 300], &[20, 20, 20, 500]];
+        let steady: [&[u32]; 5] = [&[1_000], &[450], &[20, 1_000], &[20, 500], &[20, 20, 20, 700]];
         for waits in steady {
             let mut waiter = Waiter::new();
             let began = waiter.now;
@@ -269,16 +236,5 @@ mod tests {
         let mut poll = BusyPoll { credit: CREDIT, ..BusyPoll::new(false) };
         assert!(!poll.wait(|| panic!("it has looked")));
         assert_eq!(["off", " ON ", "0", "", "50us"].map(switch), [Some(false), Some(true), Some(false), None, None]);
-    }
-
-    #[test]
-    fn a_polling_runtime_looks_for_a_window_and_then_sleeps() {
-        let runtime = runtime().unwrap();
-        RUNTIME_POLL.with_borrow_mut(|poll| *poll = BusyPoll { credit: CREDIT, ..BusyPoll::new(true) });
-        runtime.block_on(async { tokio::time::sleep(Duration::from_millis(200)).await });
-        let parks = runtime.metrics().worker_park_count(0);
-        // A look takes a system call at least, so no more fit into a window.
-        assert!((1..4_000).contains(&parks), "{parks} looks");
-        assert!(RUNTIME_POLL.with_borrow(|poll| poll.waiting_since.is_some()), "it has asked before it slept");
     }
 }

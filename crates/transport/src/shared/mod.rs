@@ -1,0 +1,178 @@
+//! A link's bytes through memory that a process shares with its agent: no system call while both sides are awake.
+//!
+//! The process offers the memory with its greeting; where the agent does not take it, the bytes go through the socket. Otherwise the
+//! socket is a *bell*: one byte wakes a reader that sleeps, and its end is the stream's. A second one, which the agent makes, wakes a writer that waits for room.
+//!
+//! | module | what |
+//! |---|---|
+//! | `ring` | the memory |
+//! | `halves` | reading and writing in tasks |
+//!
+//! - **SM-1.** What was written before the writer's end is read before the stream ends, also where the writer was killed.
+//! - **SM-2.** Bytes count as written once they are in the ring, as they do in a socket's buffer. That the reader is gone shows with the
+//!   first bell that is rung for it, or the next look at the sockets; nothing is written after that.
+
+mod halves;
+pub(crate) mod ring;
+
+pub(crate) use halves::{SharedReader, SharedWriter};
+
+use crate::halves::LinkEnd;
+use bytes::{BufMut, BytesMut};
+use ring::{RingReader, RingWriter};
+use rustix::{
+    io::{Errno, retry_on_intr},
+    net::{RecvFlags, SendFlags, recv, send},
+};
+use std::{
+    io,
+    net::Shutdown,
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::net::UnixStream,
+    },
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+/// One side's part of it, for [`Socket::share`](crate::socket::Socket::share).
+#[derive(Debug)]
+pub struct SharedMemory {
+    incoming: Arc<RingReader>,
+    outgoing: RingWriter,
+    room_bell: Arc<UnixStream>,
+}
+
+impl SharedMemory {
+    /// Takes the memory that a process has offered. Answers its bell for room, too, for [`MemoryOffer::taken`].
+    ///
+    /// # Errors
+    /// It is not such memory, or cannot be mapped.
+    pub fn accept(offered: &OwnedFd) -> io::Result<(Self, OwnedFd)> {
+        let (rings, (room_bell, theirs)) = (ring::map(offered, false)?, UnixStream::pair()?);
+        Ok((Self::new(rings, room_bell), theirs.into()))
+    }
+
+    fn new((incoming, outgoing): (RingReader, RingWriter), room_bell: UnixStream) -> Self {
+        Self { incoming: Arc::new(incoming), outgoing, room_bell: Arc::new(room_bell) }
+    }
+}
+
+/// Memory that a process offers its agent, as a descriptor. It is mapped before, so that nothing fails once the agent has taken it.
+#[derive(Debug)]
+pub struct MemoryOffer {
+    file: OwnedFd,
+    rings: (RingReader, RingWriter),
+}
+
+impl MemoryOffer {
+    /// New memory.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn new() -> io::Result<Self> {
+        let file = ring::create()?;
+        Ok(Self { rings: ring::map(&file, true)?, file })
+    }
+
+    /// The agent has taken it, and passed that bell.
+    #[must_use]
+    pub fn taken(self, room_bell: OwnedFd) -> SharedMemory {
+        SharedMemory::new(self.rings, room_bell.into())
+    }
+}
+
+impl AsFd for MemoryOffer {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+}
+
+/// One end of such a link.
+#[derive(Debug)]
+pub(crate) struct SharedLink {
+    memory: SharedMemory,
+    bell: Arc<UnixStream>,
+    /// Nothing more will come than is in the ring.
+    has_ended: AtomicBool,
+    /// The other side reads no more.
+    is_broken: AtomicBool,
+}
+
+impl SharedLink {
+    pub(crate) fn new(socket: UnixStream, memory: SharedMemory) -> Arc<Self> {
+        Arc::new(Self { memory, bell: Arc::new(socket), has_ended: false.into(), is_broken: false.into() })
+    }
+
+    /// As [`LinkEnd::read_now`].
+    fn read_into(&self, into: &mut impl BufMut) -> io::Result<usize> {
+        // Before the ring is looked at (SM-1).
+        let has_ended = self.has_ended.load(Ordering::SeqCst);
+        let (bytes, wakes) = self.memory.incoming.read(into)?;
+        if wakes {
+            // A writer that is gone waits for nothing.
+            let _ = ring_bell(&self.memory.room_bell);
+        }
+        if bytes > 0 || has_ended { Ok(bytes) } else { Err(io::ErrorKind::WouldBlock.into()) }
+    }
+}
+
+impl LinkEnd for SharedLink {
+    fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_broken.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        let (written, wakes) = self.memory.outgoing.write(bytes)?;
+        // These bytes may have been read all the same (SM-2).
+        if wakes && !ring_bell(&self.bell) {
+            self.is_broken.store(true, Ordering::Relaxed);
+        }
+        if written > 0 || bytes.is_empty() { Ok(written) } else { Err(io::ErrorKind::WouldBlock.into()) }
+    }
+
+    fn read_now(&self, into: &mut BytesMut, most: usize) -> io::Result<usize> {
+        self.read_into(&mut into.limit(most))
+    }
+
+    fn sleep(&self) -> io::Result<()> {
+        if self.memory.incoming.sleeps() {
+            self.bell.sleep()?;
+            self.has_ended.fetch_or(hear_bell(&self.bell) == BellState::Closed, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    fn end_reading(&self) {
+        self.has_ended.store(true, Ordering::SeqCst);
+        self.bell.end_reading();
+        // It may have ended before.
+        let _ = self.memory.room_bell.shutdown(Shutdown::Write);
+    }
+}
+
+/// Wakes the other side; false if that is gone. Never waits, whatever that side has made of the socket.
+fn ring_bell(bell: &UnixStream) -> bool {
+    // A full socket has woken it already.
+    matches!(retry_on_intr(|| send(bell, &[0], SendFlags::NOSIGNAL | SendFlags::DONTWAIT)), Ok(_) | Err(Errno::AGAIN))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BellState {
+    Quiet,
+    /// More is to be heard.
+    Ringing,
+    Closed,
+}
+
+/// Takes what has rung.
+fn hear_bell(bell: &UnixStream) -> BellState {
+    const AT_ONCE: usize = 64;
+    match retry_on_intr(|| recv(bell, &mut [0; AT_ONCE], RecvFlags::DONTWAIT)) {
+        Ok((AT_ONCE, _)) => BellState::Ringing,
+        Ok((1.., _)) | Err(Errno::AGAIN) => BellState::Quiet,
+        // A process that ends before it has heard its bell resets the socket.
+        Ok((0, _)) | Err(_) => BellState::Closed,
+    }
+}
