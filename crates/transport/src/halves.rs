@@ -1,4 +1,4 @@
-//! The two halves of a Unix socket.
+//! The two halves of a Unix socket, and what threads without a runtime need of any link.
 //!
 //! Only the reading one is known to epoll. A stream of tokio's is registered for both directions, and Linux says that a socket
 //! can be written whenever its peer has read: the thread behind it would wake up for nothing once for each message. So what

@@ -2,7 +2,7 @@
 //!
 //! Writing: any number of threads append whole frames to one buffer under a short lock; one task hands everything that
 //! has gathered to the stream with one write, and while it writes the next buffer fills. Reading: big pieces, cut into
-//! frames that share the memory they were read in. Both directions thus cost one system call for many frames.
+//! frames that share the memory they were read in. Both directions thus cost one write or read for many frames.
 //!
 //! A frame of more than `LARGE_FRAME_BYTES` would make all others wait. It leaves in chunks instead, one after each batch
 //! of other frames, and the next once the reader has credited that it took it. What must not overtake it, by

@@ -536,7 +536,7 @@ impl Drop for Writing<'_> {
     fn drop(&mut self) {
         let wakers = {
             let mut state = self.outbox.shared.state.lock();
-            // It lasts for one system call, and what it leaves is unsent, too.
+            // It lasts for one write, and what it leaves is unsent, too.
             while state.lent {
                 self.outbox.shared.given_back.wait(&mut state);
             }
