@@ -304,16 +304,17 @@ mod tests {
                 output.push(format!("{number:050}\n").as_bytes());
             }
             assert!(began.elapsed() < Duration::from_secs(5), "it took {:?}", began.elapsed());
-            let (mut next, mut lines) = (0, BufReader::new(read).lines());
-            let missing = loop {
+            let (mut next, mut missing, mut lines) = (0, 0, BufReader::new(read).lines());
+            // Two gaps where the thread that writes came late to its first lines, and so made room once.
+            while next < count {
                 let line = lines.next().unwrap().unwrap();
-                match line.parse::<u64>() {
-                    Ok(number) => assert_eq!(number, std::mem::replace(&mut next, number + 1), "in order"),
-                    Err(_) => break line,
-                }
-            };
-            assert!(next > 10_000, "what fits is kept: {next}");
-            assert!(missing.starts_with(&format!("{} lines of this log are missing", count - next)), "{missing}");
+                let gap = line.split_once(" lines of this log are missing").map(|(gap, _)| gap.parse::<u64>().unwrap());
+                assert!(gap.is_some() || line.parse() == Ok(next), "{line} in the place of {next}");
+                missing += gap.unwrap_or(0);
+                next += gap.unwrap_or(1);
+            }
+            assert_eq!(next, count, "each line is there or counted");
+            assert!(count - missing > 10_000, "what fits is kept: {missing} are missing");
             output.push(b"on\n");
             assert_eq!(lines.next().unwrap().unwrap(), "on");
             output.flush(Duration::from_secs(5));
