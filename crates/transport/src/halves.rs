@@ -1,9 +1,10 @@
-//! The two halves of a Unix socket, and what threads without a runtime need of any link.
+//! The two halves of a Unix socket.
 //!
 //! Only the reading one is known to epoll. A stream of tokio's is registered for both directions, and Linux says that a socket
 //! can be written whenever its peer has read: the thread behind it would wake up for nothing once for each message. So what
 //! reads is tokio's end of a pipe, which has one direction; the system calls are the same.
 
+use crate::link_end::LinkEnd;
 use bytes::BytesMut;
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -11,7 +12,7 @@ use rustix::{
     net::{RecvFlags, SendFlags, recv, send},
 };
 use std::{
-    fmt, io,
+    io,
     net::Shutdown,
     os::{fd::AsFd, unix::net::UnixStream},
     pin::Pin,
@@ -19,21 +20,6 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::{io::AsyncWrite, net::unix::pipe};
-
-/// One end of a link, for threads that use it without a runtime.
-pub(crate) trait LinkEnd: fmt::Debug + Send + Sync {
-    /// Writes as much as is taken at once; `WouldBlock` if that is nothing.
-    fn write_now(&self, bytes: &[u8]) -> io::Result<usize>;
-
-    /// Appends at most so many bytes of what has come; `WouldBlock` if nothing has, and 0 at the stream's end.
-    fn read_now(&self, into: &mut BytesMut, most: usize) -> io::Result<usize>;
-
-    /// Sleeps until something may have come.
-    fn sleep(&self) -> io::Result<()>;
-
-    /// Ends the stream for its reader, behind what has come.
-    fn end_reading(&self);
-}
 
 impl LinkEnd for UnixStream {
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {

@@ -22,6 +22,7 @@ mod halves;
 #[cfg(feature = "quic")]
 pub mod join;
 pub mod lending;
+mod link_end;
 pub mod memory;
 #[cfg(feature = "quic")]
 pub mod quic;

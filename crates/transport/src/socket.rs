@@ -5,8 +5,9 @@
 
 use crate::{
     frame_io::{BlockingFrames, Inlet},
-    halves::{self, LinkEnd, WriteHalf},
+    halves::{self, WriteHalf},
     lending::LendingRuntime,
+    link_end::LinkEnd,
     memory::{self, MemoryStream},
     shared::{SharedLink, SharedMemory, SharedReader, SharedWriter},
     unix,

@@ -1,7 +1,7 @@
 //! Frames on their way in: chunks become frames again, credits go to the queue in the other direction.
 
 use super::{FrameGate, Outbox, memory};
-use crate::{busy_poll::BusyPoll, halves::LinkEnd};
+use crate::{busy_poll::BusyPoll, link_end::LinkEnd};
 use bytes::BytesMut;
 use odeon_protocol::frame::{FrameError, HEADER_BYTES, Header, Kind, Splitter, kind_of};
 use std::{fmt, io, mem, sync::Arc};

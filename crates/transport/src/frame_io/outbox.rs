@@ -1,7 +1,7 @@
 //! The queue of frames towards one peer, and its writer.
 
 use super::large::LargeFrames;
-use crate::{halves::LinkEnd, socket::SocketWriter};
+use crate::{link_end::LinkEnd, socket::SocketWriter};
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     frame::{self, Class, Header, Kind, Splitter, is_bulk, kind_of, order_of},

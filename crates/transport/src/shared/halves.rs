@@ -1,7 +1,7 @@
 //! The two halves of a link through shared memory, for tasks.
 
 use super::{BellState, SharedLink, hear_bell};
-use crate::{busy_poll, halves::LinkEnd};
+use crate::{busy_poll, link_end::LinkEnd};
 use std::{
     io, mem,
     net::Shutdown,

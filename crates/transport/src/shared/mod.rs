@@ -17,7 +17,7 @@ pub(crate) mod ring;
 
 pub(crate) use halves::{SharedReader, SharedWriter};
 
-use crate::halves::LinkEnd;
+use crate::link_end::LinkEnd;
 use bytes::{BufMut, BytesMut};
 use ring::{RingReader, RingWriter};
 use rustix::{
