@@ -1,11 +1,12 @@
 //! The other agents: control connections to them, dialled by need, and who answers their requests.
 //!
-//! - **PE-1.** At most one dial to a peer is under way for each kind of connection; a failed one is not repeated at once.
 //! - **PE-2.** Of two control connections the one that does not stay is closed only after what was under way had time
 //!   to end.
 //! - **PE-3.** Control connections that this agent dials run on the convention's runtime, those that it accepts and all data
 //!   connections on the router's, those of large frames on one of their own. What control connections bring is decided on
 //!   the convention's.
+
+mod dials;
 
 use crate::convention::{
     clock::wall,
@@ -28,8 +29,7 @@ use odeon_protocol::{
 };
 use odeon_transport::{
     quic::{
-        CloseCode, Connection, ConnectionPurpose, Control, DialError, Endpoint, Peer, Publisher, RequestError,
-        ServePeer, stays,
+        CloseCode, Connection, ConnectionPurpose, Control, Endpoint, Peer, Publisher, RequestError, ServePeer, stays,
     },
     tls::{GoesBy, Recovery},
 };
@@ -45,18 +45,12 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    net::lookup_host,
     runtime,
-    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
-/// After a failed dial the next one is made no earlier than this.
-const DIAL_PAUSE: Duration = Duration::from_millis(250);
 /// A connection that another took the place of still serves what was under way.
 const LINGER: Duration = Duration::from_secs(2);
-
-/// So many refusals in a row mean that this host does not belong any more: a single agent may be behind.
-const REFUSALS: u32 = 6;
 
 /// What the rest of the convention does for its connections.
 pub(crate) trait Home: Send + Sync + 'static {
@@ -108,13 +102,6 @@ pub(crate) struct PeerConnections {
     router: runtime::Handle,
     large: runtime::Handle,
     this: Weak<Self>,
-}
-
-/// Why a dial failed.
-enum DialFailure {
-    Unreached(String),
-    Refused(String),
-    Recovered(Recovery, String),
 }
 
 /// The control connection to one peer.
@@ -281,29 +268,6 @@ impl PeerConnections {
         }
     }
 
-    /// Has the peer dialled in the background, unless it is connected or being dialled.
-    pub(crate) fn want(&self, node: NodeId) {
-        self.dial_for(node, |_| ());
-    }
-
-    /// The same, and sends it a datagram then; one while it is being dialled is dropped.
-    pub(crate) fn want_to_tell(&self, node: NodeId, body: Bytes) {
-        self.dial_for(node, |control| drop(control.datagram(body)));
-    }
-
-    fn dial_for(&self, node: NodeId, then: impl FnOnce(&Control) + Send + 'static) {
-        let Some(this) = self.this.upgrade() else { return };
-        if self.way(node).dialling.try_lock().is_err() {
-            return;
-        }
-        self.runtime.spawn(boxed(async move {
-            match this.control(node).await {
-                Ok(control) => then(&control),
-                Err(error) => tracing::debug!(%error, "dialling"),
-            }
-        }));
-    }
-
     /// The open control connection to a peer.
     pub(crate) fn connected_to(&self, node: NodeId) -> Option<Control> {
         let way = self.controls.lock().get(&node).cloned();
@@ -329,32 +293,6 @@ impl PeerConnections {
         way.refuses.load(Ordering::Relaxed) && way.open().is_none()
     }
 
-    /// The open control connection to a peer, or a new one.
-    pub(crate) async fn control(&self, node: NodeId) -> Result<Control, CallError> {
-        let way = self.way(node);
-        if let Some(control) = way.open() {
-            return Ok(control);
-        }
-        let mut failed = way.dialling.lock().await;
-        if let Some(control) = way.open() {
-            return Ok(control);
-        }
-        if let Some(when) = *failed {
-            sleep_until(when + DIAL_PAUSE).await;
-        }
-        match self.dial(node, ConnectionPurpose::Control).await {
-            Ok(connection) => {
-                *failed = None;
-                Ok(self.take_control(connection))
-            }
-            Err(error) => {
-                *failed = Some(Instant::now());
-                way.fails(&error);
-                Err(error)
-            }
-        }
-    }
-
     /// Runs something on the convention's runtime.
     pub(in crate::convention) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(boxed(task));
@@ -374,61 +312,6 @@ impl PeerConnections {
             ConnectionPurpose::Data => &self.router,
             ConnectionPurpose::Large => &self.large,
         }
-    }
-
-    /// Dials a peer on the runtime that is to carry the connection.
-    pub(in crate::convention) async fn dial(
-        &self,
-        node: NodeId,
-        kind: ConnectionPurpose,
-    ) -> Result<Connection, CallError> {
-        let unreachable = |why: String| CallError::Unreachable { node, why };
-        let way = self.home().and_then(|home| home.way_to(node));
-        let (address, _) = way.ok_or_else(|| unreachable("no such host is known".into()))?;
-        // Where it is reached already: a host with several interfaces may be known by one that leads nowhere from here.
-        let reached = self.connected_to(node).map(|control| control.connection().peer().address);
-        let endpoint = self.endpoint.clone();
-        let dialled = self.runtime_of(kind).spawn(boxed(async move {
-            let (mut why, mut refused) = (format!("the name {address} does not resolve"), false);
-            let found = match (lookup_host(&address).await, reached) {
-                (Ok(found), _) => found.filter(|found| Some(*found) != reached).collect(),
-                (Err(_), Some(_)) => Vec::new(),
-                (Err(error), None) => return Err(DialFailure::Unreached(format!("{why}: {error}"))),
-            };
-            for address in reached.into_iter().chain(found) {
-                match endpoint.dial(address, node, kind).await {
-                    Ok(connection) => return Ok(connection),
-                    Err(DialError::OtherRecovery { has, wants, .. }) if has.number > wants => {
-                        let why = format!("{address} goes by a later recovery of the directory");
-                        return Err(DialFailure::Recovered(has, why));
-                    }
-                    Err(error) => {
-                        refused |= matches!(error, DialError::Refused { code: Some(CloseCode::Refused), .. });
-                        why = error.to_string();
-                    }
-                }
-            }
-            if refused { Err(DialFailure::Refused(why)) } else { Err(DialFailure::Unreached(why)) }
-        }));
-        let dialled = dialled.await.unwrap_or_else(|_| Err(DialFailure::Unreached("the agent is stopping".into())));
-        dialled.inspect(|_| self.refusals.store(0, Ordering::Relaxed)).map_err(|failed| match failed {
-            DialFailure::Unreached(why) => unreachable(why),
-            DialFailure::Recovered(later, why) => {
-                if let Some(home) = self.home() {
-                    home.recovered(later);
-                }
-                unreachable(why)
-            }
-            DialFailure::Refused(why) => {
-                self.way(node).refuses.store(true, Ordering::Relaxed);
-                match self.home() {
-                    Some(home) if home.is_leased() => self.refusals.store(0, Ordering::Relaxed),
-                    Some(home) if self.refusals.fetch_add(1, Ordering::Relaxed) + 1 >= REFUSALS => home.kept_out(&why),
-                    _ => {}
-                }
-                unreachable(why)
-            }
-        })
     }
 
     /// Takes a new control connection into use; answers the one that is to be used.
