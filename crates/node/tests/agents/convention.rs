@@ -186,9 +186,12 @@ fn claim(handle: &ConventionHandle, name: &str, epoch_seen: u64) -> Command {
     })
 }
 
+fn eventually(what: &str, holds: impl FnMut() -> bool) {
+    by(Instant::now() + SOON, what, holds);
+}
+
 #[expect(clippy::disallowed_methods, reason = "polls a condition, on the test's own thread")]
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + SOON;
+fn by(until: Instant, what: &str, mut holds: impl FnMut() -> bool) {
     while !holds() {
         assert!(Instant::now() < until, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(10));
@@ -259,10 +262,14 @@ fn forty_hosts_join_at_once() {
         let joining: Vec<_> = (1..40).map(|number| scope.spawn(move || join(number))).collect();
         joining.into_iter().map(|joined| joined.join().expect("no panic")).collect()
     });
+    // Their 780 pairs shake hands on this one machine, which takes a core 15 s.
+    let until = Instant::now() + 5 * SOON;
     for host in hosts.iter().chain([&first]) {
-        eventually("everybody up", || host.handle.status().up == 40);
+        by(until, "everybody up", || host.handle.status().up == 40);
         assert!(host.handle.over().borrow().is_none());
     }
+    // One after the other would take longer than all the rest.
+    std::thread::scope(|scope| hosts.into_iter().for_each(|host| drop(scope.spawn(move || drop(host)))));
 }
 
 #[test]

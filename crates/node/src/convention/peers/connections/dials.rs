@@ -1,8 +1,10 @@
 //! Dialling another agent.
 //!
 //! - **PE-1.** At most one dial to a peer is under way for each kind of connection; a failed one is not repeated at once.
+//! - **PE-4.** A dial outlives whoever asked for it. Where handshakes take longer than callers wait, as on hosts that are
+//!   short of processors, each would be thrown away and begun again, and they would get slower for it without end.
 
-use super::PeerConnections;
+use super::{PeerConnection, PeerConnections};
 use crate::{convention::error::CallError, task::boxed};
 use bytes::Bytes;
 use odeon_protocol::NodeId;
@@ -13,6 +15,7 @@ use odeon_transport::{
 use std::{sync::atomic::Ordering, time::Duration};
 use tokio::{
     net::lookup_host,
+    sync::OwnedMutexGuard,
     time::{Instant, sleep_until},
 };
 
@@ -20,6 +23,8 @@ use tokio::{
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 /// So many refusals in a row mean that this host does not belong any more: a single agent may be behind.
 const REFUSALS: u32 = 6;
+
+const STOPPING: &str = "the agent is stopping";
 
 /// Why a dial failed.
 enum DialFailure {
@@ -58,12 +63,33 @@ impl PeerConnections {
         if let Some(control) = way.open() {
             return Ok(control);
         }
-        let mut failed = way.dialling.lock().await;
-        if let Some(control) = way.open() {
-            return Ok(control);
+        let dialled = async {
+            let turn = way.dialling.clone().lock_owned().await;
+            let stopping = || CallError::Unreachable { node, why: STOPPING.into() };
+            let (this, way) = (self.this.upgrade().ok_or_else(stopping)?, way.clone());
+            let dial = self.runtime.spawn(boxed(async move { this.dial_control(node, &way, turn).await }));
+            dial.await.map_err(|_| stopping())?
+        };
+        // The peer may dial first: one that has just started does, and has not heard the dial that is under way.
+        tokio::select! {
+            biased;
+            control = way.opened() => Ok(control),
+            dialled = dialled => dialled,
         }
+    }
+
+    /// Dials in its turn, which says when the last dial `failed`.
+    async fn dial_control(
+        &self,
+        node: NodeId,
+        way: &PeerConnection,
+        mut failed: OwnedMutexGuard<Option<Instant>>,
+    ) -> Result<Control, CallError> {
         if let Some(when) = *failed {
             sleep_until(when + DIAL_PAUSE).await;
+        }
+        if let Some(control) = way.open() {
+            return Ok(control);
         }
         match self.dial(node, ConnectionPurpose::Control).await {
             Ok(connection) => {
@@ -112,7 +138,7 @@ impl PeerConnections {
             }
             if refused { Err(DialFailure::Refused(why)) } else { Err(DialFailure::Unreached(why)) }
         }));
-        let dialled = dialled.await.unwrap_or_else(|_| Err(DialFailure::Unreached("the agent is stopping".into())));
+        let dialled = dialled.await.unwrap_or_else(|_| Err(DialFailure::Unreached(STOPPING.into())));
         dialled.inspect(|_| self.refusals.store(0, Ordering::Relaxed)).map_err(|failed| match failed {
             DialFailure::Unreached(why) => unreachable(why),
             DialFailure::Recovered(later, why) => {

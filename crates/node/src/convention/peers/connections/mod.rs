@@ -46,6 +46,7 @@ use std::{
 };
 use tokio::{
     runtime,
+    sync::Notify,
     time::{Instant, sleep, timeout, timeout_at},
 };
 
@@ -108,8 +109,10 @@ pub(crate) struct PeerConnections {
 #[derive(Default)]
 struct PeerConnection {
     control: Mutex<Option<Control>>,
-    /// When the last dial failed.
-    dialling: tokio::sync::Mutex<Option<Instant>>,
+    /// A connection was taken into use.
+    taken: Notify,
+    /// Held by the dial that is under way; when the last one failed.
+    dialling: Arc<tokio::sync::Mutex<Option<Instant>>>,
     failing: Mutex<Option<Failing>>,
     /// It did not let this agent in.
     refuses: AtomicBool,
@@ -137,6 +140,17 @@ impl PeerConnection {
 
     fn open(&self) -> Option<Control> {
         self.control.lock().clone().filter(|control| control.connection().is_open())
+    }
+
+    /// Waits until a connection is open, whoever dialled it.
+    async fn opened(&self) -> Control {
+        loop {
+            let taken = self.taken.notified();
+            if let Some(control) = self.open() {
+                return control;
+            }
+            taken.await;
+        }
     }
 }
 
@@ -337,6 +351,7 @@ impl PeerConnections {
             None => new,
         };
         *held = Some(kept.clone());
+        way.taken.notify_waiters();
         kept
     }
 
@@ -449,11 +464,4 @@ impl ServePeer for Serving {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_voters_certificate_speaks_for_one() {
-        assert_eq!([None, Some(Role::Voter), Some(Role::Member)].map(may_vote), [true, true, false]);
-    }
-}
+mod tests;
