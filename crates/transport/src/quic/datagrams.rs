@@ -1,30 +1,19 @@
 //! Datagrams in and out of an endpoint's socket. As quinn's own, with one system call less for each packet that comes alone.
 
+use super::yielding;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
 };
 use std::{
-    cell::Cell,
     fmt,
     io::{self, IoSliceMut},
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    thread,
 };
 use tokio::{io::Interest, net::UdpSocket};
-
-thread_local! {
-    static YIELDS: Cell<bool> = const { Cell::new(false) };
-}
-
-/// From now on this thread lets others run after each of its sends. For the thread that moves large frames: it never lacks
-/// work, and would keep its core for whole time slices while small frames wait.
-pub fn yield_after_sends() {
-    YIELDS.set(true);
-}
 
 /// See the module's head.
 #[derive(Debug)]
@@ -48,9 +37,7 @@ impl AsyncUdpSocket for DatagramSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let sent = self.socket.try_io(Interest::WRITABLE, || self.state.send((&self.socket).into(), transmit));
-        if YIELDS.get() {
-            thread::yield_now();
-        }
+        yielding::sent();
         sent
     }
 

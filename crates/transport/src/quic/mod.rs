@@ -28,13 +28,14 @@ mod settings;
 #[doc(hidden)]
 pub mod simulated;
 mod socket;
+mod yielding;
 
 pub use connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, ConnectionRank, Peer, stays};
 pub use control::{Control, DatagramError, Publisher, RequestError, ServePeer, Subscription, Urgency};
-pub use datagrams::yield_after_sends;
 pub use endpoint::{DialError, Door, Endpoint};
 pub use lanes::{Lanes, Receive, SendError, Undelivered, lane_of};
 pub(crate) use settings::no_common_protocol;
 pub use settings::{EndpointError, Settings};
 pub(crate) use socket::endpoint_on;
 pub use socket::{SocketFacts, try_socket};
+pub use yielding::yield_after_sends;
