@@ -244,7 +244,10 @@ impl Arrival<'_> {
                 let Err(not_taken) = cell::push(self.cell, MailboxEntry::Message(envelope), force) else { return };
                 let label = || self.cell.head().label();
                 let (entry, error) = match not_taken {
-                    cell::NotTaken::Full(entry) => (entry, Error::Full(label())),
+                    // The command line and HTTP show the text alone.
+                    cell::NotTaken::Full(entry) => {
+                        (entry, Error::Full(format!("the mailbox of {} is full: send it again later", label())))
+                    }
                     cell::NotTaken::Closed(entry) => (entry, Error::NoSuchActor(format!("{} has ended", label()))),
                     cell::NotTaken::Refused(refused) => *refused,
                 };

@@ -1,10 +1,14 @@
 //! The light client against a tiny agent.
 
-use super::agent::Agent;
+use super::{
+    actors::{Gated, Seen, gate},
+    agent::Agent,
+};
 use odeon::client::Admin;
 use odeon_protocol::{
     Address, Direct, Reason,
     control::{Spec, WireCodec},
+    limits::MAILBOX_DEFAULT,
 };
 use odeon_transport::socket::Socket;
 use std::{path::Path, time::Duration};
@@ -63,4 +67,29 @@ async fn whoever_is_no_agent_is_refused() {
     tokio::io::AsyncWriteExt::write_all(&mut writer, b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
     let failure = Admin::over(ours).await.unwrap_err();
     assert!(failure.text.contains("protocol version"), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_mailbox_refuses_in_words_that_stand_alone_and_keeps_what_it_took() {
+    let agent = Agent::new();
+    let system = odeon::worker![Gated].attach(agent.socket()).await.unwrap();
+    let admin = Admin::over(agent.socket()).await.unwrap();
+    let gated = system.named::<Gated>("behind");
+    assert!(gated.ask(Seen).await.unwrap().is_empty());
+    let (target, mut told) = (gated.address(), 0);
+    let refused = loop {
+        match admin.tell_json(&target, "Record", r#"{"n": 1}"#, Duration::from_millis(1)).await {
+            Ok(_) => told += 1,
+            Err(refused) => break refused,
+        }
+        assert!(told < 8 * MAILBOX_DEFAULT, "none is refused");
+    };
+    for failure in [refused, admin.ask_json(&target, "Seen", "", LONG).await.unwrap_err()] {
+        assert_eq!((failure.reason, failure.may_have_run), (Reason::Full, false));
+        let says = ["test.gated/behind", "is full", "again"].map(|words| failure.text.contains(words));
+        assert_eq!(says, [true; 3], "{}", failure.text);
+    }
+    gate("behind").add_permits(told);
+    // Not all that were told: a refusal may come later than a millisecond.
+    assert!(gated.ask(Seen).timeout(LONG).await.unwrap().len() >= MAILBOX_DEFAULT);
 }
