@@ -214,7 +214,8 @@ struct Run {
     failure: Option<String>,
 }
 
-#[actor("bench.driver")]
+// The next run is asked for while the ends of a whole `CROWD` may wait in its mailbox.
+#[actor("bench.driver", mailbox = 16_384)]
 impl Driver {
     async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
