@@ -474,15 +474,40 @@ mod tests {
         assert_eq!(Shape::read(&[LIST; 1000]), None, "no type is that deep");
     }
 
-    #[test]
-    fn a_shape_that_would_be_too_large_is_not_described() {
-        #[crate::data]
-        struct Pair<A, B> {
-            one: A,
-            other: B,
+    /// A binary tree with 2^DEPTH leaves. Its shape is written by hand, because the equivalent nested generic type takes the
+    /// type checker minutes and many gigabytes.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Doubling<const DEPTH: u32, const NAMED: bool>;
+
+    impl<const DEPTH: u32, const NAMED: bool> Doubling<DEPTH, NAMED> {
+        fn write(shape: &mut ShapeWriter, depth: u32) {
+            assert!(shape.bytes.len() < 2 * SHAPE_BYTES_MAX, "the writer continues after it has reached the limit");
+            if depth == 0 {
+                return u8::shape(shape);
+            }
+            let parts = if NAMED { shape.begin_struct() } else { shape.begin_tuple() };
+            for name in ["left", "right"] {
+                match NAMED {
+                    true => shape.named(parts, name, |shape| Self::write(shape, depth - 1)),
+                    false => shape.item(parts, |shape| Self::write(shape, depth - 1)),
+                }
+            }
         }
-        type Twice<T> = Pair<T, T>;
-        type Many<T> = Twice<Twice<Twice<Twice<Twice<Twice<T>>>>>>;
-        assert!(matches!(Shape::of::<Many<Many<Many<Many<u8>>>>>(), Shape::Opaque(_)));
+    }
+
+    impl<const DEPTH: u32, const NAMED: bool> Schema for Doubling<DEPTH, NAMED> {
+        const FINGERPRINT: u64 = DEPTH as u64;
+
+        fn shape(shape: &mut ShapeWriter) {
+            Self::write(shape, DEPTH);
+        }
+    }
+
+    #[test]
+    fn a_shape_above_the_size_limit_becomes_opaque_without_being_written_in_full() {
+        assert!(matches!(Shape::of::<Doubling<10, true>>(), Shape::Struct(_)));
+        assert!(matches!(Shape::of::<Doubling<10, false>>(), Shape::Tuple(_)));
+        assert_eq!(Shape::of::<Doubling<24, true>>(), Shape::Opaque(24));
+        assert_eq!(Shape::of::<Doubling<24, false>>(), Shape::Opaque(24));
     }
 }
