@@ -119,6 +119,8 @@ pub const LARGE_UNREAD_FOR: Duration = Duration::from_secs(10);
 pub const UNREAD_BYTES: usize = 2 * HELD_BYTES;
 /// Requests of one process that its agent has not looked at before it reads no more of them.
 pub const REQUESTS_WAITING_MAX: usize = 4096;
+/// The total size of those requests above which the agent stops reading the process's link.
+pub const REQUESTS_WAITING_BYTES_MAX: usize = 16 << 20;
 /// Blocks of serials that one process may have: a million million actors.
 pub const BLOCKS_MAX: usize = 1 << 20;
 /// How long a frame is held for a name that cannot be resolved.

@@ -1,7 +1,9 @@
-//! How fast a process may ask its agent: what it said and the controller has not looked at yet is counted, and over
-//! [`REQUESTS_WAITING_MAX`] its link is not read until half of that is left.
+//! Backpressure on a process's requests to its agent.
+//!
+//! Requests that the controller has not handled yet are counted. Above [`REQUESTS_WAITING_MAX`] requests or
+//! [`REQUESTS_WAITING_BYTES_MAX`] bytes, the process's link is not read until at most half of each limit is in use.
 
-use odeon_protocol::limits::REQUESTS_WAITING_MAX;
+use odeon_protocol::limits::{REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
 use parking_lot::Mutex;
 use std::{
     io,
@@ -17,30 +19,43 @@ use tokio::io::{AsyncRead, ReadBuf};
 /// The requests of one process.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    waiting: AtomicUsize,
+    requests: AtomicUsize,
+    bytes: AtomicUsize,
     reader: Mutex<Option<Waker>>,
 }
 
-/// One request that waits; no longer when it is dropped.
+/// A request that counts as waiting until this is dropped.
 #[derive(Debug)]
-pub(crate) struct PacedRequest(Arc<Pace>);
+pub(crate) struct PacedRequest {
+    pace: Arc<Pace>,
+    bytes: usize,
+}
 
 impl Pace {
-    /// One more waits.
-    pub(super) fn one_more(self: &Arc<Self>) -> PacedRequest {
-        self.waiting.fetch_add(1, Ordering::AcqRel);
-        PacedRequest(self.clone())
+    /// Counts one more waiting request of the given size.
+    pub(super) fn one_more(self: &Arc<Self>, bytes: usize) -> PacedRequest {
+        self.requests.fetch_add(1, Ordering::AcqRel);
+        self.bytes.fetch_add(bytes, Ordering::AcqRel);
+        PacedRequest { pace: self.clone(), bytes }
     }
 
     fn is_behind(&self) -> bool {
-        self.waiting.load(Ordering::Acquire) > REQUESTS_WAITING_MAX
+        self.requests.load(Ordering::Acquire) > REQUESTS_WAITING_MAX
+            || self.bytes.load(Ordering::Acquire) > REQUESTS_WAITING_BYTES_MAX
+    }
+
+    fn has_caught_up(&self) -> bool {
+        self.requests.load(Ordering::Acquire) <= REQUESTS_WAITING_MAX / 2
+            && self.bytes.load(Ordering::Acquire) <= REQUESTS_WAITING_BYTES_MAX / 2
     }
 }
 
 impl Drop for PacedRequest {
     fn drop(&mut self) {
-        if self.0.waiting.fetch_sub(1, Ordering::AcqRel) == REQUESTS_WAITING_MAX / 2
-            && let Some(reader) = self.0.reader.lock().take()
+        self.pace.requests.fetch_sub(1, Ordering::AcqRel);
+        self.pace.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
+        if self.pace.has_caught_up()
+            && let Some(reader) = self.pace.reader.lock().take()
         {
             reader.wake();
         }
@@ -63,5 +78,26 @@ impl<R: AsyncRead + Unpin> AsyncRead for Paced<R> {
             }
         }
         Pin::new(&mut self.reader).poll_read(context, into)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{io::AsyncReadExt, task::yield_now};
+
+    #[tokio::test]
+    async fn many_small_or_few_large_requests_pause_the_link_until_half_are_handled() {
+        for (limit, bytes) in [(REQUESTS_WAITING_MAX, 10), (8, REQUESTS_WAITING_BYTES_MAX / 8)] {
+            let pace = Arc::new(Pace::default());
+            let mut waiting: Vec<_> = (0..=limit).map(|_| pace.one_more(bytes)).collect();
+            let mut link = Paced { reader: &[7][..], pace };
+            let read = tokio::spawn(async move { link.read_u8().await.unwrap() });
+            for (left, is_read) in [(limit + 1, false), (limit / 2 + 1, false), (limit / 2, true)] {
+                waiting.truncate(left);
+                yield_now().await;
+                assert_eq!(read.is_finished(), is_read, "{left} requests of {bytes} bytes are waiting");
+            }
+        }
     }
 }

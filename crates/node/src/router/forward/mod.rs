@@ -211,7 +211,7 @@ impl Router {
         while let Some(frame) = self.next_behind_runs(FrameOrigin::Process(from), &mut frames) {
             let (header, _) = Header::read(&frame).map_err(|error| error.to_string())?;
             if header.kind == Kind::Control {
-                let waits = self.processes.get(&from).map(|process| process.pace.one_more());
+                let waits = self.processes.get(&from).map(|process| process.pace.one_more(frame.len()));
                 self.events.push(ControllerEvent::Control { process: from, body: body_of(frame)?, waits });
             } else if self.table.owns(from, header.from) {
                 self.count_from_process(&header, 1);
