@@ -1,7 +1,7 @@
 //! The poll as actors: translators take what comes in, each question counts its responses, the cast retires the quiet.
 //! A response is forwarded: whoever asked a translator is answered when the question has counted it and that is saved.
 
-use crate::archive::{Archive, Entry, SaveDue};
+use crate::archive::{self, Entry, Lookup, SaveDue};
 use crate::settings;
 use crate::tally::Tally;
 use odeon::prelude::*;
@@ -81,10 +81,10 @@ impl Translator {
     fn report(&mut self, _: Heartbeat, ctx: &mut Context<Self>) {
         let _ = ctx.named::<Cast>("cast").try_tell(Routed { uses: self.uses.drain().collect() }); // only a hint
     }
-    async fn analytics(&mut self, wanted: Analytics, ctx: &mut Context<Self>) -> odeon::Result<Forwarded> {
+    async fn analytics(&mut self, wanted: Analytics, ctx: &mut Context<Self>) -> odeon::Result<Lookup> {
         Ok(match ctx.find::<Question>(&wanted.question).await? {
-            Some(question) => ctx.forward(&question, wanted),
-            None => ctx.forward(&ctx.named::<Archive>("archive"), wanted), // counted before this convention, if ever
+            Some(question) => Lookup::Forwarded(ctx.forward(&question, wanted)),
+            None => archive::look_up(wanted, ctx),
         })
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! It bears a global name and runs on a host with the capability `archive`. A question saves its tally there now and then.
 //! A save is answered when it lasts: saves gather for 20 ms and are committed in one transaction.
+//!
+//! The archive is optional, because the questions are durable by themselves. `POLL_ARCHIVE=off` disables it.
 
 mod entry;
+#[cfg_attr(not(feature = "sqlite"), path = "archive/no_store.rs")]
 pub mod store;
 
 pub use entry::{Entry, SaveDue};
@@ -12,7 +15,7 @@ use crate::actors::Analytics;
 use crate::settings;
 use crate::tally::Tally;
 use odeon::prelude::*;
-use odeon::{Deferred, ReplyTo};
+use odeon::{Deferred, IntoOutcome, Outcome, ReplyTo};
 use store::{Store, StoreError};
 
 /// How long saves wait for more of them.
@@ -106,6 +109,32 @@ impl Archive {
         if !std::mem::replace(&mut self.commit_is_due, true) {
             ctx.after(GATHER, Commit);
         }
+    }
+}
+
+/// The result of looking for a question's tally.
+#[derive(Debug)]
+pub enum Lookup {
+    /// The question or the archive replies.
+    Forwarded(Forwarded),
+    /// The question does not exist and there is no archive, so the reply is `None`.
+    Unknown,
+}
+
+impl IntoOutcome<Option<Tally>, Self> for Lookup {
+    fn into_outcome(self) -> Outcome<Option<Tally>> {
+        match self {
+            Self::Forwarded(_) => Outcome::Forwarded,
+            Self::Unknown => Outcome::Reply(None),
+        }
+    }
+}
+
+/// Looks for the tally of a question that has no actor. An earlier cluster may have left it in the archive.
+pub fn look_up<A: Actor>(wanted: Analytics, ctx: &mut Context<A>) -> Lookup {
+    match settings::has_archive() {
+        true => Lookup::Forwarded(ctx.forward(&ctx.named::<Archive>("archive"), wanted)),
+        false => Lookup::Unknown,
     }
 }
 

@@ -32,10 +32,12 @@ use odeon::{Error, System};
 /// }
 /// ```
 pub fn worker() -> odeon::Worker {
-    odeon::worker![Question, Translator, Cast, Archive]
-        .listen("poll", settings::listen())
-        .serve(serve)
-        .capability_if_alone("archive", true) // else the operator says which host keeps the file
+    let worker = match settings::has_archive() {
+        // Under an agent, the operator decides which host has the file.
+        true => odeon::worker![Question, Translator, Cast, Archive].capability_if_alone("archive", true),
+        false => odeon::worker![Question, Translator, Cast],
+    };
+    worker.listen("poll", settings::listen()).serve(serve)
 }
 
 async fn serve(system: System) -> odeon::Result {

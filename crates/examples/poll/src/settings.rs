@@ -9,6 +9,12 @@ pub fn listen() -> String {
     std::env::var("POLL_LISTEN").unwrap_or_else(|_| "127.0.0.1:8080".to_owned())
 }
 
+/// Returns false if `POLL_ARCHIVE` is `off`.
+#[must_use]
+pub fn has_archive() -> bool {
+    std::env::var_os("POLL_ARCHIVE").is_none_or(|value| value != "off")
+}
+
 /// `POLL_ARCHIVE`: the archive's file; else `poll.sqlite` in the agent's data directory (`ODEON_DATA`), else here.
 #[must_use]
 pub fn archive() -> PathBuf {

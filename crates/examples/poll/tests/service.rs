@@ -40,6 +40,17 @@ async fn an_unknown_question_is_404_and_creates_nothing() {
     assert_eq!(rows(&archive), [("known".to_owned(), 1, 1)]);
 }
 
+#[tokio::test]
+async fn it_counts_with_the_archive_disabled() {
+    let service = Service::start("off".as_ref(), &[]).await;
+    let mut client = service.client();
+    client.respond(&response("known", "yes")).await.unwrap();
+    assert_eq!(client.analytics("known").await.unwrap().unwrap().total, 1);
+    assert_eq!(client.analytics("unknown").await.unwrap(), None);
+    service.stop().await;
+    assert!(!std::path::Path::new("off").exists(), "`off` was taken for a file name");
+}
+
 /// A request as bytes, so that it can be as wrong as it likes.
 async fn post(service: &Service, body: &str) -> (u16, serde_json::Value) {
     let mut stream = TcpStream::connect(service.urls[0].trim_start_matches("http://")).await.unwrap();

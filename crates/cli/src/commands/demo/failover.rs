@@ -16,10 +16,11 @@ use std::{
 use tokio::time::sleep;
 
 const TYPE: &str = "poll.question";
-const ARCHIVE_TYPE: &str = "poll.archive";
+/// This host is never killed, because `--stay` tells the user to connect to it.
+const FIRST_HOST: &str = "h1";
 const FAILOVER_WAIT: Duration = Duration::from_secs(30);
 
-/// Kills the host with most questions that is not the archive's.
+/// Kills the host that has the most questions, other than the first host.
 pub(super) async fn kill_one(demo: &mut Demo) -> CommandOutcome {
     let names = names(demo).await?;
     let (victim, questions) = choose(&names)?;
@@ -64,14 +65,11 @@ fn questions_by_host(names: &Value) -> BTreeMap<String, Questions> {
 }
 
 fn choose(names: &Value) -> Result<(String, Questions), CommandFailure> {
-    let bears_archive = |host: &str| {
-        names.as_array().into_iter().flatten().any(|name| name["type"] == ARCHIVE_TYPE && name["host"] == host)
-    };
     questions_by_host(names)
         .into_iter()
-        .filter(|(host, _)| !bears_archive(host))
+        .filter(|(host, _)| host != FIRST_HOST)
         .max_by_key(|(_, questions)| questions.len())
-        .ok_or_else(|| CommandFailure::failed("demo: all questions live on the archive's host"))
+        .ok_or_else(|| CommandFailure::failed("demo: all questions live on the first host"))
 }
 
 /// Asks for every question until all survivors give the tally that is expected, then until all epochs are higher.
@@ -155,10 +153,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_host_with_most_questions_that_is_not_the_archives_is_chosen() {
+    fn the_host_with_most_questions_is_chosen_but_never_the_first() {
         let name = |name: &str, kind: &str, host: &str, epoch: u64| json!({ "name": name, "type": kind, "host": host, "epoch": epoch });
         let names = json!([
-            name("poll.archive/archive", ARCHIVE_TYPE, "h1", 1),
+            name("poll.cast/cast", "poll.cast", "h3", 1),
             name("poll.question/a", TYPE, "h1", 2),
             name("poll.question/b", TYPE, "h1", 3),
             name("poll.question/c", TYPE, "h2", 4),

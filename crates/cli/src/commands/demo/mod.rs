@@ -9,7 +9,7 @@ mod stream;
 
 use crate::{
     args::DemoArgs,
-    failure::{CommandFailure, CommandOutcome, ExitStatus},
+    failure::{CommandFailure, CommandOutcome},
     local_hosts::{LocalHosts, Plan},
     output, signals,
 };
@@ -22,7 +22,7 @@ use poll::{
 use report::DemoReport;
 use std::{
     collections::BTreeMap,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Duration, Instant},
 };
 use stream::Streamed;
@@ -30,7 +30,6 @@ use tempfile::TempDir;
 
 /// As how many polls the survey is replayed.
 const POLLS: usize = 504;
-const SAVED_WAIT: Duration = Duration::from_secs(30);
 /// The question whose responses are posted once more while a host is killed, and the one whose are after that.
 const MEANWHILE: &str = "PID";
 /// See [`MEANWHILE`].
@@ -39,7 +38,6 @@ const AGAIN: &str = "vote";
 /// What every step needs.
 struct Demo {
     hosts: LocalHosts,
-    archive: PathBuf,
     expected: BTreeMap<String, Analytics>,
     report: DemoReport,
     began: Instant,
@@ -79,14 +77,11 @@ async fn perform(args: &DemoArgs, root: &Path) -> Result<Demo, CommandFailure> {
     let mut demo = Demo::start(args.hosts, root).await?;
     demo.replay().await?;
     demo.report.mismatches = demo.compare().await;
-    demo.until_saved().await?;
     failover::kill_one(&mut demo).await?;
     demo.report.mismatches_after_kill = demo.compare().await;
     demo.once_more().await?;
     demo.report.mismatches_after_kill += demo.compare().await;
     demo.report.counted = demo.counted().await;
-    // The hosts are stopped all at once: a question must not be left looking for an archive that is gone.
-    demo.until_saved().await?;
     Ok(demo)
 }
 
@@ -95,20 +90,18 @@ impl Demo {
         let began = Instant::now();
         say(began, &format!("starting {hosts} agents on 127.0.0.1 to 127.0.0.{hosts}, the poll service on each"));
         let executable = std::env::current_exe().map_err(CommandFailure::failed)?;
-        let archive = root.join("h1/poll.sqlite");
         let plan = Plan {
             hosts,
             workers: vec![format!("'{}' worker poll", executable.display())],
             listeners: vec![("poll".to_owned(), 8080)],
-            environment: vec![("POLL_ARCHIVE".to_owned(), archive.display().to_string())],
-            capabilities: vec![(Some(1), "archive=true".to_owned())],
+            environment: vec![("POLL_ARCHIVE".to_owned(), "off".to_owned())],
             ..Plan::default()
         };
         let hosts = LocalHosts::start(&plan, root).await?;
         let expected = poll::expected(survey::ANES96, POLLS);
         let report = DemoReport { hosts: hosts.all.len(), polls: expected.len(), ..DemoReport::default() };
         say(began, "the convention is complete");
-        Ok(Self { hosts, archive, expected, report, began })
+        Ok(Self { hosts, expected, report, began })
     }
 
     fn say(&self, text: &str) {
@@ -175,24 +168,6 @@ impl Demo {
             mismatches.len()
         ));
         mismatches.len()
-    }
-
-    async fn until_saved(&self) -> CommandOutcome {
-        let deadline = Instant::now() + SAVED_WAIT;
-        let wanted: u64 = self.expected.values().map(|poll| poll.total).sum();
-        loop {
-            let saved = poll::archive::store::totals(&self.archive).map_err(CommandFailure::failed)?;
-            let saved: u64 = self.expected.keys().filter_map(|question| saved.get(question)).sum();
-            if saved == wanted {
-                self.say(&format!("all {saved} are saved"));
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                let text = format!("demo: {saved} of {wanted} responses were saved in {SAVED_WAIT:?}");
-                return Err(CommandFailure::new(ExitStatus::TimedOut, text));
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
     }
 
     /// Posts the answers to one question again, and expects its polls doubled.

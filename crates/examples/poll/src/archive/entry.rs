@@ -5,6 +5,7 @@
 
 use super::{Archive, Keep, Load, tally_of};
 use crate::actors::Question;
+use crate::settings;
 use crate::tally::Tally;
 use odeon::prelude::*;
 use std::future::Future;
@@ -28,12 +29,14 @@ pub struct Entry {
     /// The total of the last tally that lasts.
     saved: Arc<AtomicU64>,
     save_is_due: bool,
+    /// False if the archive is disabled. The entry then neither loads nor saves.
+    has_archive: bool,
 }
 
 impl Entry {
     /// Of that question.
     pub fn new(question: String) -> Self {
-        Self { question, saved: Arc::default(), save_is_due: false }
+        Self { question, saved: Arc::default(), save_is_due: false, has_archive: settings::has_archive() }
     }
 
     /// A question that was never counted goes on from what the archive has: of a release that kept questions there alone, or of a
@@ -42,6 +45,9 @@ impl Entry {
     /// # Errors
     /// The archive cannot be reached, or knows of a newer instance. The question must not start then: it would count from zero.
     pub async fn begin(&mut self, tally: &mut Tally, ctx: &mut Context<Question>) -> odeon::Result {
+        if !self.has_archive {
+            return Ok(());
+        }
         if tally.total > 0 {
             // The archive may have missed the last save of the instance before.
             self.save_soon(ctx);
@@ -57,7 +63,7 @@ impl Entry {
 
     /// Has a [`SaveDue`] come in a while, if none is on its way.
     pub fn save_soon(&mut self, ctx: &mut Context<Question>) {
-        if !self.save_is_due {
+        if self.has_archive && !self.save_is_due {
             self.save_is_due = true;
             ctx.after(SAVE_AFTER, SaveDue);
         }
@@ -88,7 +94,7 @@ impl Entry {
     }
 
     fn lasts(&self, tally: &Tally) -> bool {
-        self.saved.load(Ordering::Relaxed) >= tally.total
+        !self.has_archive || self.saved.load(Ordering::Relaxed) >= tally.total
     }
 
     /// Ends when the tally lasts as it is now.
