@@ -17,25 +17,37 @@
 //! | [`gossip`] | who seems alive |
 //! | [`anti_entropy`] | how capabilities and load spread |
 //! | [`rate`] | so many a second |
+//!
+//! Without the feature `agent`, only the modules that a worker also needs are compiled: capabilities, requirements, hosts,
+//! placement, troupes and rate limits.
 
+#[cfg(feature = "agent")]
 pub mod anti_entropy;
 pub mod capability;
+#[cfg(feature = "agent")]
 pub mod directory;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(feature = "agent")]
 pub mod gossip;
 pub mod host;
+#[cfg(feature = "agent")]
 pub mod lease;
+#[cfg(feature = "agent")]
 pub mod names;
 pub mod placement;
 pub mod rate;
 pub mod requirement;
+#[cfg(feature = "agent")]
 pub mod states;
-#[cfg(test)]
+#[cfg(all(test, feature = "agent"))]
 mod testing;
 pub mod troupe;
+#[cfg(feature = "agent")]
 pub mod voters;
 
+#[cfg(feature = "agent")]
 pub use directory::Directory;
 pub use host::{HostView, Liveness, Load};
 pub use rate::RateLimit;

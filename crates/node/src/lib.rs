@@ -23,6 +23,7 @@ mod controller;
 pub mod convention;
 pub mod doctor;
 mod event;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 mod http;
@@ -33,6 +34,7 @@ mod metrics;
 mod queue;
 pub mod recovery;
 mod router;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
 mod states;

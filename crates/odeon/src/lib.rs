@@ -47,6 +47,7 @@ pub mod client;
 mod context;
 mod core;
 mod error;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 #[doc(hidden)]
@@ -63,6 +64,7 @@ mod reference;
 mod schema;
 mod sending;
 mod shape;
+#[cfg(any(test, feature = "simulation"))]
 #[doc(hidden)]
 pub mod simulation;
 mod state;

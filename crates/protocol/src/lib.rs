@@ -31,6 +31,7 @@ pub mod deployment;
 pub mod directory;
 pub mod fast_hash;
 pub mod frame;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 pub mod hash;

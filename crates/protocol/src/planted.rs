@@ -1,5 +1,6 @@
-//! Faults that are built in on purpose, to prove that the simulations find them. Without the feature `simulation`, which
-//! only the test kit asks for, there are none.
+//! Faults that are planted on purpose, to prove that the simulations find them.
+//!
+//! They need the feature `simulation` and debug assertions, as the hooks in [`crate::simulated`] do.
 
 /// A fault, named for what is done wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,13 +80,14 @@ mod chosen {
 
     /// Builds a fault into everything that runs on this thread, instead of the one before.
     pub fn plant(fault: Option<Fault>) {
+        crate::simulated::assert_enabled();
         PLANTED.set(fault);
     }
 
     /// Whether that fault is built in.
     #[must_use]
     pub fn is(fault: Fault) -> bool {
-        PLANTED.get() == Some(fault)
+        cfg!(debug_assertions) && PLANTED.get() == Some(fault)
     }
 }
 

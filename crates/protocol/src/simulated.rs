@@ -1,5 +1,8 @@
-//! Clocks and randomness as a simulation has them, for everything that runs on its thread. Without the feature
-//! `simulation`, which only the test kit asks for, there are none, and every caller takes the machine's.
+//! Simulated clocks and randomness for the code that runs on the current thread.
+//!
+//! The hooks need the feature `simulation` and debug assertions. Without them, every function returns `None` and the caller
+//! uses the real clock. The feature alone is not enough, because Cargo enables it for every build of the whole workspace,
+//! and `cargo build --release` must still produce an agent with random hash keys and no planted faults.
 
 use crate::Time;
 use std::time::Duration;
@@ -15,19 +18,26 @@ pub struct Clocks {
     pub wall: Duration,
 }
 
-/// The hasher of tables whose keys strangers choose and that are gone through: in a simulation the order is the same in
-/// each run.
-#[cfg(not(feature = "simulation"))]
+/// The hasher for tables that have untrusted keys and are iterated.
+#[cfg(not(all(feature = "simulation", debug_assertions)))]
 pub type RandomState = std::hash::RandomState;
 
-/// The hasher of tables whose keys strangers choose and that are gone through: in a simulation the order is the same in
-/// each run.
-#[cfg(feature = "simulation")]
+/// The hasher for tables that have untrusted keys and are iterated. It has a fixed key here, so that a simulation visits the
+/// entries in the same order in each run.
+#[cfg(all(feature = "simulation", debug_assertions))]
 pub type RandomState = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
+
+/// Fails a simulation that would otherwise run with the real clocks.
+#[cfg(feature = "simulation")]
+pub(crate) fn assert_enabled() {
+    if !cfg!(debug_assertions) {
+        panic!("simulations need debug assertions. Use `--profile optimized` instead of `--release`");
+    }
+}
 
 #[cfg(feature = "simulation")]
 mod chosen {
-    use super::{Clocks, Duration, Time};
+    use super::{Clocks, Duration, Time, assert_enabled};
     use crate::planted::{self, Fault};
     use std::cell::RefCell;
 
@@ -41,37 +51,43 @@ mod chosen {
 
     /// From now on this thread's clocks are read so; the machine's with nothing.
     pub fn set_clocks(read: Option<Read>) {
+        assert_enabled();
         CLOCKS.set(read);
     }
 
     /// From now on this thread's random numbers are these; the machine's with nothing.
     pub fn set_random(next: Option<Next>) {
+        assert_enabled();
         RANDOM.set(next);
+    }
+
+    fn clocks() -> Option<Clocks> {
+        if cfg!(debug_assertions) { CLOCKS.with_borrow(|read| read.as_ref().map(|read| read())) } else { None }
     }
 
     /// What `CLOCK_BOOTTIME` shows, if it is simulated.
     #[must_use]
     pub fn boot_time() -> Option<Time> {
         let stands = planted::is(Fault::ClockStandsInSuspend);
-        CLOCKS.with_borrow(|read| read.as_ref().map(|read| if stands { read().monotonic } else { read().boot }))
+        clocks().map(|clocks| if stands { clocks.monotonic } else { clocks.boot })
     }
 
     /// What `CLOCK_MONOTONIC` shows, if it is simulated.
     #[must_use]
     pub fn monotonic_time() -> Option<Time> {
-        CLOCKS.with_borrow(|read| read.as_ref().map(|read| read().monotonic))
+        clocks().map(|clocks| clocks.monotonic)
     }
 
     /// The time of day, since the beginning of 1970, if it is simulated.
     #[must_use]
     pub fn wall_time() -> Option<Duration> {
-        CLOCKS.with_borrow(|read| read.as_ref().map(|read| read().wall))
+        clocks().map(|clocks| clocks.wall)
     }
 
     /// A random number, if they are simulated.
     #[must_use]
     pub fn random() -> Option<u64> {
-        RANDOM.with_borrow_mut(|next| next.as_mut().map(|next| next()))
+        if cfg!(debug_assertions) { RANDOM.with_borrow_mut(|next| next.as_mut().map(|next| next())) } else { None }
     }
 }
 

@@ -9,25 +9,18 @@
 //! only while it reaches a majority. Deposed leaders go on believing in themselves for a while.
 
 pub mod balance;
-#[cfg(feature = "simulation")]
 pub mod convention;
-#[cfg(feature = "simulation")]
 pub mod crowd;
 pub mod fuzz;
 mod host;
 mod leader;
-#[cfg(feature = "simulation")]
 pub mod links;
 mod message;
-#[cfg(feature = "simulation")]
 mod panics;
 mod random;
-#[cfg(feature = "simulation")]
 pub mod seeds;
 mod simulation;
-#[cfg(feature = "simulation")]
 mod sleepers;
-#[cfg(feature = "simulation")]
 pub mod states;
 
 pub use random::Random;

@@ -15,7 +15,7 @@
 mod base32;
 pub mod busy_poll;
 pub mod frame_io;
-#[cfg(feature = "quic")]
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 mod halves;

@@ -106,6 +106,7 @@ impl Requirement {
     }
 
     /// As it was understood.
+    #[cfg(feature = "simulation")]
     pub(crate) fn understood(&self) -> String {
         self.expression.to_string()
     }

@@ -44,6 +44,7 @@ pub use log::backup::NoBackup;
 pub(crate) use log::copies::{Changed, NameSet};
 pub use log::lease::Lease;
 pub(crate) use membership::admission::authority;
+#[cfg(feature = "simulation")]
 pub(crate) use peers::links::{DOWN_MAX, replaced};
 pub use peers::links::{LinkStatus, Unsent};
 pub use peers::service::{Answering, PeerService};

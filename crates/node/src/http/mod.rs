@@ -305,6 +305,7 @@ fn duration(text: &str) -> Option<Duration> {
 }
 
 /// What a request may hold, in each of its places. See [`crate::fuzz`].
+#[cfg(feature = "simulation")]
 pub(crate) fn fuzz(bytes: &[u8]) {
     if let Ok(create) = serde_json::from_slice::<CreateBody>(bytes) {
         assert!(create.type_name.len() <= bytes.len());

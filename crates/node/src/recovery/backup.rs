@@ -179,6 +179,7 @@ fn sealed(body: &[u8]) -> Vec<u8> {
 }
 
 /// See [`crate::fuzz`].
+#[cfg(feature = "simulation")]
 pub(crate) fn fuzz(bytes: &[u8]) {
     let _ = Backup::decode(bytes);
     if let Ok(backup) = Backup::decode(&sealed(bytes)) {

@@ -20,6 +20,7 @@ pub use backup::{Backup, BackupError};
 pub use restore::{RestoreError, Restored, restore};
 pub use survivor::{RecoverError, Recovered, SurvivingData, Survivor};
 
+#[cfg(feature = "simulation")]
 pub(crate) use backup::fuzz;
 pub(crate) use living::convention_at;
 pub(crate) use survivor::finish_recovery;

@@ -200,11 +200,13 @@ impl Link {
     }
 
     /// Takes frames that wait to be written, at most about so many bytes; where no thread does.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn take_outgoing(&self, limit: usize) -> BytesMut {
         self.outbox.take_queued(limit)
     }
 
     /// Whether reports wait for company.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn has_reports(&self) -> bool {
         self.receiving.is_dirty()
     }
@@ -215,6 +217,7 @@ impl Link {
     }
 
     /// Whether any flow waits for a fence.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn is_fencing(&self) -> bool {
         self.sending.iter().any(|shard| shard.lock().is_fencing())
     }
@@ -225,6 +228,7 @@ impl Link {
     }
 
     /// The flows that are known here, in words.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn open_flows(&self) -> Vec<String> {
         let sent = self.sending.iter().flat_map(|shard| shard.lock().described());
         sent.chain(self.receiving.described()).collect()

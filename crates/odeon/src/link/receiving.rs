@@ -119,6 +119,7 @@ impl Receiving {
     }
 
     /// The flows that are known, in words.
+    #[cfg(any(test, feature = "simulation"))]
     pub(super) fn described(&self) -> Vec<String> {
         let known = |(key, (flow, _)): (&IncomingKey, &KnownFlow)| {
             format!("from {key:?}: {:?} {:?}", flow.name, *flow.ledger.lock())
@@ -175,6 +176,7 @@ impl Receiving {
     }
 
     /// Whether any report waits.
+    #[cfg(any(test, feature = "simulation"))]
     pub(super) fn is_dirty(&self) -> bool {
         !self.dirty.lock().is_empty()
     }

@@ -26,6 +26,7 @@ pub use client::{Credentials, JoinAsk, JoinError, Joined, join};
 pub(crate) use server::answer;
 pub use server::{Admit, JoinAttempt};
 pub use token::{JoinToken, StoredSecret, TokenError};
+#[cfg(feature = "simulation")]
 pub(crate) use wire::fuzz_request;
 pub use wire::{JoinAnswer, JoinGrant, JoinHost, JoinRequest, Proof, Refused};
 

@@ -151,6 +151,7 @@ pub(super) fn read_request(bytes: &[u8]) -> Result<JoinRequest, Refused> {
 }
 
 /// See [`crate::fuzz`].
+#[cfg(feature = "simulation")]
 pub(crate) fn fuzz_request(bytes: &[u8]) {
     let Ok(request) = read_request(bytes) else { return };
     odeon_protocol::fuzz::again::<JoinRequest>(bytes);

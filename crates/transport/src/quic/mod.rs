@@ -18,6 +18,7 @@ mod connection;
 mod control;
 mod datagrams;
 mod endpoint;
+#[cfg(feature = "simulation")]
 pub(crate) mod fuzz;
 mod greeting;
 #[doc(hidden)]

@@ -354,6 +354,7 @@ impl Router {
     }
 
     /// Bytes that wait for names.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn held_bytes(&self) -> usize {
         self.holds.bytes()
     }

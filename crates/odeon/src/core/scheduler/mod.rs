@@ -29,7 +29,7 @@ use super::{
     run,
     scratch::Scratch,
 };
-use crossbeam_deque::{Injector, Steal, Worker};
+use crossbeam_deque::{Injector, Worker};
 use odeon_protocol::limits::SPARE_RUNNERS_MAX;
 use odeon_transport::busy_poll::BusyPoll;
 use parking_lot::{Condvar, Mutex};
@@ -179,7 +179,9 @@ impl Scheduler {
 
     /// Runs what is ready on this thread until nothing is, where [`Scheduler::start`] was never called. Answers how many
     /// turns it gave.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn run_ready(&self) -> usize {
+        use crossbeam_deque::Steal;
         let mut turns = 0;
         loop {
             match self.injector.steal() {

@@ -491,6 +491,7 @@ impl<K: Lane> Sending<K> {
     }
 
     /// The open flows, in words.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn described(&self) -> Vec<String>
     where
         K: std::fmt::Debug,
@@ -519,6 +520,7 @@ impl<K: Lane> Sending<K> {
     }
 
     /// Whether any flow waits for a fence.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn is_fencing(&self) -> bool {
         self.flows.values().any(|flow| flow.fencing.is_some())
     }

@@ -74,6 +74,7 @@ pub(super) struct Resume {
 }
 
 impl Resume {
+    #[cfg(feature = "simulation")]
     pub(super) const BYTES: usize = RESUME_BYTES;
 
     pub(super) fn session(&self) -> u64 {

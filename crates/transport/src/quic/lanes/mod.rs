@@ -21,6 +21,7 @@
 //!   with urgent frames.
 //! - **L-4.** A malformed stream closes its connection with a named reason; the frames before the fault are received.
 
+#[cfg(feature = "simulation")]
 pub(super) mod fuzz;
 mod inbound;
 mod large;
