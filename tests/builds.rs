@@ -22,7 +22,7 @@ fn says(agent: &Agent, text: &str) {
 }
 
 #[test]
-#[ignore = "needs an executable of another protocol version, in ODEON_APART"]
+#[ignore = "needs an executable of another protocol version: .ci/long mixed-builds"]
 fn a_host_of_another_protocol_version_is_told_so() {
     let apart = build("ODEON_APART", "next-protocol");
     let mut convention = Convention::start(2, &[]);
@@ -49,7 +49,7 @@ fn a_host_of_another_protocol_version_is_told_so() {
 }
 
 #[test]
-#[ignore = "needs an executable whose certificates hold for a minute, in ODEON_NEXT"]
+#[ignore = "needs an executable with short-lived certificates: .ci/long mixed-builds"]
 fn a_convention_whose_certificates_have_run_out_forms_again() {
     let brief = build("ODEON_NEXT", "next-level,brief-certificates");
     let probe = executable("probe");

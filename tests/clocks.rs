@@ -22,7 +22,7 @@ fn at(offset: &str, directory: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run installs and runs it"]
+#[ignore = "needs faketime: .ci/run clocks"]
 fn a_host_whose_clock_is_wrong_is_told_both_times() {
     let scripts = tempfile::tempdir().expect("a directory");
     let convention = Convention::one(&[]);
@@ -46,7 +46,7 @@ fn a_host_whose_clock_is_wrong_is_told_both_times() {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run installs and runs it"]
+#[ignore = "needs faketime: .ci/run clocks"]
 fn a_convention_that_was_off_for_three_days_forms_again() {
     let scripts = tempfile::tempdir().expect("a directory");
     let probe = executable("probe");

@@ -1,27 +1,26 @@
-//! Black-box scenarios against the built executables. One target, so that it links once.
+//! Black-box scenarios that are too slow for `smoke.rs` or need an optimized build:
+//!
+//! ```text
+//! cargo build --profile optimized
+//! cargo test --profile optimized --test scenarios
+//! ```
 
 mod bad_input;
 mod boards;
-mod book;
 mod builds;
 mod capabilities;
 mod clocks;
 mod counters;
 mod deployments;
-mod doctor;
 mod examples;
 mod figures;
-#[expect(dead_code, reason = "the scenarios in namespaces use the rest")]
+#[expect(dead_code, reason = "the other test targets use the rest")]
 mod harness;
 mod joining;
-mod kept_data;
 mod levels;
 mod membership;
 mod moves;
-mod one_host;
 mod poll_service;
 mod postgres;
 mod recovery;
 mod states;
-mod three_hosts;
-mod tidy;

@@ -99,16 +99,56 @@ fn the_arrows_between_crates_are_those_of_the_design() {
 }
 
 #[test]
-fn users_of_odeon_build_no_quic_and_no_tls() {
+fn users_of_odeon_build_no_quic_tls_or_gossip() {
     let tree = cargo(&["tree", "--package", "odeon", "--edges", "normal", "--prefix", "none"]);
     let crates: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
     assert!(crates.contains("odeon-protocol"), "the tree is not read: {tree}");
-    for heavy in ["quinn", "quinn-proto", "rustls", "ring", "aws-lc-rs", "rcgen", "openraft", "redb", "odeon-node"] {
+    for heavy in [
+        "quinn",
+        "quinn-proto",
+        "rustls",
+        "ring",
+        "aws-lc-rs",
+        "rcgen",
+        "openraft",
+        "redb",
+        "foca",
+        "imbl",
+        "odeon-node",
+    ] {
         assert!(
             !crates.contains(heavy),
             "odeon depends on {heavy}: `cargo tree -p odeon -e normal -i {heavy}` says why"
         );
     }
+}
+
+/// Lists the crates and features of one package's build, without the features that the rest of the workspace enables.
+fn features_of(package: &str) -> String {
+    cargo(&["tree", "--package", package, "--edges", "normal", "--prefix", "none", "--format", "{lib} {f}"])
+}
+
+#[test]
+fn users_compile_no_test_support_and_no_sqlite() {
+    for package in ["odeon", "odeon-cli"] {
+        let tree = features_of(package);
+        assert!(tree.contains("odeon_protocol"), "the tree was not parsed: {tree}");
+        for unwanted in ["simulation", "test-util", "sqlite"] {
+            let line = tree.lines().find(|line| line.contains(unwanted));
+            assert_eq!(line, None, "a build of {package} includes {unwanted}");
+        }
+    }
+}
+
+#[test]
+fn the_demo_and_the_tests_share_their_build() {
+    let resolve = |edges: &str, more: &[&str]| -> BTreeSet<String> {
+        let arguments = ["tree", "--edges", edges, "--prefix", "none", "--format", "{p} {f}"];
+        cargo(&[&arguments[..], more].concat()).lines().map(|line| line.replace(" (*)", "")).collect()
+    };
+    let (demo, tests) = (resolve("normal,build", &[]), resolve("normal,build,dev", &["--workspace"]));
+    let compiled_twice: Vec<_> = demo.difference(&tests).collect();
+    assert!(compiled_twice.is_empty(), "enable the tests' features in crates/testkit/Cargo.toml: {compiled_twice:?}");
 }
 
 #[test]

@@ -7,10 +7,15 @@ use std::{
     fs::File,
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream, UdpSocket},
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
     sync::{
-        atomic::{AtomicU8, AtomicU32, Ordering},
+        Mutex,
+        atomic::{AtomicU8, Ordering},
         mpsc::{Receiver, channel},
     },
     time::{Duration, Instant},
@@ -26,7 +31,7 @@ pub(crate) fn executable(name: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test has a path");
     let beside = own.parent().and_then(Path::parent).expect("target/PROFILE/deps");
     let path = std::env::var_os("ODEON_BUILT").map_or_else(|| beside.to_owned(), PathBuf::from).join(name);
-    assert!(path.exists(), "{} is missing: run `cargo test --workspace`, which builds it", path.display());
+    assert!(path.exists(), "{} is missing. Run `cargo build` first, with the profile of this test", path.display());
     path
 }
 
@@ -92,16 +97,23 @@ pub(crate) fn odeon(args: &[&str]) -> Ran {
     Ran::new(command.output().expect("odeon starts"))
 }
 
-/// An address that is free for UDP and for TCP, to be listened on by a process that is started later.
+/// Returns an address that is free for UDP and TCP, for a process that is started later.
 ///
-/// Its port is below those that systems choose themselves (Linux: from 32768): one of them could meanwhile go to another
-/// test's socket on all addresses.
+/// The port is below the range that Linux assigns by itself (from 32768), so no socket bound to port 0 can take it meanwhile.
+/// An abstract Unix socket reserves it against other test processes until this one exits.
 pub(crate) fn free_address(ip: &str) -> String {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // By process, so that tests of two checkouts at the same time begin at different ports.
-    let next = || 10_000 + std::process::id().wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000;
-    let is_free = |address: &String| UdpSocket::bind(address).is_ok() && TcpListener::bind(address).is_ok();
-    (0..20_000).map(|_| format!("{ip}:{}", next())).find(is_free).expect("a free port")
+    static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    let reserve = |port: u32| {
+        let name = SocketAddr::from_abstract_name(format!("odeon-test-port-{port}")).ok()?;
+        let reservation = UnixDatagram::bind_addr(&name).ok()?;
+        let address = format!("{ip}:{port}");
+        let is_free = UdpSocket::bind(&address).is_ok() && TcpListener::bind(&address).is_ok();
+        is_free.then_some((address, reservation))
+    };
+    let mut ports = (0..20_000).map(|step| 10_000 + (std::process::id() + step) % 20_000);
+    let (address, reservation) = ports.find_map(reserve).expect("a free port");
+    RESERVED.lock().expect("no thread panics with this lock").push(reservation);
+    address
 }
 
 /// One HTTP request over a connection of its own; the status and the body.

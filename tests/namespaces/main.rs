@@ -16,7 +16,7 @@ mod cuts;
 mod disk;
 mod failover;
 #[path = "../harness/mod.rs"]
-#[expect(dead_code, reason = "the scenarios on loopback use the rest")]
+#[expect(dead_code, reason = "the other test targets use the rest")]
 mod harness;
 mod isolated;
 mod large;

@@ -1,4 +1,4 @@
-//! States in Postgres: `cargo test --workspace --test scenarios postgres -- --ignored`, where its server is installed.
+//! States in Postgres: `.ci/run postgres` installs the server and runs these tests.
 
 pub(crate) mod server;
 

@@ -1,6 +1,6 @@
 //! Wrong uses do not compile, and the compiler says what to write instead.
 //!
-//! `TRYBUILD=overwrite cargo test -p odeon --test compile_fail` writes what the compiler says now.
+//! `TRYBUILD=overwrite cargo test --test compile_fail` writes what the compiler says now.
 
 use std::{fs, path::Path, process::Command};
 

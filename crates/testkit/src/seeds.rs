@@ -15,7 +15,18 @@ pub fn asked() -> Range<u64> {
     from.parse().expect("a number")..to.parse().expect("a number")
 }
 
-/// Runs them.
+/// Selects the cases of a simulation that has its own list of seeds and parameters.
+///
+/// It returns all of them if `ODEON_SEEDS` asks for at least 100 seeds, and otherwise the first and the last.
+pub fn cases<T>(all: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut all: Vec<T> = all.into_iter().collect();
+    if asked().count() < 100 && all.len() > 2 {
+        all.drain(1..all.len() - 1);
+    }
+    all
+}
+
+/// Runs the seeds.
 ///
 /// # Panics
 /// Some broke: says which, what `first` says of each, and tells the one that `length` finds the shortest.
@@ -56,13 +67,27 @@ where
     reports
 }
 
-/// The first of a thousand seeds that breaks with that fault built in, and what is found there.
+/// The seed at which the search for a planted fault starts. Recording it only saves time: if a change of the code makes the
+/// seed pass, the search continues, and the test prints the new seed.
+const fn recorded_seed(fault: Fault) -> u64 {
+    match fault {
+        Fault::AnswerBeforeSave => 82,
+        Fault::AnswersGivenUp => 116,
+        Fault::DedupeOff => 79,
+        Fault::NoFence => 6,
+        Fault::ResendToNewerBoot => 164,
+        _ => 0,
+    }
+}
+
+/// Plants a fault and searches a thousand seeds for one that fails. Returns the seed and its failure.
 ///
 /// # Panics
-/// None does, or that one breaks without the fault as well.
+/// Panics if no seed fails, or if the seed also fails without the fault.
 pub fn first_to_find<R, B: Display>(fault: Fault, run: fn(u64) -> Result<R, B>) -> (u64, B) {
     planted::plant(Some(fault));
-    let found = (0..1000).find_map(|seed| run(seed).err().map(|found| (seed, found)));
+    let start = recorded_seed(fault);
+    let found = (start..1000).chain(0..start).find_map(|seed| run(seed).err().map(|found| (seed, found)));
     planted::plant(None);
     let (seed, found) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
     if let Err(other) = run(seed) {

@@ -252,6 +252,7 @@ fn a_data_directory_without_a_convention_forms_none() {
 
 /// Lists of more than twenty hosts are sorted while links come and go.
 #[test]
+#[ignore = "needs an optimized build and both cores: .ci/long forty-hosts"]
 fn forty_hosts_join_at_once() {
     log();
     let first = Host::form("first");

@@ -56,6 +56,9 @@ impl DemoReport {
         ];
         output::line("");
         output::table(&["", &format!("{} hosts, {} polls", self.hosts, self.polls)], &rows);
+        if cfg!(debug_assertions) {
+            output::note("\nThis is a debug build. To compare speeds, run: cargo run --release -p odeon-cli -- demo");
+        }
     }
 
     fn speed(&self) -> String {

@@ -46,7 +46,7 @@ fn every_guarantee_holds_and_all_agree_in_the_end() {
 #[test]
 fn a_run_is_repeated_from_its_seed() {
     // The last two once differed: a host lost its disk just when another one's clock was read, or its leader stopped leading.
-    for seed in (0..6).chain([362, 1240]) {
+    for seed in seeds::cases(0..6).into_iter().chain([362, 1240]) {
         assert_eq!(convention::run(seed).unwrap(), convention::run(seed).unwrap());
     }
 }
@@ -55,7 +55,7 @@ fn a_run_is_repeated_from_its_seed() {
 #[test]
 fn an_outage_of_the_whole_network_gives_nobody_up() {
     show();
-    for (seed, seconds) in (0..6).zip([1, 5, 20, 40, 40, 90]) {
+    for (seed, seconds) in seeds::cases((0..6).zip([1, 5, 20, 40, 40, 90])) {
         let report = convention::outage(seed, Duration::from_secs(seconds)).unwrap_or_else(|broken| panic!("{broken}"));
         assert_eq!(report.boots_over, 0, "seed {seed}, {seconds} s");
     }
@@ -64,7 +64,7 @@ fn an_outage_of_the_whole_network_gives_nobody_up() {
 #[test]
 fn a_host_that_reaches_all_but_the_leader_loses_nothing() {
     show();
-    for (seed, seconds) in (0..12).zip([1, 5, 20, 45].into_iter().cycle()) {
+    for (seed, seconds) in seeds::cases((0..12).zip([1, 5, 20, 45].into_iter().cycle())) {
         let lasts = Duration::from_secs(seconds);
         let report = convention::cut_from_leader(seed, lasts).unwrap_or_else(|broken| panic!("{broken}"));
         assert_eq!(report.boots_over, 0, "seed {seed}, {seconds} s");
@@ -75,14 +75,14 @@ fn a_host_that_reaches_all_but_the_leader_loses_nothing() {
 fn a_convention_that_was_off_for_a_while_or_a_weekend_forms_again() {
     const HOUR: u64 = 3600;
     show();
-    for (seed, seconds) in (0..8).zip([1, 5, 20, 60, HOUR, 24 * HOUR, 72 * HOUR, 72 * HOUR]) {
+    for (seed, seconds) in seeds::cases((0..8).zip([1, 5, 20, 60, HOUR, 24 * HOUR, 72 * HOUR, 72 * HOUR])) {
         convention::down_and_up(seed, Duration::from_secs(seconds)).unwrap_or_else(|found| panic!("{found}"));
     }
 }
 
 fn leaders_disk(fault: ConventionFault, lasts: &[u64]) {
     show();
-    for (seed, seconds) in (0..).zip(lasts) {
+    for (seed, seconds) in seeds::cases((0..).zip(lasts)) {
         let report = convention::stuck_disk(seed, fault, Duration::from_secs(*seconds));
         let report = report.unwrap_or_else(|found| panic!("{found}"));
         assert_eq!(report.boots_over, 0, "seed {seed}, {seconds} s");
@@ -97,7 +97,7 @@ fn a_leader_whose_disk_is_full_is_replaced() {
 #[test]
 fn voters_on_two_continents_keep_their_leases_and_their_leader() {
     show();
-    for seed in 0..6 {
+    for seed in seeds::cases(0..6) {
         let report = convention::far_apart(seed).unwrap_or_else(|found| panic!("{found}"));
         assert!(report.grants > 12 && report.failed * 20 < report.answered, "seed {seed}: {report:?}");
     }
@@ -111,7 +111,7 @@ fn a_leader_whose_disk_does_not_answer_keeps_its_lease_at_the_next() {
 #[test]
 fn a_voter_that_is_lost_is_replaced_and_one_that_is_away_for_a_moment_is_not() {
     show();
-    for seed in 0..8 {
+    for seed in seeds::cases(0..8) {
         convention::voters_lost(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -119,7 +119,7 @@ fn a_voter_that_is_lost_is_replaced_and_one_that_is_away_for_a_moment_is_not() {
 #[test]
 fn a_voter_whose_disk_stays_full_is_replaced() {
     show();
-    for seed in 0..4 {
+    for seed in seeds::cases(0..4) {
         let report = convention::voter_full(seed).unwrap_or_else(|found| panic!("{found}"));
         assert_eq!(report.boots_over, 0, "seed {seed}");
     }
@@ -128,7 +128,7 @@ fn a_voter_whose_disk_stays_full_is_replaced() {
 #[test]
 fn a_host_that_has_lost_its_disk_comes_back_as_a_new_one() {
     show();
-    for seed in 0..8 {
+    for seed in seeds::cases(0..8) {
         convention::disks_lost(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -136,7 +136,7 @@ fn a_host_that_has_lost_its_disk_comes_back_as_a_new_one() {
 #[test]
 fn a_former_leader_sends_nobody_away_who_was_let_in_since() {
     show();
-    for seed in 0..8 {
+    for seed in seeds::cases(0..8) {
         convention::let_in_past_a_former_leader(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -144,7 +144,7 @@ fn a_former_leader_sends_nobody_away_who_was_let_in_since() {
 #[test]
 fn a_child_that_ends_while_its_parents_host_does_not_hear_of_it_is_told_of_later() {
     show();
-    for seed in 0..12 {
+    for seed in seeds::cases(0..12) {
         convention::ends_unheard(seed, seed % 2 == 1).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -152,7 +152,7 @@ fn a_child_that_ends_while_its_parents_host_does_not_hear_of_it_is_told_of_later
 #[test]
 fn a_start_that_is_over_gets_no_link_again() {
     show();
-    for seed in 0..8 {
+    for seed in seeds::cases(0..8) {
         convention::wakes_too_late(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -160,7 +160,7 @@ fn a_start_that_is_over_gets_no_link_again() {
 #[test]
 fn links_to_a_start_that_is_over_are_given_up_at_once() {
     show();
-    for seed in 0..8 {
+    for seed in seeds::cases(0..8) {
         convention::starts_again_at_once(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -168,7 +168,7 @@ fn links_to_a_start_that_is_over_are_given_up_at_once() {
 #[test]
 fn every_guarantee_holds_where_hosts_stand_by() {
     show();
-    for (seed, hosts) in (0..12).zip([4, 6, 7].into_iter().cycle()) {
+    for (seed, hosts) in seeds::cases((0..12).zip([4, 6, 7].into_iter().cycle())) {
         convention::run_of(seed, hosts).unwrap_or_else(|found| panic!("{found}"));
     }
 }
@@ -214,5 +214,6 @@ fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
 #[test]
 fn a_fence_that_passes_answers_is_found() {
     let (seed, found) = seeds::first_to_find(planted::Fault::FenceBeforeSave, convention::deployments);
+    println!("FenceBeforeSave: found by seed {seed}: {}", found.what);
     assert!(found.what.contains("was lost with its process"), "{seed}: {}", found.what);
 }

@@ -37,7 +37,7 @@ fn every_message_has_one_end() {
 
 #[test]
 fn a_run_is_repeated_from_its_seed() {
-    for seed in 0..12 {
+    for seed in seeds::cases(0..12) {
         assert_eq!(links::run(seed).unwrap(), links::run(seed).unwrap());
     }
 }

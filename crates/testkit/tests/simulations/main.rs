@@ -1,0 +1,11 @@
+//! All simulations and planted faults. They need an optimized build, so `cargo test` runs them only when they are named:
+//!
+//! ```text
+//! cargo test --profile optimized --test simulations
+//! ```
+
+mod convention;
+mod crowd;
+mod directory;
+mod links;
+mod states;
