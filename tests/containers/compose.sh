@@ -1,8 +1,12 @@
 #!/usr/bin/env bash
-# The compose file with three seeds, from the prebuilt image: the survey replayed and compared, a container killed,
-# compared again from the survivors, everything removed.
+# Runs the compose file with three seeds, from a prebuilt image.
+#
+#   tests/containers/compose.sh short    replays the survey, adds a host, kills a container and compares the tallies
+#   tests/containers/compose.sh full     also restarts the whole cluster, replaces each seed and deploys two versions
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+form=${1:-full}
+[[ $form == short || $form == full ]] || { echo "Usage: $0 [short|full]" >&2; exit 2; }
 project=odeon-check-$$
 work=$(mktemp -d)
 export ODEON_IMAGE=odeon-check:$$ ODEON_WORKER=/worker POLL_PORT=0
@@ -25,7 +29,7 @@ wait_for() { # what, seconds, command…
   shift 2
   until "$@" >/dev/null 2>&1; do
     if [ $SECONDS -ge $deadline ]; then
-      echo "waited in vain for $what"
+      echo "timed out waiting for $what"
       return 1
     fi
     sleep 0.3
@@ -33,13 +37,13 @@ wait_for() { # what, seconds, command…
 }
 
 echo "static executables"
-# Of what `cargo test --workspace` builds only the last step is done again.
+# Only the two programs are compiled again, with the wrapper that links them statically.
 touch crates/cli/src/main.rs crates/examples/poll/src/main.rs
-RUSTC_WRAPPER=$PWD/tests/containers/static.sh cargo build --workspace --quiet --bins --test namespaces
+RUSTC_WRAPPER=$PWD/tests/containers/static.sh cargo build --profile optimized --quiet --bin odeon --bin poll
 mkdir "$work/empty"
-cp target/debug/odeon target/debug/poll "$work"
+cp target/optimized/odeon target/optimized/poll "$work"
 cp /etc/ssl/certs/ca-certificates.crt "$work" 2>/dev/null || touch "$work/ca-certificates.crt"
-# The next build makes ordinary ones of them again: `faketime` has no hold on these.
+# The next build must link them dynamically again, because `faketime` has no effect on a static program.
 touch crates/cli/src/main.rs crates/examples/poll/src/main.rs
 for program in odeon poll; do
   if ldd "$work/$program" 2>/dev/null | grep -q '=>'; then echo "$program is not static"; exit 1; fi
@@ -73,6 +77,11 @@ docker kill "$(container seed3)" >/dev/null
 agrees() { timeout 20 "$work/poll" verify "$file" --polls 504 --url "$(url seed1)" --url "$(url seed2)"; }
 wait_for "every tally to be right from both survivors" 60 agrees
 compose exec -T seed1 /odeon hosts
+
+if [ "$form" = short ]; then
+  echo "containers: all tallies are correct after a kill"
+  exit
+fi
 
 echo "down and up"
 convention() { compose exec -T seed1 /odeon --json status | sed -n 's/.*"convention": *"\([^"]*\)".*/\1/p'; }

@@ -8,13 +8,12 @@ form=short
 case ${1:-} in short | full) form=$1; shift ;; esac
 
 if [ $form = short ]; then
-  # What `cargo test --workspace` builds, too.
-  built=$(cargo build --workspace --quiet --bins --test namespaces --message-format=json)
+  built=$(cargo build --profile optimized --quiet --bins --test namespaces --message-format=json)
 else
-  # The full form measures.
-  cargo build --release --quiet
-  # With the program's package, whose features its dependencies keep: they would be built once more.
-  built=$(cargo test --release --quiet -p odeon-cli -p odeon-tests --test namespaces --no-run --message-format=json)
+  # The full form measures, so it uses the programs with the features that ship.
+  cargo build --release --quiet -p odeon-cli
+  export ODEON_BUILT=$PWD/target/release
+  built=$(cargo test --quiet --test namespaces --no-run --message-format=json)
 fi
 program=$(sed -n 's/.*"executable":"\([^"]*namespaces-[^"]*\)".*/\1/p' <<<"$built")
 
