@@ -187,8 +187,9 @@ async fn who_overwrites_the_memory_that_it_shares_ends_its_own_link() {
     assert!(is_taken);
     rogue.is_answered(world.place).await;
     let [file] = descriptors;
-    File::from(file).write_all_at(&[0x55; 4096], 0).unwrap();
-    // The agent finds it when it has something to write.
+    // These are the positions of the ring that the agent writes, so it finds the damage when it forwards the ask. Damage to the
+    // other ring could be found earlier, by an agent that is still polling, and the ask would then find no actor.
+    File::from(file).write_all_at(&[0x55; 256], 256).unwrap();
     world.client.send(&world.client.direct(Kind::Ask, rogue.me, 9));
     let back = timeout(DEADLINE, world.client.back(9)).await.expect("an answer in time");
     assert_eq!(back.reason().map(|(reason, _)| reason), Some(Reason::WorkerLost), "{back:?}");
