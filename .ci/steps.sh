@@ -3,30 +3,46 @@
 
 # A step returns this exit code if the machine cannot run it.
 readonly SKIPPED=77
+script=.ci/$(basename "$0")
 results=$(mktemp)
 background=""
 
 finish() {
   local code=$?
-  [ -z "$background" ] || kill -- "-$background" 2>/dev/null || true
+  # A background job that is killed just after it was forked still has this trap.
+  [ "$BASHPID" = $$ ] || exit $code
+  if [ -n "$background" ]; then
+    kill -- "-$background" 2>/dev/null || true
+    # A background step may have failed too. Its output is only in the log.
+    if [ -e "$results.failed" ]; then cat "$results.log"; fi
+  fi
   if [ -s "$results" ]; then
     printf '\n'
     cat "$results"
     printf '%-16s %5d s\n' total "$SECONDS"
   fi
-  rm -f "$results" "$results.log"
+  rm -f "$results" "$results.log" "$results.failed"
   exit $code
 }
 trap finish EXIT
+trap 'echo "INTERRUPTED before all steps had run" >>"$results"; exit 130' INT TERM
+
+usage() {
+  printf 'Usage: %s [STEP...]\nSteps: %s\ndocs/testing.md describes each step.\n' "$script" "${STEPS[*]}"
+}
 
 # Exits with a usage message unless every argument is in the array STEPS.
 check_step_names() {
   local name
   for name in "$@"; do
     [[ " ${STEPS[*]} " == *" $name "* && $name != *" "* ]] && continue
-    [[ $name == -h || $name == --help ]] || echo "There is no step named '$name'." >&2
-    printf 'Usage: %s [STEP...]\nSteps: %s\ndocs/testing.md describes each step.\n' "$0" "${STEPS[*]}" >&2
-    if [[ $name == -h || $name == --help ]]; then exit 0; else exit 2; fi
+    if [[ $name == -h || $name == --help ]]; then
+      usage
+      exit 0
+    fi
+    echo "There is no step named '$name'." >&2
+    usage >&2
+    exit 2
   done
 }
 
@@ -34,6 +50,8 @@ check_step_names() {
 run_steps() {
   local name started code note
   for name in "$@"; do
+    # A background step has failed, and `finish` prints its output.
+    [ ! -e "$results.failed" ] || exit 1
     printf '\n=== %s\n' "$name"
     started=$SECONDS
     # `step || code=$?` would disable `set -e` inside the step.
@@ -47,7 +65,7 @@ run_steps() {
     case $code in
       0) note="" ;;
       "$SKIPPED") note="  SKIPPED" ;;
-      *) note="  FAILED. Repeat it with: $0 $name" ;;
+      *) note="  FAILED. Repeat it with: $script $name" ;;
     esac
     printf '%-16s %5d s%s\n' "$name" $((SECONDS - started)) "$note" >>"$results"
     [[ $note != *FAILED* ]] || exit 1
@@ -60,6 +78,7 @@ start_background_steps() {
   set -m
   (
     renice -n 19 "$BASHPID" >/dev/null
+    trap '[ $? = 0 ] || touch "$results.failed"' EXIT
     run_steps "$@"
   ) >"$results.log" 2>&1 </dev/null &
   background=$!

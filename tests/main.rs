@@ -1,7 +1,7 @@
 //! Black-box scenarios that are too slow for `smoke.rs` or need an optimized build:
 //!
 //! ```text
-//! cargo build --profile optimized
+//! cargo build --profile optimized --bins
 //! cargo test --profile optimized --test scenarios
 //! ```
 

@@ -155,7 +155,7 @@ fn getting_started_with_dev() {
     let (home, mut page) = (home(), Page::open("docs/getting-started.md"));
     // The demo has a step of its own in `.ci/run`; the build is that of these tests.
     page.take("cargo run -- demo");
-    page.take("cargo build");
+    page.take("cargo build --bins");
     let mut machine = Machine::new("127.0.0.1", home.path());
     machine.spelling[0].0 = "target/debug".to_owned();
     let said = machine.runs(&page.take("target/debug/odeon dev"), &[]);

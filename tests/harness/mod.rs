@@ -31,7 +31,7 @@ pub(crate) fn executable(name: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test has a path");
     let beside = own.parent().and_then(Path::parent).expect("target/PROFILE/deps");
     let path = std::env::var_os("ODEON_BUILT").map_or_else(|| beside.to_owned(), PathBuf::from).join(name);
-    assert!(path.exists(), "{} is missing. Run `cargo build` first, with the profile of this test", path.display());
+    assert!(path.exists(), "{} is missing. Run `cargo build --bins` with the profile of this test", path.display());
     path
 }
 

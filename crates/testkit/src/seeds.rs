@@ -74,6 +74,7 @@ const fn recorded_seed(fault: Fault) -> u64 {
         Fault::AnswerBeforeSave => 82,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
+        Fault::FenceBeforeSave => 31,
         Fault::NoFence => 6,
         Fault::ResendToNewerBoot => 164,
         _ => 0,
