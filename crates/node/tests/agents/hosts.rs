@@ -293,5 +293,6 @@ async fn names_leave_a_host_that_forwards_nothing() {
     assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
     drop(goes_on);
     client.send(&client.named(Kind::Ask, &name, false, 7));
-    assert_eq!(client.back(7).await.header.kind, Kind::Reply);
+    let answer = client.back(7).await;
+    assert_eq!(answer.header.kind, Kind::Reply, "{:?}", answer.reason());
 }
