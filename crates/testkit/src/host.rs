@@ -132,7 +132,11 @@ impl DirectoryHost {
     }
 
     pub(crate) fn send(&mut self, to: NodeId, message: DirectoryMessage) {
-        self.out.push(Letter { from: self.node, to, message });
+        self.out.push(Letter { from: self.node, boot: self.boot, to, requester: None, message });
+    }
+
+    pub(crate) fn reply(&mut self, to: NodeId, requester: Boot, message: DirectoryMessage) {
+        self.out.push(Letter { from: self.node, boot: self.boot, to, requester: Some(requester), message });
     }
 
     pub(crate) fn propose(&mut self, command: Command, now: Time) {
@@ -263,7 +267,7 @@ impl DirectoryHost {
             }
             DirectoryMessage::Digest(digest) => {
                 let delta = self.facts.answer(&digest);
-                self.send(letter.from, DirectoryMessage::Facts(delta));
+                self.reply(letter.from, letter.boot, DirectoryMessage::Facts(delta));
             }
             DirectoryMessage::Facts(delta) => {
                 self.facts.take(delta);

@@ -6,7 +6,7 @@ use odeon_cluster::{
     directory::{Answer, Command, Delta},
 };
 use odeon_protocol::{
-    NodeId,
+    Boot, NodeId,
     peer::{Renewal, Renewed},
 };
 use std::sync::Arc;
@@ -30,6 +30,10 @@ pub(crate) enum DirectoryMessage {
 #[derive(Clone, Debug)]
 pub(crate) struct Letter {
     pub(crate) from: NodeId,
+    /// The sender's incarnation.
+    pub(crate) boot: Boot,
     pub(crate) to: NodeId,
+    /// For a reply, the incarnation that sent the request. No later one receives it, because a restart closes connections.
+    pub(crate) requester: Option<Boot>,
     pub(crate) message: DirectoryMessage,
 }

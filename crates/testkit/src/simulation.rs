@@ -263,7 +263,11 @@ impl Simulation {
             let Some(host) = self.hosts.get_mut(&node) else { continue };
             let Some(lead) = host.lead.as_mut().filter(|lead| lead.term == term) else { continue };
             for renewal in lead.leases.end_round(confirmed) {
-                host.send(renewal.node, DirectoryMessage::Renewed(Renewed::Held { number: renewal.number }));
+                host.reply(
+                    renewal.node,
+                    renewal.boot,
+                    DirectoryMessage::Renewed(Renewed::Held { number: renewal.number }),
+                );
             }
         }
     }
@@ -343,8 +347,11 @@ impl Simulation {
     fn receive(&mut self, letter: Letter) {
         let now = self.now;
         let rest_for = Duration::from_millis(self.random.below(390));
-        let (from, to) = (letter.from, letter.to);
+        let (from, boot, to) = (letter.from, letter.boot, letter.to);
         let Some(host) = self.hosts.get_mut(&to) else { return };
+        if letter.requester.is_some_and(|requester| requester != host.boot) {
+            return;
+        }
         let clock = host.clock(now);
         let reply = match (&letter.message, &mut host.lead) {
             (DirectoryMessage::Propose { .. } | DirectoryMessage::Renew(_) | DirectoryMessage::Follow { .. }, None) => {
@@ -367,7 +374,7 @@ impl Simulation {
             _ => return host.receive(letter, now, rest_for),
         };
         if let (Some(reply), Some(host)) = (reply, self.hosts.get_mut(&to)) {
-            host.send(from, reply);
+            host.reply(from, boot, reply);
         }
     }
 
