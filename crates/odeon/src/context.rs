@@ -3,8 +3,8 @@
 use crate::{
     actor::{Actor, Deferred, Forwarded, Handler},
     core::{
-        AnyCell, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, cell, clock, current, scratch::panic_text,
-        timers, wire,
+        AnyCell, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, cell, clock, current, saves::SavePoint,
+        scratch::panic_text, timers, wire,
     },
     error::{Error, Result},
     message::Message,
@@ -263,10 +263,14 @@ impl<A: Actor> Context<A> {
     /// # Errors
     /// The actor's type is not durable, it has no global name, or the state is not kept.
     pub fn save(&self, actor: &A) -> impl Future<Output = Result> + Send + use<A> {
+        self.save_at(actor, SavePoint::MidHandler)
+    }
+
+    pub(crate) fn save_at(&self, actor: &A, point: SavePoint) -> impl Future<Output = Result> + Send + use<A> {
         let head = self.cell.head();
         let (waiter, saved) = oneshot::channel();
         match &head.saves {
-            Some(saves) => saves.save(&self.cell.shared_any(), self.cell.write(actor), false, Some(waiter)),
+            Some(saves) => saves.save(&self.cell.shared_any(), self.cell.write(actor), point, Some(waiter)),
             None if head.kind.durable().is_none() => {
                 let text = format!("{}: its type is not durable, so there is no place for its state", head.label());
                 drop(waiter.send(Err(Error::other(text))));

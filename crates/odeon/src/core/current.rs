@@ -182,7 +182,7 @@ pub(crate) fn saves_first() -> bool {
 /// Gives such an answer once that is so.
 pub(crate) fn owe(answer: LateAnswer) {
     match head().and_then(|head| head.saves.as_ref()) {
-        Some(saves) => saves.owe(Some(answer), MessageOrigin::NOBODY),
+        Some(saves) => saves.owe(answer),
         None => answer(None),
     }
 }

@@ -6,7 +6,8 @@ use crate::{
     context::Context,
     core::{
         reply::ReplyHandle,
-        saves, scheduler,
+        saves::{self, SavePoint},
+        scheduler,
         scratch::{PollStep, Scratch, StepEnd},
         types::ActorType,
         wire::caught,
@@ -161,7 +162,7 @@ impl<A: Actor> Cell<A> {
             head.await_new_tasks().await;
         }
         while head.saves.is_some() && !planted::is(Fault::NoLastSave) {
-            let Err(error) = ctx.save(actor).await else { break };
+            let Err(error) = ctx.save_at(actor, SavePoint::AfterHandler).await else { break };
             // A move has a time limit of its own, after which the agent ends the actor.
             if !departs || !matches!(error.reason(), Reason::NoQuorum | Reason::Full) {
                 tracing::error!(actor = %head.label(), %error, "the last changes of an actor are lost");

@@ -148,7 +148,7 @@ pub(crate) struct Head {
     pub(crate) recorded: bool,
     pub(crate) extra: SpinLock<Option<Box<Extra>>>,
     /// Of a durable actor with a global name.
-    pub(crate) saves: Option<Box<ActorSaves>>,
+    pub(crate) saves: Option<Arc<ActorSaves>>,
     pub(crate) handled: AtomicU64,
     pub(crate) signals: AtomicU8,
     pub(crate) body: UnsafeCell<CellBody>,
@@ -166,7 +166,7 @@ impl Head {
         let extra = birth.extra;
         let durable = kind.durable().filter(|_| birth.identity.is_some());
         Self {
-            saves: durable.map(|policy| Box::new(ActorSaves::new(policy))),
+            saves: durable.map(|policy| Arc::new(ActorSaves::new(policy, &system))),
             inbox: SpinLock::new(Mailbox {
                 queue: Entries::default(),
                 state: CellState::Idle,
@@ -246,11 +246,6 @@ impl Head {
         inbox.closed = true;
         let waiters = inbox.waiters.take().map(|mut waiters| waiters.take(usize::MAX)).unwrap_or_default();
         (std::mem::take(&mut inbox.queue), waiters)
-    }
-
-    /// Whether the actor has ended.
-    pub(crate) fn is_over(&self) -> bool {
-        self.inbox.lock().state == CellState::Dead
     }
 
     pub(crate) fn killed(&self) -> bool {

@@ -72,6 +72,9 @@ impl RunningCell<'_> {
         let head = self.head;
         self.shut(|| Error::ActorStopped { text: head.label(), may_have_run: false });
         self.body().phase = CellPhase::Stopping;
+        if let Some(saves) = &head.saves {
+            saves.may_change();
+        }
         // SAFETY: C-1; nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };
         self.after(step)

@@ -445,7 +445,9 @@ impl RunningCell<'_> {
     fn release_message(&self) {
         let origin = mem::take(&mut self.current().origin);
         match &self.head.saves {
-            Some(saves) if saves.policy.always && matches!(origin, MessageOrigin::Remote(_)) => saves.owe(None, origin),
+            Some(saves) if saves.policy.always && matches!(origin, MessageOrigin::Remote(_)) => {
+                saves.owe(Box::new(move |_| drop(origin)));
+            }
             _ => drop(origin),
         }
         drop(mem::take(&mut self.current().reply));
@@ -460,9 +462,9 @@ impl RunningCell<'_> {
 
     #[cold]
     fn save(&self, saves: &ActorSaves) {
-        if saves.is_due(self.task) {
+        if saves.has_changed() {
             // SAFETY: C-1; nothing is parked.
-            saves.save_all(self.task, || unsafe { self.task.state() });
+            saves.save_if_due(self.task, || unsafe { self.task.state() });
         }
     }
 
@@ -472,9 +474,9 @@ impl RunningCell<'_> {
         let looks = self.body().looks;
         self.body().looks &= WAITS_FOR_SAVES | DEPARTS;
         let saves = self.head.saves.as_ref()?;
-        if looks & SAVE_DUE != 0 && saves.is_due_after_signal(self.task) {
+        if looks & SAVE_DUE != 0 {
             // SAFETY: C-1; nothing is parked.
-            saves.save_all(self.task, || unsafe { self.task.state() });
+            saves.save_if_due(self.task, || unsafe { self.task.state() });
         }
         if looks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));

@@ -1,0 +1,42 @@
+//! Timers that concern one actor and do not keep it alive.
+
+use crate::core::{
+    cell::{self, AnyCell},
+    clock,
+    timers::Expire,
+};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+/// Sets bits of the actor's signals after a delay.
+pub(crate) fn wake_after(cell: &Arc<dyn AnyCell>, delay: Duration, signal: u8) {
+    call_after(cell, delay, move |cell| cell::signal(cell, signal));
+}
+
+/// Calls a function on the timer thread after a delay, unless the cell was dropped.
+pub(super) fn call_after<F>(cell: &Arc<dyn AnyCell>, delay: Duration, call: F)
+where
+    F: Fn(&Arc<dyn AnyCell>) + Send + Sync + 'static,
+{
+    let alarm = Arc::new(CellAlarm { cell: Arc::downgrade(cell), call });
+    cell.head().system.timers.arm(clock::fine().saturating_add(clock::nanos(delay)), alarm);
+}
+
+struct CellAlarm<F> {
+    cell: Weak<dyn AnyCell>,
+    call: F,
+}
+
+impl<F: Fn(&Arc<dyn AnyCell>) + Send + Sync> Expire for CellAlarm<F> {
+    fn expire(self: Arc<Self>) {
+        if let Some(cell) = self.cell.upgrade() {
+            (self.call)(&cell);
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.cell.strong_count() == 0
+    }
+}

@@ -1,0 +1,360 @@
+//! Saves the state of a durable actor, and holds its replies until the commit.
+//!
+//! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out.
+//!
+//! - **SV-1.** A state is serialized between two messages, or by a handler that calls `ctx.save`. Every change leads to a save.
+//! - **SV-2.** The saves of one instance are numbered in the order of their serialization, and each includes the changes of the
+//!   earlier ones. An automatic save begins only after the store has responded to the previous save.
+//! - **SV-3.** Under `durable = "always"`, a reply or a settlement report leaves only after the changes that preceded it are
+//!   committed. If they can no longer be committed, the reply fails with `may_have_run`.
+//! - **SV-4.** A fence completes only after all replies that wait for a save. Otherwise its sender would report those messages as
+//!   lost.
+
+mod alarm;
+mod machine;
+mod owed;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use alarm::wake_after;
+pub(crate) use machine::RETRY;
+pub(crate) use store::{SaveReceipt, SaveWaiter};
+
+use super::{
+    cell::{self, AnyCell, Head},
+    current,
+    envelope::Envelope,
+    scratch::panic_text,
+};
+use crate::{
+    error::{Error, Result},
+    state::{SavedField, StatePolicy},
+    system::SystemInner,
+};
+use machine::{Save, SaveMachine, Step, Verdict, Version};
+use odeon_protocol::{
+    Reason,
+    limits::STATES_SAVING_BYTES,
+    planted::{self, Fault},
+};
+use owed::OwedQueue;
+use parking_lot::{Mutex, MutexGuard};
+use std::{
+    mem,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use store::Snapshot;
+
+/// Bit of [`Head::signals`]: a save may be due.
+pub(crate) const SAVE_DUE: u8 = 4;
+/// Bit of [`Head::signals`]: the actor may be idle.
+pub(crate) const IDLE_DUE: u8 = 8;
+/// Bit of [`CellBody::looks`](super::cell::CellBody::looks): the actor may have to wait for its saves before each message.
+pub(crate) const WAITS_FOR_SAVES: u8 = 16;
+
+/// The actor takes no more messages while this many replies and reports wait for a save.
+const OWED_MAX: usize = 4096;
+
+/// Sends a reply, or the given error in its place.
+pub(crate) type LateAnswer = Box<dyn FnOnce(Option<Error>) + Send>;
+
+/// The saves of one durable actor with a global name.
+pub(crate) struct ActorSaves {
+    pub(crate) policy: StatePolicy,
+    /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
+    changes: AtomicU64,
+    /// The value of `changes` when the runner last checked whether a save is due.
+    changes_checked: AtomicU64,
+    system: Weak<SystemInner>,
+    state: Mutex<SavesState>,
+}
+
+struct SavesState {
+    machine: SaveMachine,
+    owed: OwedQueue<LateAnswer, Envelope>,
+    /// The value of [`ActorSaves::changes`] that the machine knows of.
+    changes: u64,
+    /// The actor has stopped taking messages and must be woken when it may continue.
+    is_held: bool,
+    carried: Vec<SavedField>,
+    /// The number of handled messages at the last idle check.
+    handled: Option<u64>,
+}
+
+type Locked<'a> = MutexGuard<'a, SavesState>;
+
+/// Tells whether the running code can still change the actor after a save.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SavePoint {
+    /// A handler or hook has called `ctx.save` and continues.
+    MidHandler,
+    /// The actor is between two messages, or its `stopping` hook has returned.
+    AfterHandler,
+}
+
+impl SavesState {
+    const fn must_hold(&self) -> bool {
+        self.machine.is_refused() || self.owed.len() >= OWED_MAX
+    }
+
+    fn next_step(&mut self, head: &Head) -> Step {
+        match self.machine.next_step() {
+            // Too many saves at once would fill the agent's memory.
+            Step::Save if head.system.saving_bytes.load(Ordering::Relaxed) > STATES_SAVING_BYTES => {
+                self.machine.postpone()
+            }
+            step => step,
+        }
+    }
+
+    /// Applies an event to the machine, and updates the list of actors whose saves fail.
+    fn record<T>(&mut self, head: &Head, event: impl FnOnce(&mut SaveMachine) -> T) -> T {
+        let was_failing = self.machine.is_failing();
+        let output = event(&mut self.machine);
+        if was_failing && !self.machine.is_failing() {
+            head.system.unsaved.forget(head);
+        }
+        output
+    }
+}
+
+/// Saving.
+impl ActorSaves {
+    pub(crate) fn new(policy: StatePolicy, system: &Arc<SystemInner>) -> Self {
+        let state = SavesState {
+            machine: SaveMachine::new(policy),
+            owed: OwedQueue::new(),
+            changes: 0,
+            is_held: false,
+            carried: Vec::new(),
+            handled: None,
+        };
+        Self {
+            policy,
+            changes: AtomicU64::new(0),
+            changes_checked: AtomicU64::new(0),
+            system: Arc::downgrade(system),
+            state: Mutex::new(state),
+        }
+    }
+
+    fn lock(&self) -> Locked<'_> {
+        let mut state = self.state.lock();
+        let changes = self.changes.load(Ordering::Relaxed);
+        if mem::replace(&mut state.changes, changes) != changes {
+            state.machine.change();
+        }
+        state
+    }
+
+    /// Records the state that the actor starts from, and its fields that the actor's type does not know.
+    pub(crate) fn loaded(&self, state: &[u8], carried: Vec<SavedField>) {
+        let mut saves = self.lock();
+        saves.machine.loaded(store::hash_of(state));
+        saves.carried = carried;
+    }
+
+    /// Returns the fields that the actor's type does not know. They are saved with the others.
+    pub(crate) fn carried(&self) -> Vec<SavedField> {
+        self.lock().carried.clone()
+    }
+
+    /// Records that a handler or hook begins that may change the actor. Only the actor's runner calls this.
+    #[inline]
+    pub(crate) fn may_change(&self) {
+        self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
+
+    /// Returns whether the actor may have changed since the last [`Self::save_if_due`].
+    #[inline]
+    pub(crate) fn has_changed(&self) -> bool {
+        self.changes.load(Ordering::Relaxed) != self.changes_checked.load(Ordering::Relaxed)
+    }
+
+    /// Saves the actor or sets its timer, as needed. The runner calls this between two messages.
+    pub(crate) fn save_if_due(&self, cell: &Arc<dyn AnyCell>, write: impl FnOnce() -> Result<Vec<u8>>) {
+        let mut state = self.lock();
+        self.changes_checked.store(state.changes, Ordering::Relaxed);
+        let step = state.next_step(cell.head());
+        drop(state);
+        match step {
+            Step::Nothing => {}
+            Step::SetTimer(delay) => set_timer(cell, delay),
+            Step::Save => self.save(cell, write(), SavePoint::AfterHandler, None),
+        }
+    }
+
+    /// Saves a state that was serialized just now. `waiter` receives the result.
+    pub(crate) fn save(
+        &self,
+        cell: &Arc<dyn AnyCell>,
+        written: Result<Vec<u8>>,
+        point: SavePoint,
+        waiter: Option<SaveWaiter>,
+    ) {
+        let snapshot = Snapshot::new(cell.head(), written);
+        let state = self.lock();
+        let version = state.machine.version();
+        if point == SavePoint::MidHandler {
+            self.may_change();
+        }
+        self.begin(state, cell, (version, snapshot), waiter);
+    }
+
+    fn begin(
+        &self,
+        mut state: Locked<'_>,
+        cell: &Arc<dyn AnyCell>,
+        (version, snapshot): (Version, Snapshot),
+        waiter: Option<SaveWaiter>,
+    ) {
+        let head = cell.head();
+        let result = match snapshot.bytes {
+            Ok(bytes) => match state.record(head, |machine| machine.begin(version, snapshot.hash)) {
+                Some(save) => {
+                    drop(state);
+                    return store::send(cell, save, bytes, waiter);
+                }
+                None => Ok(()),
+            },
+            Err(error) => {
+                state.machine.cannot_save(version, error.clone());
+                head.system.unsaved.note(head, snapshot.size, &error);
+                Err(error)
+            }
+        };
+        self.release(state);
+        store::notify(waiter, result);
+    }
+
+    /// Takes the store's response to a save of `size` bytes. `cell` is `None` if the actor has been dropped.
+    fn answered(&self, cell: Option<&Arc<dyn AnyCell>>, save: Save, size: usize, result: &Result) {
+        let event = |machine: &mut SaveMachine| machine.answered(save, result.as_ref().copied());
+        let mut state = self.lock();
+        let Some(cell) = cell else {
+            event(&mut state.machine);
+            return self.release(state);
+        };
+        let head = cell.head();
+        state.record(head, event);
+        if let (Err(error), true) = (result, state.machine.is_failing()) {
+            head.system.unsaved.note(head, size, error);
+        }
+        self.release(state);
+        if result.as_ref().is_err_and(|error| error.reason() == Reason::Fenced) {
+            // Another instance holds the name.
+            return cell::end(cell, true);
+        }
+        self.resume(cell);
+    }
+
+    /// Takes the next step after a timer or a response of the store. Any thread may call this.
+    fn resume(&self, cell: &Arc<dyn AnyCell>) {
+        let mut state = self.lock();
+        let step = state.next_step(cell.head());
+        let may_continue = !state.must_hold() && mem::take(&mut state.is_held);
+        drop(state);
+        if let Step::SetTimer(delay) = step {
+            set_timer(cell, delay);
+        }
+        if may_continue || step == Step::Save {
+            cell::signal(cell, SAVE_DUE);
+        }
+    }
+
+    /// Records that the actor has ended. Replies fail unless a save that is committed or in flight covers them.
+    pub(crate) fn end(&self, head: &Head) {
+        let text = format!("{} ended before its state was saved", head.label());
+        let mut state = self.lock();
+        state.record(head, |machine| machine.end(Error::ActorStopped { text, may_have_run: true }));
+        self.release(state);
+    }
+
+    /// Returns whether the last attempt to save the actor failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.lock().machine.is_failing()
+    }
+
+    /// Returns whether everything is committed and no message was handled since the previous call.
+    pub(crate) fn is_idle(&self, handled: u64) -> bool {
+        let mut state = self.lock();
+        state.handled.replace(handled) == Some(handled) && state.machine.is_clean()
+    }
+
+    /// Schedules the next idle check, if the type sets `idle`. Two checks in a row must find the actor idle.
+    pub(crate) fn look_for_idleness(&self, cell: &Arc<dyn AnyCell>) {
+        if let Some(idle) = self.policy.idle {
+            wake_after(cell, idle / 2, IDLE_DUE);
+        }
+    }
+}
+
+/// Holding replies.
+impl ActorSaves {
+    /// Returns whether the actor must take no messages for now. If so, it is woken when it may continue.
+    pub(crate) fn holds_messages(&self) -> bool {
+        self.policy.always && {
+            let mut state = self.lock();
+            state.is_held = state.must_hold();
+            state.is_held
+        }
+    }
+
+    /// Calls `answer` once all changes so far are committed, or with an error once they cannot be.
+    pub(crate) fn owe(&self, answer: LateAnswer) {
+        let mut state = self.lock();
+        let needs = state.machine.version();
+        let error = match state.machine.verdict(needs) {
+            Verdict::Wait if !planted::is(Fault::AnswerBeforeSave) => return state.owed.push(needs, answer),
+            Verdict::Wait | Verdict::Send => None,
+            Verdict::Fail(error) => Some(error),
+        };
+        drop(state);
+        answer(error);
+    }
+
+    /// Completes a fence, by dropping it, once the replies before it have left (SV-4).
+    #[cold]
+    pub(crate) fn end_fence(&self, fence: Envelope) {
+        if !planted::is(Fault::FenceBeforeSave) {
+            let complete = self.lock().owed.push_fence(fence);
+            drop(complete);
+        }
+    }
+
+    /// Unlocks, and sends the replies that no longer wait.
+    fn release(&self, mut state: Locked<'_>) {
+        let SavesState { machine, owed, .. } = &mut *state;
+        let batch = owed.take_batch(machine);
+        drop(state);
+        if batch.is_empty() {
+            return;
+        }
+        // Actor references in a reply are bound to the current system when they are deserialized.
+        let system = self.system.upgrade();
+        let _here = system.as_ref().map(current::enter_system);
+        for (answer, error) in batch {
+            // Serializing a reply runs user code, and this thread may serve the whole process.
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| answer(error))) {
+                tracing::error!(panic = panic_text(&*panic), "sending a reply panicked");
+            }
+        }
+        let fences = self.lock().owed.batch_sent();
+        drop(fences);
+    }
+}
+
+fn set_timer(cell: &Arc<dyn AnyCell>, delay: Duration) {
+    alarm::call_after(cell, delay, |cell| {
+        if let Some(saves) = &cell.head().saves {
+            saves.lock().machine.timer_expired();
+            saves.resume(cell);
+        }
+    });
+}
