@@ -30,6 +30,10 @@ use tokio::{io::unix::AsyncFd, sync::oneshot};
 /// Where a worker finds its agent's socket, as `ODEON_WORKER_FD` tells it.
 const SOCKET_FD: i32 = 3;
 
+/// The variables that hold the agent's Postgres credentials or point to them. Workers do not inherit them.
+const POSTGRES_CREDENTIALS: [&str; 6] =
+    ["PGPASSWORD", "PGPASSFILE", "PGSERVICE", "PGSERVICEFILE", "PGSSLCERT", "PGSSLKEY"];
+
 /// A process that was started.
 #[derive(Debug)]
 pub(super) struct SpawnedProcess {
@@ -95,6 +99,10 @@ fn spawn(launch: &WorkerLaunch, data: &Path) -> io::Result<SpawnedProcess> {
     let (output, writer) = io::pipe()?;
     let parent = getpid();
     let mut command = Command::new(&launch.command.path);
+    // This comes first, so that a deployment can set credentials of its own.
+    for variable in POSTGRES_CREDENTIALS {
+        command.env_remove(variable);
+    }
     if let Some(version) = &launch.version {
         command.arg0(&launch.name).envs(&version.settings.env);
     }
