@@ -141,6 +141,13 @@ fn users_compile_no_test_support_and_no_sqlite() {
 }
 
 #[test]
+fn the_agent_enables_tls_1_2_for_postgres_itself() {
+    let tree = features_of("odeon-node");
+    let rustls = tree.lines().find(|line| line.starts_with("rustls ")).unwrap();
+    assert!(rustls.contains("tls12"), "enable `tls12` in crates/node/Cargo.toml: {rustls}");
+}
+
+#[test]
 fn the_demo_and_the_tests_share_their_build() {
     let resolve = |edges: &str, more: &[&str]| -> BTreeSet<String> {
         let arguments = ["tree", "--edges", edges, "--prefix", "none", "--format", "{p} {f}"];
