@@ -1,9 +1,16 @@
-//! States in Postgres: `.ci/run postgres` installs the server and runs these tests.
+//! States in Postgres. `.ci/run postgres` installs the server and runs these tests, except for those in `slow`, which
+//! `.ci/long postgres` runs.
 
+mod clients;
+mod connecting;
+mod pooler;
 pub(crate) mod server;
+mod slow;
+mod storing;
+mod tls;
 
 use crate::{
-    boards::{self, Game, score, worker},
+    boards::{score, worker},
     harness::{Agent, Convention, executable, wait_for},
 };
 use server::Postgres;
@@ -11,24 +18,6 @@ use server::Postgres;
 #[track_caller]
 fn doctor_says(agent: &Agent, text: &str) {
     wait_for(text, || agent.odeon(&["doctor"]).out.contains(text).then_some(()));
-}
-
-#[test]
-#[ignore = "needs Postgres"]
-fn states_outlive_a_host_and_a_server_that_fails_over() {
-    let primary = Postgres::new();
-    let second = primary.stand_by();
-    let url = format!("postgres://odeon:hush@{},{}/postgres", second.address, primary.address);
-    let args = ["--worker", &worker(1), "--state", &url];
-    let mut convention = boards::start(&args);
-    boards::survive(&mut convention, "kill on Postgres", |convention| boards::kill_fullest(convention, &args));
-    let game = Game::begin(&convention, "probe.board", 20, 200);
-    primary.crash();
-    second.run("pg_ctl", &["-D", "data", "promote"]);
-    boards::kill_fullest(&mut convention, &args);
-    assert_eq!(game.finish(&convention, "failover of Postgres")["lost"], 0);
-    assert!(!convention.agents[0].data.join("states.redb").exists() && !convention.agents[0].log().contains("hush"));
-    doctor_says(boards::host(&convention), "start the agent of h4 with --state");
 }
 
 #[test]
@@ -56,7 +45,7 @@ fn wrong_settings_and_another_conventions_database_are_refused_at_start() {
     server.run("openssl", &[&["req", "-x509", "-subj", "/CN=db", "-out", "data/server.crt"], &key[..]].concat());
     server.set("ssl = on");
     for (url, text) in [
-        (url.replace("hush", "wrong"), "mend user and password"),
+        (url.replace("hush", "wrong"), "Check the user and password"),
         (format!("{url}2"), "createdb"),
         (format!("{url}?sslmode=verify-full"), "certificate"),
         (format!("{url}?sslmode=require"), "odeon state adopt"),
@@ -91,8 +80,8 @@ fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables(
     let adopt = || assert_eq!(agent.odeon(&["state", "adopt", &server.url()]).code, 0);
     is_borne(&|| server.crash(), "1 actor of type probe.board.lazy not saved", &|| server.start());
     let read_only = |is: bool| server.set(&format!("default_transaction_read_only = {is}"));
-    is_borne(&|| read_only(true), "it is read-only", &|| read_only(false));
-    is_borne(&|| server.sql("UPDATE odeon_store SET mark = 0"), "it was set back", &adopt);
+    is_borne(&|| read_only(true), "the server is read-only", &|| read_only(false));
+    is_borne(&|| server.sql("UPDATE odeon_store SET mark = 0"), "was restored to an older point", &adopt);
     is_borne(&|| server.sql("DROP TABLE odeon_states"), "restore the tables", &adopt);
     // As after a load by a newer instance.
     score(agent, "probe.board/b", 0);

@@ -46,7 +46,7 @@ impl StateKeeper {
         url: Option<&PostgresUrl>,
     ) -> Result<Self, String> {
         let database = match url {
-            Some(url) => Some(Arc::new(PostgresStore::open(url.clone(), convention.clone()).await?)),
+            Some(url) => Some(PostgresStore::open(url.clone(), convention.clone(), metrics.clone()).await?),
             None => None,
         };
         let (asked, store) = (Arc::<Queue<ClientMessage>>::default(), StateStore::new(convention, metrics.clone()));

@@ -1,57 +1,141 @@
-//! What went wrong with Postgres, and what to do about it.
+//! Classifies Postgres errors, and adds advice for the operator.
 
-use std::{error::Error, iter};
-use tokio_postgres::error::SqlState;
+use std::{error::Error, fmt, io, iter, time::Duration};
+use tokio::time::timeout;
+use tokio_postgres::error::{DbError, SqlState};
 
-/// See the module's head.
+pub(super) type Outcome<T> = Result<T, PostgresFault>;
+
+const CHECK_SERVER: &str = "Check that Postgres is running, and read its log";
+const CHECK_PASSWORD: &str = "Check the user and password in the URL, PGPASSWORD or ~/.pgpass (which needs mode 0600)";
+const CHECK_TLS: &str = "Check sslmode, sslrootcert, sslcert and sslkey, or their PGSSL* variables";
+const CHECK_LOAD: &str = "Check whether the server is overloaded, waits for a synchronous standby, \
+    or has a session that locks odeon_states";
+const NAME_PRIMARY: &str = "Put the primary in the URL, or list all servers separated by commas";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    /// A later attempt may succeed.
+    Temporary,
+    /// The settings cannot work, so an agent does not start with them.
+    Settings,
+    /// Like `Settings`, but the connection may succeed with TLS turned on or off.
+    Encryption,
+    /// The server refused the data of one statement. The connection is still usable.
+    Data,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct PostgresFault {
-    pub(super) text: String,
-    /// Waiting does not help: an agent does not start with it.
-    pub(super) is_of_settings: bool,
+    pub(super) kind: FaultKind,
+    pub(super) cause: String,
+    pub(super) advice: &'static str,
 }
 
 impl PostgresFault {
-    pub(super) fn passing(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_of_settings: false }
+    pub(super) fn temporary(cause: impl Into<String>, advice: &'static str) -> Self {
+        Self { kind: FaultKind::Temporary, cause: cause.into(), advice }
     }
 
-    pub(super) fn of_settings(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_of_settings: true }
+    pub(super) fn settings(cause: impl Into<String>, advice: &'static str) -> Self {
+        Self { kind: FaultKind::Settings, cause: cause.into(), advice }
+    }
+
+    pub(super) fn tls(cause: impl Into<String>) -> Self {
+        Self { kind: FaultKind::Encryption, cause: cause.into(), advice: CHECK_TLS }
+    }
+
+    pub(super) fn read_only() -> Self {
+        Self::temporary("the server is read-only", NAME_PRIMARY)
+    }
+
+    pub(super) fn prevents_start(&self) -> bool {
+        matches!(self.kind, FaultKind::Settings | FaultKind::Encryption)
+    }
+
+    /// Combines the faults of several connection attempts, and keeps the advice of the most telling one.
+    pub(super) fn combine(faults: &[Self]) -> Self {
+        let mut causes: Vec<&str> = faults.iter().map(|fault| fault.cause.as_str()).collect();
+        causes.dedup();
+        // A standby in the list is expected to be read-only.
+        let main = faults.iter().min_by_key(|fault| (!fault.prevents_start(), fault.advice == NAME_PRIMARY));
+        match main {
+            Some(main) => Self { cause: causes.join("; "), ..*main },
+            None => Self::temporary("the host name has no address", "Check the name and DNS"),
+        }
     }
 }
 
-/// An error with all its causes.
-pub(super) fn words(error: &tokio_postgres::Error) -> String {
-    if let Some(said) = error.as_db_error() {
-        return said.message().to_owned();
+impl fmt::Display for PostgresFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {}", self.cause, self.advice)
     }
-    let causes = iter::successors(Some(error as &dyn Error), |error| (*error).source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Fails if `work` takes longer than `limit`.
+pub(super) async fn within<T>(limit: Duration, work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    timeout(limit, work).await.unwrap_or_else(|_| {
+        let advice = "Check whether the server is unreachable, is overloaded or waits for a synchronous standby";
+        Err(PostgresFault::temporary(format!("no reply within {limit:?}"), advice))
+    })
+}
+
+impl From<io::Error> for PostgresFault {
+    fn from(error: io::Error) -> Self {
+        Self::temporary(format!("cannot connect: {error}"), CHECK_SERVER)
+    }
+}
+
+impl From<&DbError> for PostgresFault {
+    fn from(error: &DbError) -> Self {
+        use FaultKind::{Data, Encryption, Settings, Temporary};
+        let (code, message) = (error.code(), error.message());
+        // PgBouncer reports every refusal with this one code.
+        let from_pooler = |text| *code == SqlState::PROTOCOL_VIOLATION && message.contains(text);
+        let (kind, advice) = if *code == SqlState::INVALID_PASSWORD || from_pooler("authentication failed") {
+            (Settings, CHECK_PASSWORD)
+        } else if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION || from_pooler("SSL required") {
+            (Encryption, "Check the user, sslmode and client certificate against the server's pg_hba.conf")
+        } else if *code == SqlState::INVALID_CATALOG_NAME || from_pooler("no such database") {
+            (Settings, "Create the database with `createdb`. Odeon creates the tables")
+        } else if from_pooler("unsupported startup parameter") {
+            (Settings, "Remove `options` from the URL and unset PGOPTIONS")
+        } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
+            (Settings, "Grant this user CREATE on the schema, and all privileges on odeon_store and odeon_states")
+        } else if *code == SqlState::UNDEFINED_TABLE {
+            (Temporary, "Either restore the tables, or run `odeon state adopt URL` to continue without their states")
+        } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION {
+            return Self::read_only();
+        } else if *code == SqlState::QUERY_CANCELED || *code == SqlState::LOCK_NOT_AVAILABLE {
+            (Temporary, CHECK_LOAD)
+        } else if ["22", "23", "54", "P0", "XX001"].iter().any(|class| code.code().starts_with(class)) {
+            // An invalid value, a violated constraint, an exceeded limit, an exception in a trigger, or a corrupt row.
+            (Data, "Check the server's log, and any constraints or triggers on odeon_states")
+        } else {
+            (Temporary, CHECK_SERVER)
+        };
+        Self { kind, cause: message.to_owned(), advice }
+    }
 }
 
 impl From<tokio_postgres::Error> for PostgresFault {
     fn from(error: tokio_postgres::Error) -> Self {
-        let (said, is) = (words(&error), |code| error.code() == Some(&code));
-        let (is_of_settings, advice) = if is(SqlState::INVALID_PASSWORD) || said.contains("password missing") {
-            (true, "mend user and password in --state, or set PGPASSWORD")
-        } else if is(SqlState::INVALID_AUTHORIZATION_SPECIFICATION) {
-            (true, "mend the user in --state, or let it in by the server's pg_hba.conf")
-        } else if is(SqlState::INVALID_CATALOG_NAME) {
-            (true, "create it with `createdb`; the tables are made by Odeon")
-        } else if is(SqlState::INSUFFICIENT_PRIVILEGE) {
-            (true, "grant this user CREATE on the schema, and all rights on odeon_store and odeon_states")
-        } else if said.contains("certificate") || said.contains("does not support TLS") {
-            (true, "see to sslmode and sslrootcert in --state")
-        } else if is(SqlState::UNDEFINED_TABLE) {
-            (false, "restore the tables; `odeon state adopt URL` goes on without what they held")
-        } else if is(SqlState::READ_ONLY_SQL_TRANSACTION) || said.contains("does not allow writes") {
-            (false, "it is read-only: name the primary in --state, or all servers with commas between them")
-        } else if is(SqlState::QUERY_CANCELED) {
-            (false, "it is too slow: is it overloaded, does somebody hold a lock on odeon_states?")
-        } else {
-            (false, "it is tried again: see that the server runs, and its log")
-        };
-        Self { text: format!("{said}: {advice}"), is_of_settings }
+        if let Some(reported) = error.as_db_error() {
+            return reported.into();
+        }
+        let causes = || iter::successors(Some(&error as &(dyn Error + 'static)), |error| (*error).source());
+        let tls = causes().find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
+        let text = causes().map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        // tokio-postgres does not expose the kind of its errors.
+        match tls {
+            Some(rustls::Error::General(why)) => Self::tls(why),
+            Some(_) => Self::tls(text),
+            None if text.contains("does not support TLS") => Self::tls(text),
+            None if text.contains("password missing") => Self::settings(text, CHECK_PASSWORD),
+            None if text.contains("channel binding") || text.contains("unsupported authentication") => {
+                Self::settings(text, "Check channel_binding, and the method in the server's pg_hba.conf")
+            }
+            None => Self::temporary(text, CHECK_SERVER),
+        }
     }
 }
