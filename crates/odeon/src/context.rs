@@ -224,13 +224,19 @@ impl<A: Actor> Context<A> {
     ///
     /// It never waits: whoever asked does already. A tell comes back, with [`Error::Full`], where tens of thousands wait;
     /// `to.tell(message).await` waits for room instead.
+    ///
+    /// Under `durable = "always"` the message also leaves at once, but the other actor's reply reaches the asker only after the
+    /// changes that this actor made before the call are committed.
     pub fn forward<B, M>(&mut self, to: &ActorRef<B>, message: M) -> Forwarded
     where
         B: Handler<M>,
         M: Message,
     {
         let head = self.cell.head();
-        let handle = current::take_reply(head);
+        let mut handle = current::take_reply(head);
+        if let Some(saves) = head.always_saves() {
+            handle = saves.hold_reply(handle);
+        }
         let origin = MessageOrigin::of(Some(head.serial), to.raw().starts());
         let envelope = match handle.slot() {
             Some(_) => Envelope::ask::<B, M>(message, handle, origin),
@@ -251,7 +257,10 @@ impl<A: Actor> Context<A> {
     where
         R: serde::Serialize + Send + 'static,
     {
-        let handle: ReplyHandle = current::take_reply(self.cell.head());
+        let mut handle: ReplyHandle = current::take_reply(self.cell.head());
+        if let Some(saves) = self.cell.head().always_saves() {
+            handle = saves.hold_deferred(handle);
+        }
         let owed = self.cell.head().with_extra(|extra| extra.owes.clone());
         (ReplyTo::new(handle).owed(owed), Deferred(()))
     }

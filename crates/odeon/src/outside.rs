@@ -24,7 +24,7 @@
 //! time; [`Envelope::slot`] is the slot of an ask, to be kept in `SystemInner::replies` under a correlation.
 
 use crate::{
-    core::{AnyCell, Envelope, saves::SaveReceipt},
+    core::{AnyCell, Envelope, reply::AnySlot, saves::SaveReceipt},
     error::{Error, Result},
     system::SystemInner,
 };
@@ -152,6 +152,11 @@ pub(crate) trait Outside: Send + Sync + 'static {
     /// Whether messages of that actor to other processes have not ended yet.
     fn has_outstanding(&self, _sender: Serial) -> bool {
         false
+    }
+
+    /// Returns the slots of the asks that this process has sent to others and that are not answered yet.
+    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
+        Vec::new()
     }
 
     /// What is under way beyond the process.

@@ -6,8 +6,7 @@ use super::{
     cell::Head,
     clock,
     envelope::MessageOrigin,
-    reply::{AskFacts, Chain, ReplyHandle},
-    saves::LateAnswer,
+    reply::{AnySlot, AskFacts, Chain, ReplyHandle},
 };
 use crate::{error::Error, system::SystemInner};
 use odeon_protocol::{Address, Direct, Serial};
@@ -173,17 +172,12 @@ pub(crate) fn is_named() -> bool {
     head().is_some_and(|head| head.identity.is_some())
 }
 
-/// Whether answers of the actor that runs now wait until its state is saved.
+/// Makes the slot's outcome wait for the running actor's changes, if that actor is `durable = "always"`.
 #[inline]
-pub(crate) fn saves_first() -> bool {
-    head().and_then(|head| head.saves.as_ref()).is_some_and(|saves| saves.policy.always)
-}
-
-/// Gives such an answer once that is so.
-pub(crate) fn owe(answer: LateAnswer) {
-    match head().and_then(|head| head.saves.as_ref()) {
-        Some(saves) => saves.owe(answer),
-        None => answer(None),
+pub(crate) fn hold(slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
+    match head().and_then(Head::always_saves) {
+        Some(saves) => saves.hold(slot),
+        None => slot,
     }
 }
 

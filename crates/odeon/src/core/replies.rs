@@ -41,6 +41,11 @@ impl Replies {
         correlation
     }
 
+    /// Returns the slots that still wait for an answer.
+    pub(crate) fn slots(&self) -> Vec<Arc<dyn AnySlot>> {
+        self.pending.lock().slots.values().cloned().collect()
+    }
+
     /// Takes the slot of an answer that has come.
     pub(crate) fn take(&self, correlation: u64) -> Option<Arc<dyn AnySlot>> {
         self.pending.lock().slots.remove(&correlation)

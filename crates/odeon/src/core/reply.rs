@@ -22,7 +22,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use super::{clock, current, spin::SpinLock, wire};
+use super::{clock, current, saves::HeldSlot, spin::SpinLock, wire};
 
 /// What is known of an ask besides its message.
 pub(crate) struct AskFacts {
@@ -71,6 +71,24 @@ pub(crate) fn chain_places(chain: Option<&Chain>) -> impl Iterator<Item = Direct
     std::iter::successors(chain, |link| link.up.as_deref()).map(|link| link.place)
 }
 
+/// Where a slot's reply goes.
+#[derive(Clone, Copy)]
+pub(crate) enum ReplyRoute {
+    /// To an asker in this process.
+    Local,
+    /// To an asker in another process, with its correlation and codec. Any process may send the reply.
+    Remote(Direct, u64, Codec),
+    /// To an asker in another process, by way of this one.
+    Relayed(Codec),
+}
+
+/// An `Option<R>` for [`AnySlot::answer`].
+pub(crate) type BoxedReply = Box<dyn Any + Send>;
+
+fn take_reply<R: Send + 'static>(reply: &mut dyn Any) -> Option<BoxedReply> {
+    Some(Box::new(reply.downcast_mut::<Option<R>>()?.take()))
+}
+
 /// A slot, whatever the type of its reply.
 pub(crate) trait AnySlot: Send + Sync {
     /// What is known of the ask.
@@ -79,6 +97,8 @@ pub(crate) trait AnySlot: Send + Sync {
     fn reply_type(&self) -> TypeId;
     /// Answers, with an `Option<R>` that is taken; `false` if the type is another one.
     fn answer(&self, reply: &mut dyn Any) -> bool;
+    /// Takes the reply out of an `Option<R>`, to answer with it later. Returns `None` if the type is another one.
+    fn take_reply(&self, reply: &mut dyn Any) -> Option<BoxedReply>;
     /// The fingerprint of the reply's type; 0 if it is not known.
     fn fingerprint(&self) -> u64;
     /// Answers with a reply's bytes.
@@ -87,10 +107,14 @@ pub(crate) trait AnySlot: Send + Sync {
     fn fail(&self, error: Error);
     /// Whether somebody still waits.
     fn is_open(&self) -> bool;
-    /// Where the reply goes, if that is another process.
-    fn remote(&self) -> Option<(Direct, u64, Codec)>;
+    /// Returns where the reply goes.
+    fn route(&self) -> ReplyRoute;
     /// The right to answer has gone to another process.
     fn goes_away(&self) {}
+    /// Returns the slot if its outcome waits for a commit.
+    fn as_held(&self) -> Option<&HeldSlot> {
+        None
+    }
 }
 
 /// The one end that has to answer.
@@ -118,6 +142,12 @@ impl ReplyHandle {
         if current::is_named() { answer_as_named(slot, reply) } else { answer(&*slot, reply) }
     }
 
+    /// Makes the outcome wait for the running actor's changes, if that actor is `durable = "always"`.
+    #[cold]
+    pub(crate) fn held(mut self) -> Self {
+        Self(self.0.take().map(current::hold))
+    }
+
     pub(crate) fn fail(mut self, error: Error) {
         if let Some(slot) = self.0.take() {
             slot.fail(error);
@@ -129,13 +159,8 @@ impl ReplyHandle {
 fn answer_as_named<R: Send + 'static>(slot: Arc<dyn AnySlot>, reply: R) {
     if let Some(fenced) = current::fenced(true) {
         slot.fail(fenced);
-    } else if current::saves_first() {
-        current::owe(Box::new(move |failed| match failed {
-            Some(error) => slot.fail(error),
-            None => answer(&*slot, reply),
-        }));
     } else {
-        answer(&*slot, reply);
+        answer(&*current::hold(slot), reply);
     }
 }
 
@@ -255,6 +280,10 @@ where
         true
     }
 
+    fn take_reply(&self, reply: &mut dyn Any) -> Option<BoxedReply> {
+        take_reply::<R>(reply)
+    }
+
     fn fingerprint(&self) -> u64 {
         R::FINGERPRINT
     }
@@ -271,8 +300,8 @@ where
         self.waits.load(Ordering::Relaxed)
     }
 
-    fn remote(&self) -> Option<(Direct, u64, Codec)> {
-        None
+    fn route(&self) -> ReplyRoute {
+        ReplyRoute::Local
     }
 }
 
@@ -334,6 +363,10 @@ where
         true
     }
 
+    fn take_reply(&self, reply: &mut dyn Any) -> Option<BoxedReply> {
+        take_reply::<R>(reply)
+    }
+
     fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
@@ -351,8 +384,8 @@ where
         self.open.load(Ordering::Acquire) && clock::coarse() < self.facts.deadline
     }
 
-    fn remote(&self) -> Option<(Direct, u64, Codec)> {
-        Some((self.to, self.correlation, self.codec))
+    fn route(&self) -> ReplyRoute {
+        ReplyRoute::Remote(self.to, self.correlation, self.codec)
     }
 
     fn goes_away(&self) {

@@ -2,7 +2,7 @@
 
 use super::{
     clock, current,
-    reply::{AnySlot, AskFacts, RemoteSlot, ReplyHandle},
+    reply::{AnySlot, AskFacts, RemoteSlot, ReplyHandle, ReplyRoute},
 };
 use crate::{
     error::Error,
@@ -24,6 +24,9 @@ use std::{
 /// The right to answer an ask later: keep it in the actor, give it to a task, or send it on in a message.
 ///
 /// Dropped without an answer, the asker gets an error.
+///
+/// If an actor with `durable = "always"` deferred the reply, the asker receives the reply or the error only after the changes
+/// that the actor has made by then are committed.
 pub struct ReplyTo<R> {
     handle: ReplyHandle,
     /// Written as bytes: whoever reads them answers, not this one.
@@ -59,7 +62,7 @@ impl<R: 'static> ReplyTo<R> {
 
     /// Answers with an error: the asker gets [`Error::Handler`].
     pub fn fail(mut self, error: impl fmt::Display) {
-        std::mem::take(&mut self.handle).fail(Error::Handler(error.to_string()));
+        std::mem::take(&mut self.handle).held().fail(Error::Handler(error.to_string()));
     }
 }
 
@@ -73,10 +76,11 @@ impl<R> ReplyTo<R> {
 
 impl<R> Drop for ReplyTo<R> {
     fn drop(&mut self) {
-        if *self.away.get_mut()
-            && let Some(slot) = self.handle.take()
-        {
+        let Some(slot) = self.handle.take() else { return };
+        if *self.away.get_mut() {
             slot.goes_away();
+        } else {
+            drop(ReplyHandle::new(slot).held());
         }
     }
 }
@@ -114,10 +118,14 @@ pub(crate) fn write(system: &SystemInner, slot: Option<&Arc<dyn AnySlot>>) -> Re
         return ReplyWire { to: Direct::NONE, correlation: 0, json: false, remaining_ms: 0 };
     };
     let remaining_ms = slot.facts().remaining_ms();
-    let (to, correlation, codec) = slot.remote().unwrap_or_else(|| {
-        let asker = slot.facts().asker.some();
-        (asker.unwrap_or_else(|| system.me()), system.replies.keep(slot.clone()), Codec::Postcard)
-    });
+    let (to, correlation, codec) = match slot.route() {
+        ReplyRoute::Remote(to, correlation, codec) => (to, correlation, codec),
+        ReplyRoute::Relayed(codec) => (system.me(), system.replies.keep(slot.clone()), codec),
+        ReplyRoute::Local => {
+            let asker = slot.facts().asker.some();
+            (asker.unwrap_or_else(|| system.me()), system.replies.keep(slot.clone()), Codec::Postcard)
+        }
+    };
     ReplyWire { to, correlation, json: codec == Codec::Json, remaining_ms }
 }
 

@@ -63,6 +63,15 @@ impl PendingAsks {
         self.shard(correlation).lock().remove(&correlation)
     }
 
+    /// Returns the slots of all pending asks.
+    pub(crate) fn slots(&self) -> Vec<Arc<dyn AnySlot>> {
+        let mut slots = Vec::new();
+        for shard in &self.shards {
+            slots.extend(shard.0.lock().values().map(|pending| pending.slot.clone()));
+        }
+        slots
+    }
+
     /// Takes the asks out that fit.
     pub(crate) fn take_where(&self, fits: impl Fn(&PendingAsk) -> bool) -> Vec<PendingAsk> {
         let mut taken = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::{Link, LinkState, check_size, names::Lookup};
 use crate::{
-    core::{AnyCell, Envelope, MessageOrigin, current, saves::SaveReceipt, wire},
+    core::{AnyCell, Envelope, MessageOrigin, current, reply::AnySlot, saves::SaveReceipt, wire},
     error::Error,
     outside::{BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, Outside, SendOutcome},
     supervision::{Returned, ReturnedBody},
@@ -194,6 +194,10 @@ impl Outside for Beyond {
 
     fn has_outstanding(&self, sender: Serial) -> bool {
         self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
+    }
+
+    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
+        self.0.asks.slots()
     }
 
     fn figures(&self) -> Figures {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     core::{
         envelope::{RemoteFlow, Settle},
-        reply::ReplyHandle,
+        reply::{ReplyHandle, ReplyRoute},
         spin::SpinLock,
     },
     supervision::{Returned, ReturnedBody},
@@ -335,7 +335,10 @@ impl Settle for Incoming {
             ReturnedBody::Value(envelope) => envelope.handle().and_then(ReplyHandle::take),
             ReturnedBody::Wire { .. } | ReturnedBody::Consumed { .. } | ReturnedBody::Lost { .. } => None,
         };
-        let asked = slot.as_ref().and_then(|slot| slot.remote());
+        let asked = match slot.as_ref().map(|slot| slot.route()) {
+            Some(ReplyRoute::Remote(to, correlation, codec)) => Some((to, correlation, codec)),
+            Some(ReplyRoute::Local | ReplyRoute::Relayed(_)) | None => None,
+        };
         // An ask goes back in its asker's codec: another actor of the name may answer it.
         let codec = asked.map_or(Codec::Postcard, |(_, _, codec)| codec);
         let (type_id, fingerprint, codec, body) = written(&returned.body, codec);

@@ -12,7 +12,7 @@ use super::{
     names::Lookup,
 };
 use crate::{
-    core::{Envelope, MailboxEntry, MessageOrigin, cell, clock, current, wire},
+    core::{Envelope, MailboxEntry, MessageOrigin, cell, clock, current, reply::ReplyRoute, wire},
     error::Error,
     outside::{OutgoingMessage, SendOutcome},
     system::SystemInner,
@@ -316,9 +316,12 @@ impl Link {
     #[inline(always)]
     fn write(&self, way: &Numbered<'_>, envelope: &mut Envelope, body: &mut Vec<u8>) -> Result<(), SendFailure> {
         let slot = if envelope.table().is_ask { envelope.slot() } else { None };
-        let forwarded = slot.as_ref().and_then(|slot| slot.remote());
         // A forwarded ask keeps its asker's codec, so that the answer comes in it too.
-        let codec = forwarded.map_or(Codec::Postcard, |(_, _, codec)| codec);
+        let (forwarded, codec) = match slot.as_ref().map(|slot| slot.route()) {
+            Some(ReplyRoute::Remote(to, correlation, codec)) => (Some((to, correlation)), codec),
+            Some(ReplyRoute::Relayed(codec)) => (None, codec),
+            Some(ReplyRoute::Local) | None => (None, Codec::Postcard),
+        };
         let bytes = envelope.value().write_up_to(codec, SMALL_BODY_BYTES_MAX, body).map_err(SendFailure::Never)?;
         check_size(envelope.table().name, bytes, false)?;
         if bytes > FLOW_SMALL_BYTES && !way.numbers.within_first {
@@ -337,7 +340,7 @@ impl Link {
             if let Some(chain) = chain.as_ref().and_then(WrittenChain::bytes) {
                 extensions.push(Extension::Chain(chain));
             }
-            if let Some((to, correlation, _)) = forwarded {
+            if let Some((to, correlation)) = forwarded {
                 extensions.push(Extension::ReplyTo { to, correlation });
             } else {
                 let (flow, sequence) = (way.numbers.flow, way.numbers.sequence);
@@ -362,7 +365,7 @@ impl Link {
         {
             drop(handle.take());
         }
-        if let Some((to, correlation, _)) = forwarded {
+        if let Some((to, correlation)) = forwarded {
             self.receiving.forget_ask(to, correlation);
         }
         Ok(())

@@ -7,7 +7,7 @@ use crate::{
         gate::Gate,
         registry::Registry,
         replies::Replies,
-        reply::{AskFacts, chain_places},
+        reply::{AskFacts, ReplyRoute, chain_places},
         scheduler::Scheduler,
         timers::Timers,
         unsaved::UnsavedActors,
@@ -19,7 +19,7 @@ use crate::{
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
     control::{Value, Welcome},
-    limits::STOP_GRACE,
+    limits::{MOVE_OWED_WAIT, STOP_GRACE},
 };
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -30,7 +30,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 use tokio::sync::{Notify, watch};
 
@@ -428,12 +428,29 @@ impl SystemInner {
                 break;
             }
         }
+        self.await_relayed_replies().await;
         self.end_threads();
         if let Some(sent) = self.outside().sent() {
             // A program may end right after this.
             within(STOP_GRACE / 10, sent, &self.tokio).await;
         }
         self.end_rest();
+    }
+
+    /// Waits for replies that other processes send to their askers by way of this one. The actor that forwarded such an ask may
+    /// have moved already, so only the process has to stay.
+    async fn await_relayed_replies(&self) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+        let mut slots = [self.outside().pending_asks(), self.replies.slots()].concat();
+        slots.retain(|slot| matches!(slot.route(), ReplyRoute::Relayed(_)) && slot.is_open());
+        for _ in 0..MOVE_OWED_WAIT.as_millis() / POLL_INTERVAL.as_millis() {
+            if slots.is_empty() {
+                return;
+            }
+            slots.retain(|slot| slot.is_open());
+            // Also after the last one, because a slot closes just before its reply is queued.
+            within(POLL_INTERVAL, std::future::pending(), &self.tokio).await;
+        }
     }
 
     async fn end_wave(&self, wave: Wave) {
@@ -498,7 +515,7 @@ impl Drop for SystemInner {
 }
 
 /// Waits for a future, on whatever runtime, by the clock of `tokio`.
-async fn within(span: std::time::Duration, future: impl Future<Output = ()>, tokio: &tokio::runtime::Handle) -> bool {
+async fn within(span: Duration, future: impl Future<Output = ()>, tokio: &tokio::runtime::Handle) -> bool {
     let (done, over) = tokio::sync::oneshot::channel();
     let alarm = tokio.spawn(async move {
         tokio::time::sleep(span).await;

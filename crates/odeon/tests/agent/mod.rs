@@ -2,6 +2,8 @@
 //! starts named actors, and does unkind things on request. It hands out no two places for one name, and that is all
 //! it knows of conventions.
 
+mod store;
+
 use bytes::BytesMut;
 use odeon_protocol::{
     Boot, ConventionId, Direct, ExitCause, NodeId, PROTOCOL_VERSION, Reason, Serial, WorkerId,
@@ -58,6 +60,7 @@ struct State {
     dedicates: bool,
     /// Of the actors without a name.
     parents: HashMap<Serial, Direct>,
+    store: store::Store,
 }
 
 struct Process {
@@ -155,7 +158,10 @@ impl Agent {
             (number, welcome)
         };
         let passed: Vec<_> = bound.iter().map(AsFd::as_fd).collect();
-        socket.send_first(from_agent(&FromAgent::Welcome(welcome)).bytes(), &passed).await.unwrap();
+        let welcome = from_agent(&FromAgent::Welcome(welcome));
+        let keeps_states = if self.lock().store.is_enabled { flags::KEEPS_STATES } else { 0 };
+        let welcome = welcome.with_header(Header { flags: welcome.header.flags | keeps_states, ..welcome.header });
+        socket.send_first(welcome.bytes(), &passed).await.unwrap();
         let (reader, writer) = socket.split().expect("two halves");
         let inlet = Inlet::new(outbox.clone(), FrameGate::default());
         tokio::spawn(async move { write_frames(&outbox, writer).await });
@@ -452,6 +458,9 @@ impl State {
                 self.say(from, &FromAgent::Leased { request, block });
             }
             ToAgent::Admin { request, json } => self.say(from, &FromAgent::Admin { request, result: Ok(json) }),
+            ToAgent::FindShape { fingerprint, .. } => self.say(from, &FromAgent::Shape { fingerprint, shape: None }),
+            ToAgent::LoadState { request, name, .. } => self.load(from, request, &name),
+            ToAgent::SaveState { request, save } => self.save(from, request, *save),
             ToAgent::Stopping { serial, .. } => {
                 if let Some(name) = self.name_of(serial) {
                     self.names.get_mut(&name).unwrap().stopping = true;

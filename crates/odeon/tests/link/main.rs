@@ -6,6 +6,7 @@ mod actors;
 #[expect(dead_code, reason = "worker_process uses the rest")]
 mod agent;
 mod client;
+mod commits;
 mod counts;
 mod lease;
 mod messages;

@@ -311,7 +311,8 @@ impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, 
             let handle = std::mem::take(reply);
             match outcome {
                 Outcome::Reply(reply) => handle.answer(reply),
-                Outcome::Forwarded | Outcome::Deferred => {}
+                // The handler has not taken the reply, so dropping it fails the ask.
+                Outcome::Forwarded | Outcome::Deferred => drop(handle.held()),
                 Outcome::Failed(text) => fail_ask(this.head, handle, &text),
             }
             StepEnd::Ok
@@ -322,5 +323,5 @@ impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, 
 #[cold]
 fn fail_ask(head: &Head, handle: ReplyHandle, text: &str) {
     head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
-    handle.fail(Error::Handler(format!("{}: {text}", head.label())));
+    handle.held().fail(Error::Handler(format!("{}: {text}", head.label())));
 }

@@ -196,6 +196,12 @@ impl Head {
         }
     }
 
+    /// Returns the actor's saves if its replies wait for them.
+    #[inline]
+    pub(crate) fn always_saves(&self) -> Option<&Arc<ActorSaves>> {
+        self.saves.as_ref().filter(|saves| saves.policy.always)
+    }
+
     /// The place of the actor in the whole convention.
     pub(crate) fn place(&self) -> Direct {
         self.system.place(self.serial)

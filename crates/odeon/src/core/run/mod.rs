@@ -389,7 +389,7 @@ impl RunningCell<'_> {
             (CellPhase::Live, StepEnd::Failed(text)) => match self.body().doing.take() {
                 Some(table) => {
                     self.head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
-                    self.give_consumed_back(table, Reason::Failed, &text.0);
+                    self.give_failed_back(table, &text.0);
                     self.settle();
                     self.save_if_due();
                     NextStep::Go
@@ -444,8 +444,8 @@ impl RunningCell<'_> {
     #[inline(never)]
     fn release_message(&self) {
         let origin = mem::take(&mut self.current().origin);
-        match &self.head.saves {
-            Some(saves) if saves.policy.always && matches!(origin, MessageOrigin::Remote(_)) => {
+        match self.head.always_saves() {
+            Some(saves) if matches!(origin, MessageOrigin::Remote(_)) => {
                 saves.owe(Box::new(move |_| drop(origin)));
             }
             _ => drop(origin),
@@ -489,8 +489,26 @@ impl RunningCell<'_> {
         saves.holds_messages().then(|| self.suspend())
     }
 
+    /// Returns a tell whose handler returned an error. Under `durable = "always"` that waits for the commit (SV-3).
+    fn give_failed_back(&self, table: &'static MessageTable, text: &str) {
+        let Some(saves) = self.head.always_saves() else { return self.give_consumed_back(table, Reason::Failed, text) };
+        let (origin, mut returned) = self.take_consumed(table, Reason::Failed, text);
+        let system = self.head.system.clone();
+        saves.owe(Box::new(move |unsaved| {
+            if let Some(error) = unsaved {
+                (returned.reason, returned.text) = (error.reason(), error.text());
+            }
+            system.give_back_to(origin, returned);
+        }));
+    }
+
     /// Tells the sender of a message that its handler did not come to a good end.
     fn give_consumed_back(&self, table: &'static MessageTable, reason: Reason, text: &str) {
+        let (origin, returned) = self.take_consumed(table, reason, text);
+        self.head.system.give_back_to(origin, returned);
+    }
+
+    fn take_consumed(&self, table: &'static MessageTable, reason: Reason, text: &str) -> (MessageOrigin, Returned) {
         let returned = Returned {
             body: ReturnedBody::Consumed { name: table.name },
             reason,
@@ -499,7 +517,6 @@ impl RunningCell<'_> {
             may_have_run: true,
         };
         tracing::debug!(actor = %self.head.label(), message = table.name, error = text, "the handler failed");
-        let origin = mem::take(&mut self.current().origin);
-        self.head.system.give_back_to(origin, returned);
+        (mem::take(&mut self.current().origin), returned)
     }
 }

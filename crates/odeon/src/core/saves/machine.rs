@@ -208,6 +208,11 @@ impl SaveMachine {
         version <= self.committed
     }
 
+    /// Returns the current version, unless it is committed.
+    pub(super) fn uncommitted(&self) -> Option<Version> {
+        (!self.is_committed(self.version)).then_some(self.version)
+    }
+
     pub(super) const fn is_clean(&self) -> bool {
         matches!(self.phase, Phase::Clean)
     }

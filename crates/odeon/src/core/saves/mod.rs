@@ -5,12 +5,14 @@
 //! - **SV-1.** A state is serialized between two messages, or by a handler that calls `ctx.save`. Every change leads to a save.
 //! - **SV-2.** The saves of one instance are numbered in the order of their serialization, and each includes the changes of the
 //!   earlier ones. An automatic save begins only after the store has responded to the previous save.
-//! - **SV-3.** Under `durable = "always"`, a reply or a settlement report leaves only after the changes that preceded it are
-//!   committed. If they can no longer be committed, the reply fails with `may_have_run`.
+//! - **SV-3.** Under `durable = "always"`, the outcome of a message leaves only after the changes that preceded it are committed.
+//!   This covers replies, errors, returned tells and settlement reports, but not the error of a panic. If the changes can no
+//!   longer be committed, a reply fails with `may_have_run`.
 //! - **SV-4.** A fence completes only after all replies that wait for a save. Otherwise its sender would report those messages as
 //!   lost.
 
 mod alarm;
+mod held;
 mod machine;
 mod owed;
 mod store;
@@ -18,6 +20,7 @@ mod store;
 mod tests;
 
 pub(crate) use alarm::wake_after;
+pub(crate) use held::HeldSlot;
 pub(crate) use machine::RETRY;
 pub(crate) use store::{SaveReceipt, SaveWaiter};
 
@@ -308,8 +311,12 @@ impl ActorSaves {
 
     /// Calls `answer` once all changes so far are committed, or with an error once they cannot be.
     pub(crate) fn owe(&self, answer: LateAnswer) {
-        let mut state = self.lock();
+        let state = self.lock();
         let needs = state.machine.version();
+        Self::owe_version(state, needs, answer);
+    }
+
+    fn owe_version(mut state: Locked<'_>, needs: Version, answer: LateAnswer) {
         let error = match state.machine.verdict(needs) {
             Verdict::Wait if !planted::is(Fault::AnswerBeforeSave) => return state.owed.push(needs, answer),
             Verdict::Wait | Verdict::Send => None,

@@ -1,0 +1,128 @@
+//! Holds the outcome of an ask until the changes that it may reveal are committed (SV-3).
+//!
+//! The ask's slot is wrapped, so the rule holds for every outcome and for whichever thread, actor or process produces it. A wrapped
+//! slot is never handed to another process: the reply returns to this process, which relays it to the asker.
+
+use super::{ActorSaves, machine::Version};
+use crate::{
+    core::reply::{self, AnySlot, AskFacts, ReplyHandle, ReplyRoute},
+    error::Error,
+    shape::WrittenAs,
+};
+use std::{
+    any::{Any, TypeId},
+    sync::Arc,
+};
+
+/// A slot that passes its outcome on after one or more actors have committed their changes.
+pub(crate) struct HeldSlot {
+    /// The asker's slot. It is never a `HeldSlot`, so a long chain of forwards does not nest.
+    inner: Arc<dyn AnySlot>,
+    /// One entry per actor. `None` stands for the actor's version at the time of the outcome.
+    commits: Vec<(Arc<ActorSaves>, Option<Version>)>,
+}
+
+impl ActorSaves {
+    /// Makes the outcome wait for the changes made so far.
+    pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
+        let uncommitted = self.lock().machine.uncommitted();
+        if uncommitted.is_some() { HeldSlot::wrap(slot, self, uncommitted) } else { slot }
+    }
+
+    /// Does the same as [`Self::hold`] for a handle.
+    pub(crate) fn hold_reply(self: &Arc<Self>, mut handle: ReplyHandle) -> ReplyHandle {
+        handle.take().map_or(handle, |slot| ReplyHandle::new(self.hold(slot)))
+    }
+
+    /// Makes the outcome wait for the changes that will have been made when it is sent.
+    pub(crate) fn hold_deferred(self: &Arc<Self>, mut handle: ReplyHandle) -> ReplyHandle {
+        handle.take().map_or(handle, |slot| ReplyHandle::new(HeldSlot::wrap(slot, self, None)))
+    }
+
+    fn is_committed(&self, version: Version) -> bool {
+        self.lock().machine.is_committed(version)
+    }
+}
+
+impl HeldSlot {
+    fn wrap(slot: Arc<dyn AnySlot>, saves: &Arc<ActorSaves>, needs: Option<Version>) -> Arc<dyn AnySlot> {
+        let (inner, earlier) = slot.as_held().map_or((&slot, &[][..]), |held| (&held.inner, &held.commits));
+        let is_pending = |(other, needs): &&(Arc<ActorSaves>, Option<Version>)| {
+            !Arc::ptr_eq(other, saves) && needs.is_none_or(|version| !other.is_committed(version))
+        };
+        let commits = earlier.iter().filter(is_pending).cloned().chain([(saves.clone(), needs)]).collect();
+        Arc::new(Self { inner: inner.clone(), commits })
+    }
+
+    fn after_commits(&self, deliver: impl FnOnce(&dyn AnySlot) + Send + 'static) {
+        let commits = self
+            .commits
+            .iter()
+            .map(|(saves, needs)| (saves.clone(), needs.unwrap_or_else(|| saves.lock().machine.version())));
+        deliver_after(self.inner.clone(), commits.collect(), deliver);
+    }
+}
+
+fn deliver_after<F>(slot: Arc<dyn AnySlot>, mut commits: Vec<(Arc<ActorSaves>, Version)>, deliver: F)
+where
+    F: FnOnce(&dyn AnySlot) + Send + 'static,
+{
+    while let Some((saves, needs)) = commits.pop() {
+        if !saves.is_committed(needs) {
+            let answer = move |error| match error {
+                Some(error) => slot.fail(error),
+                None => deliver_after(slot, commits, deliver),
+            };
+            return ActorSaves::owe_version(saves.lock(), needs, Box::new(answer));
+        }
+    }
+    deliver(&*slot);
+}
+
+impl AnySlot for HeldSlot {
+    fn facts(&self) -> &AskFacts {
+        self.inner.facts()
+    }
+
+    fn reply_type(&self) -> TypeId {
+        self.inner.reply_type()
+    }
+
+    fn answer(&self, reply: &mut dyn Any) -> bool {
+        let Some(mut reply) = self.take_reply(reply) else { return false };
+        self.after_commits(move |slot| _ = slot.answer(&mut *reply));
+        true
+    }
+
+    fn take_reply(&self, reply: &mut dyn Any) -> Option<reply::BoxedReply> {
+        self.inner.take_reply(reply)
+    }
+
+    fn fingerprint(&self) -> u64 {
+        self.inner.fingerprint()
+    }
+
+    fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
+        let (written, bytes) = (written.clone(), bytes.to_vec());
+        self.after_commits(move |slot| slot.answer_wire(&written, &bytes));
+    }
+
+    fn fail(&self, error: Error) {
+        self.after_commits(move |slot| slot.fail(error));
+    }
+
+    fn is_open(&self) -> bool {
+        self.inner.is_open()
+    }
+
+    fn route(&self) -> ReplyRoute {
+        match self.inner.route() {
+            ReplyRoute::Remote(_, _, codec) => ReplyRoute::Relayed(codec),
+            route => route,
+        }
+    }
+
+    fn as_held(&self) -> Option<&HeldSlot> {
+        Some(self)
+    }
+}
