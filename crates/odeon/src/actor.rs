@@ -4,6 +4,7 @@ use crate::{
     context::Context,
     core::HandlerEntry,
     error::{Error, Result},
+    hidden::AsyncHooks,
     message::Message,
     reference::RawRef,
     schema::Schema,
@@ -23,6 +24,10 @@ pub trait Actor: Sized + Send + 'static {
     type Calls: Calls<Self>;
     /// The type's name, the same in every process: `poll.question`.
     const TYPE: &'static str;
+
+    /// The hooks that may await. `#[actor]` sets this.
+    #[doc(hidden)]
+    const ASYNC_HOOKS: AsyncHooks = AsyncHooks { stopping: true, returned: true, child_exited: true };
 
     /// What the type declares about itself.
     #[must_use]
@@ -91,6 +96,10 @@ pub trait Handler<M: Message>: Actor {
     /// Whether the handler leaves the actor as it is, so that nothing is to be saved after it. `#[actor]` says it of those that take
     /// `&self`.
     const READS: bool = false;
+
+    /// Whether the handler may await. Before such a handler, a durable actor serializes its unsaved changes, so that they can be
+    /// saved while it waits. `#[actor]` sets this to `false` for handlers that are not `async`.
+    const AWAITS: bool = true;
 
     /// Handles one message.
     fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> impl Future<Output = Outcome<M::Reply>> + Send;

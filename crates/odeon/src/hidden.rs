@@ -12,6 +12,17 @@ pub use serde;
 
 use crate::error::{Error, Result};
 
+/// Lists which hooks of an actor type may await. See [`Handler::AWAITS`](crate::Handler::AWAITS).
+#[derive(Clone, Copy, Debug)]
+pub struct AsyncHooks {
+    /// Whether `stopping` may await.
+    pub stopping: bool,
+    /// Whether `returned` may await.
+    pub returned: bool,
+    /// Whether `child_exited` may await.
+    pub child_exited: bool,
+}
+
 /// Between processes messages are told apart by their names alone.
 ///
 /// # Panics

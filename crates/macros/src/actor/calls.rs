@@ -78,6 +78,7 @@ fn implementation(handler: &HandlerFunction, actor: &Type) -> TokenStream {
         #[automatically_derived]
         impl #interface for #actor {
             #reads
+            const AWAITS: bool = #is_async;
             #[allow(unused_variables, deprecated, reason = "not every handler needs it")]
             #handle
         }

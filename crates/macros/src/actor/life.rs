@@ -33,6 +33,8 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     let args = block.start.as_ref().and_then(|start| start.args.clone()).unwrap_or_else(|| parse_quote!(()));
     let start = start(block, &args);
     let hooks = block.hooks.iter().map(hook);
+    let [stopping, returned, child_exited] = ["stopping", "returned", "child_exited"]
+        .map(|name| block.hooks.iter().any(|hook| hook.name == name && hook.is_async));
     let handlers = block.handlers.iter().map(|handler| {
         let (conditions, message) = (handler.conditions(), &handler.message);
         let add = quote_spanned!(located(message.span())=> table.add::<#message>(););
@@ -51,6 +53,8 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
             type Args = #args;
             type Calls = #calls;
             const TYPE: &'static str = #name;
+            const ASYNC_HOOKS: ::odeon::hidden::AsyncHooks =
+                ::odeon::hidden::AsyncHooks { stopping: #stopping, returned: #returned, child_exited: #child_exited };
 
             fn options() -> ::odeon::Options {
                 ::odeon::Options::default() #options

@@ -191,6 +191,8 @@ pub(crate) struct MessageTable {
     pub(crate) is_ask: bool,
     /// The handler leaves the actor as it is.
     pub(crate) reads: bool,
+    /// The handler may await.
+    pub(crate) awaits: bool,
     start: unsafe fn(*mut Payload, *const (), &mut Scratch, &mut Context<'_>) -> PollStep,
     drop: unsafe fn(*mut Payload),
     value: unsafe fn(*const Payload) -> *const dyn Writable,
@@ -422,6 +424,7 @@ impl<A: Handler<M>, M: Message> Tables<A, M> {
     const TELL: MessageTable = MessageTable {
         actor: Some(TypeId::of::<A>()),
         reads: A::READS,
+        awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
             // SAFETY: V-1 for the value, `Envelope::start` for the cell.
             unsafe { Cell::<A>::start_handler::<M>(cell, take::<M>(payload), scratch, cx) }
@@ -431,6 +434,7 @@ impl<A: Handler<M>, M: Message> Tables<A, M> {
     const ASK: MessageTable = MessageTable {
         actor: Some(TypeId::of::<A>()),
         reads: A::READS,
+        awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
             // SAFETY: V-1 for the value, `Envelope::start` for the cell.
             unsafe {
@@ -457,6 +461,7 @@ impl<M: Message> Unaddressed<M> {
         idempotent: M::IDEMPOTENT,
         is_ask: false,
         reads: false,
+        awaits: false,
         start: |payload, _, _, _| {
             // SAFETY: V-1.
             drop(unsafe { take::<M>(payload) });
@@ -498,6 +503,7 @@ static FENCE: MessageTable = MessageTable {
     idempotent: false,
     is_ask: false,
     reads: true,
+    awaits: false,
     start: |_, _, _, _| PollStep::Done(super::scratch::StepEnd::Ok),
     drop: |_| (),
     value: |_| &(),

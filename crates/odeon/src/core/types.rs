@@ -11,6 +11,7 @@ use super::{
 use crate::{
     actor::{Actor, Handler, HandlerTable},
     error::{Error, Result},
+    hidden::AsyncHooks,
     message::Message,
     schema::Schema,
     shape::{self, ShapeWriter, WrittenAs},
@@ -37,6 +38,7 @@ pub(crate) struct ActorType {
     pub(crate) id: TypeId,
     pub(crate) name: &'static str,
     pub(crate) options: Options,
+    pub(super) async_hooks: AsyncHooks,
     handlers: HashMap<u64, HandlerEntry, FastHash>,
     make: Make,
     pub(super) args_shape: fn() -> ShapeWriter,
@@ -80,6 +82,7 @@ impl ActorType {
             id: TypeId::of::<A>(),
             name: A::TYPE,
             options,
+            async_hooks: A::ASYNC_HOOKS,
             durable,
             handlers,
             make: make::<A>,

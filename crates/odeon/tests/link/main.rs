@@ -10,3 +10,4 @@ mod commits;
 mod counts;
 mod lease;
 mod messages;
+mod slow_handlers;

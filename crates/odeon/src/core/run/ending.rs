@@ -73,7 +73,8 @@ impl RunningCell<'_> {
         self.shut(|| Error::ActorStopped { text: head.label(), may_have_run: false });
         self.body().phase = CellPhase::Stopping;
         if let Some(saves) = &head.saves {
-            saves.may_change();
+            // An actor that moves also waits for its tasks before the last save.
+            self.before_hook(saves, head.kind.async_hooks.stopping || head.departs());
         }
         // SAFETY: C-1; nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };

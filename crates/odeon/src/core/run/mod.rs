@@ -287,8 +287,12 @@ impl RunningCell<'_> {
     #[inline(never)]
     fn take(&mut self, entry: MailboxEntry) -> NextStep {
         let mut cx = Context::from_waker(self.waker);
-        if let (Some(saves), MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_)) = (&self.head.saves, &entry) {
-            saves.may_change();
+        if let Some(saves) = &self.head.saves {
+            match &entry {
+                MailboxEntry::Returned(_) => self.before_hook(saves, self.head.kind.async_hooks.returned),
+                MailboxEntry::ChildExited(_) => self.before_hook(saves, self.head.kind.async_hooks.child_exited),
+                MailboxEntry::Message(_) | MailboxEntry::Tick(_) | MailboxEntry::Stop => {}
+            }
         }
         let step = match entry {
             MailboxEntry::Message(fence) if fence.is_fence() => {
@@ -331,8 +335,8 @@ impl RunningCell<'_> {
             return NextStep::Go;
         }
         self.body().doing = Some(table);
-        if let (Some(saves), false) = (&self.head.saves, table.reads) {
-            saves.may_change();
+        if let Some(saves) = &self.head.saves {
+            self.before_handler(saves, table);
         }
         if let Some(seat) = self.seat {
             seat.beats.store(seat.beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
@@ -451,6 +455,27 @@ impl RunningCell<'_> {
             _ => drop(origin),
         }
         drop(mem::take(&mut self.current().reply));
+    }
+
+    #[cold]
+    fn before_handler(&self, saves: &ActorSaves, table: &MessageTable) {
+        self.capture_if_slow(saves, table.awaits);
+        if !table.reads {
+            saves.may_change();
+        }
+    }
+
+    fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
+        self.capture_if_slow(saves, awaits);
+        saves.may_change();
+    }
+
+    /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
+    fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
+        if awaits || self.head.kind.options.blocking {
+            // SAFETY: C-1; nothing is parked.
+            saves.capture(self.task, || unsafe { self.task.state() });
+        }
     }
 
     #[inline]

@@ -208,6 +208,11 @@ impl SaveMachine {
         version <= self.committed
     }
 
+    /// Returns whether a save of `version` would commit anything new, and can succeed.
+    pub(super) fn needs_save(&self, version: Version) -> bool {
+        !self.is_committed(version) && self.written_off.as_ref().is_none_or(|(up_to, _)| *up_to < version)
+    }
+
     /// Returns the current version, unless it is committed.
     pub(super) fn uncommitted(&self) -> Option<Version> {
         (!self.is_committed(self.version)).then_some(self.version)

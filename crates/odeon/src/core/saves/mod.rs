@@ -10,8 +10,10 @@
 //!   longer be committed, a reply fails with `may_have_run`.
 //! - **SV-4.** A fence completes only after all replies that wait for a save. Otherwise its sender would report those messages as
 //!   lost.
+//! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes, within a time budget. See `capture`.
 
 mod alarm;
+mod capture;
 mod held;
 mod machine;
 mod owed;
@@ -35,6 +37,7 @@ use crate::{
     state::{SavedField, StatePolicy},
     system::SystemInner,
 };
+use capture::{Capture, CaptureBudget};
 use machine::{Save, SaveMachine, Step, Verdict, Version};
 use odeon_protocol::{
     Reason,
@@ -85,6 +88,8 @@ struct SavesState {
     changes: u64,
     /// The actor has stopped taking messages and must be woken when it may continue.
     is_held: bool,
+    capture: Option<Box<Capture>>,
+    budget: CaptureBudget,
     carried: Vec<SavedField>,
     /// The number of handled messages at the last idle check.
     handled: Option<u64>,
@@ -135,6 +140,8 @@ impl ActorSaves {
             owed: OwedQueue::new(),
             changes: 0,
             is_held: false,
+            capture: None,
+            budget: CaptureBudget::default(),
             carried: Vec::new(),
             handled: None,
         };
@@ -184,6 +191,8 @@ impl ActorSaves {
     pub(crate) fn save_if_due(&self, cell: &Arc<dyn AnyCell>, write: impl FnOnce() -> Result<Vec<u8>>) {
         let mut state = self.lock();
         self.changes_checked.store(state.changes, Ordering::Relaxed);
+        let version = state.machine.version();
+        state.capture.take_if(|capture| capture.version < version);
         let step = state.next_step(cell.head());
         drop(state);
         match step {
@@ -202,19 +211,23 @@ impl ActorSaves {
         waiter: Option<SaveWaiter>,
     ) {
         let snapshot = Snapshot::new(cell.head(), written);
-        let state = self.lock();
-        let version = state.machine.version();
+        let mut state = self.lock();
+        let latest = Capture { version: state.machine.version(), snapshot };
+        if let Some(capture) = &mut state.capture {
+            // A later save must not hold an earlier state (SV-2).
+            **capture = latest.clone();
+        }
         if point == SavePoint::MidHandler {
             self.may_change();
         }
-        self.begin(state, cell, (version, snapshot), waiter);
+        self.begin(state, cell, latest, waiter);
     }
 
     fn begin(
         &self,
         mut state: Locked<'_>,
         cell: &Arc<dyn AnyCell>,
-        (version, snapshot): (Version, Snapshot),
+        Capture { version, snapshot }: Capture,
         waiter: Option<SaveWaiter>,
     ) {
         let head = cell.head();
@@ -261,6 +274,13 @@ impl ActorSaves {
     fn resume(&self, cell: &Arc<dyn AnyCell>) {
         let mut state = self.lock();
         let step = state.next_step(cell.head());
+        if step == Step::Save
+            && let Some(capture) = state.capture.as_deref().filter(|capture| state.machine.needs_save(capture.version))
+        {
+            let capture = capture.clone();
+            self.begin(state, cell, capture, None);
+            return self.resume(cell);
+        }
         let may_continue = !state.must_hold() && mem::take(&mut state.is_held);
         drop(state);
         if let Step::SetTimer(delay) = step {
@@ -337,7 +357,8 @@ impl ActorSaves {
 
     /// Unlocks, and sends the replies that no longer wait.
     fn release(&self, mut state: Locked<'_>) {
-        let SavesState { machine, owed, .. } = &mut *state;
+        let SavesState { machine, owed, capture, .. } = &mut *state;
+        capture.take_if(|capture| !machine.needs_save(capture.version));
         let batch = owed.take_batch(machine);
         drop(state);
         if batch.is_empty() {
