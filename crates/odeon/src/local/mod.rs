@@ -188,9 +188,13 @@ impl Outside for LocalSystem {
 
     fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>> {
         let host = self.system().map(|system| system.host.clone()).unwrap_or_default();
-        let rests = || self.states.has(&name).then(|| Address::named(name.clone(), true));
-        let address = self.names.find(&name).or_else(rests);
-        Box::pin(ready(Ok(address.map(|address| Placed { address, created: false, host }))))
+        let placed = |address| Placed { address, created: false, host };
+        if let Some(address) = self.names.find(&name) {
+            return Box::pin(ready(Ok(Some(placed(address)))));
+        }
+        // An actor that has a state is dormant, even if it has never run in this program.
+        let state = self.states.read(name.clone());
+        Box::pin(async move { Ok(state.await?.map(|_| placed(Address::named(name, true)))) })
     }
 
     fn end(&self, target: Address, kill: bool) {
@@ -273,7 +277,7 @@ impl Outside for LocalSystem {
     }
 
     fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
-        Box::pin(ready(self.states.load(&name, epoch)))
+        self.states.load(name, epoch)
     }
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
@@ -285,7 +289,7 @@ impl Outside for LocalSystem {
     }
 
     fn keep_states_in(&self, folder: &Path) -> Result {
-        self.states.keep_in(folder)
+        self.states.keep_in(folder).map(|latest_epoch| self.names.continue_after(latest_epoch))
     }
 
     fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {

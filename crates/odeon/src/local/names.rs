@@ -159,6 +159,11 @@ impl LocalNames {
         self.blocks.fetch_add(1, Ordering::Relaxed) + 2
     }
 
+    /// Makes all later epochs larger than a stored one, which may come from a clock that was ahead.
+    pub(super) fn continue_after(&self, epoch: u64) {
+        self.epoch.fetch_max(epoch, Ordering::Relaxed);
+    }
+
     pub(super) fn local(&self, name: &Arc<str>) -> Option<Arc<dyn AnyCell>> {
         match &self.table.lock().names.get(name)?.state {
             LocalNameState::Live(cell) => Some(cell.clone()),

@@ -85,7 +85,7 @@ impl System {
     /// as this system.
     ///
     /// # Errors
-    /// The folder cannot be used, another program uses it, or what is in it is damaged.
+    /// Fails if the folder cannot be used, another program uses it, a file in it is damaged, or this system already has a folder.
     pub fn keep_states_in(self, folder: impl AsRef<Path>) -> Result<Self> {
         self.inner.outside().keep_states_in(folder.as_ref())?;
         Ok(self)

@@ -5,6 +5,7 @@ mod common;
 mod data;
 mod durable;
 mod families;
+mod folder;
 mod life;
 mod macros;
 mod messages;

@@ -1,0 +1,136 @@
+//! The file that holds one actor's state. It is written under another name and then renamed.
+//!
+//! ```text
+//! magic: "odeon state 2\n"
+//! checksum: u64                  FNV-1a of the magic and of everything after the checksum
+//! epoch, number: u64             the id of the save
+//! name: u32 and that many bytes
+//! state: the rest of the file
+//! ```
+//!
+//! Numbers are little-endian. Format 1 has the magic `"odeon state 1\n"` and no checksum. It is read but no longer written.
+
+use odeon_protocol::{
+    hash::{fnv1a, fnv1a_from},
+    state::{SaveId, StateBytes},
+};
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+const MAGIC: &str = "odeon state 2\n";
+const MAGIC_1: &str = "odeon state 1\n";
+/// A longer file name is truncated and ends with a hash of the actor's name.
+const FILE_NAME_BYTES: usize = 200;
+/// No clock produces a larger epoch, and counting on from one could overflow.
+const EPOCH_MAX: u64 = u64::MAX / 2;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct StateFile {
+    pub(super) name: Arc<str>,
+    pub(super) id: SaveId,
+    pub(super) state: StateBytes,
+}
+
+impl StateFile {
+    /// Reads and verifies a file.
+    pub(super) fn read(path: &Path) -> io::Result<Self> {
+        let damaged = || io::Error::other("the file is damaged. Restore it from a backup, or remove it");
+        let file = Self::decode(&fs::read(path)?).ok_or_else(damaged)?;
+        let expected = path_of(Path::new(""), &file.name);
+        if !path.ends_with(&expected) {
+            let text =
+                format!("the file holds the state of {}. Rename it to {}, or remove it", file.name, expected.display());
+            return Err(io::Error::other(text));
+        }
+        Ok(file)
+    }
+
+    /// Replaces the actor's file. The caller syncs the folder.
+    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
+        let path = path_of(folder, &self.name);
+        let temporary = path.with_extension("new");
+        let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
+        file.write_all(&self.encode())?;
+        file.sync_data()?;
+        fs::rename(temporary, path)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let (epoch, number) = (self.id.epoch.to_le_bytes(), self.id.number.to_le_bytes());
+        let length = (self.name.len() as u32).to_le_bytes();
+        let parts = [&epoch[..], &number, &length, self.name.as_bytes(), &self.state.0];
+        let checksum = parts.into_iter().fold(fnv1a(MAGIC), fnv1a_from);
+        let mut bytes = [MAGIC.as_bytes(), &checksum.to_le_bytes()].concat();
+        parts.into_iter().for_each(|part| bytes.extend_from_slice(part));
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let rest = bytes.strip_prefix(MAGIC_1.as_bytes()).or_else(|| {
+            let (checksum, rest) = bytes.strip_prefix(MAGIC.as_bytes())?.split_first_chunk()?;
+            (u64::from_le_bytes(*checksum) == fnv1a_from(fnv1a(MAGIC), rest)).then_some(rest)
+        })?;
+        let (epoch, rest) = rest.split_first_chunk()?;
+        let (number, rest) = rest.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (name, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        let id = SaveId { epoch: u64::from_le_bytes(*epoch), number: u64::from_le_bytes(*number) };
+        let name = str::from_utf8(name).ok()?.into();
+        (id.epoch <= EPOCH_MAX).then(|| Self { name, id, state: state.to_vec().into() })
+    }
+}
+
+/// Returns the path of an actor's file. Bytes that are not safe in a file name are percent-encoded.
+pub(super) fn path_of(folder: &Path, name: &str) -> PathBuf {
+    let mut file = String::new();
+    for byte in name.bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => file.push(char::from(byte)),
+            b'.' if !file.is_empty() => file.push('.'),
+            _ => file.push_str(&format!("%{byte:02x}")),
+        }
+    }
+    if file.len() > FILE_NAME_BYTES {
+        file.truncate(FILE_NAME_BYTES);
+        file.push_str(&format!("-{:016x}", fnv1a(name)));
+    }
+    folder.join(file + ".state")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_name_has_a_file_of_its_own() {
+        let path = |name: &str| path_of(Path::new(""), name).into_os_string().into_string().unwrap();
+        assert_eq!(path("poll.question/pizza"), "poll.question%2fpizza.state");
+        assert_eq!(path("../etc"), "%2e.%2fetc.state");
+        assert_ne!(path("a/é"), path("a/e"));
+        let long = |last: &str| path(&("x".repeat(400) + last));
+        assert!(long("a") != long("b") && long("a").len() < 255);
+    }
+
+    #[test]
+    fn a_damaged_file_is_no_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = StateFile { name: "a/b".into(), id: SaveId { epoch: 3, number: 4 }, state: vec![1, 2, 3].into() };
+        file.write(folder.path()).unwrap();
+        let path = path_of(folder.path(), "a/b");
+        assert_eq!(StateFile::read(&path).unwrap(), file);
+        let bytes = fs::read(path).unwrap();
+        for end in 0..bytes.len() {
+            assert_eq!(StateFile::decode(&bytes[..end]), None, "cut off at {end}");
+        }
+        for bit in 0..bytes.len() * 8 {
+            let mut altered = bytes.clone();
+            altered[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(StateFile::decode(&altered), None, "bit {bit} is flipped");
+        }
+    }
+}

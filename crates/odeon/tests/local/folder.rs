@@ -1,0 +1,141 @@
+//! The state files of a program that runs without an agent.
+#![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
+
+use odeon::prelude::*;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+use tempfile::{TempDir, tempdir};
+
+#[message(reply = u64)]
+struct Add(u64);
+#[message(reply = u64)]
+struct Epoch;
+
+#[data]
+#[derive(Default)]
+struct Total {
+    value: u64,
+}
+
+#[actor("folder.total", durable = "always")]
+impl Total {
+    fn add(&mut self, add: Add) -> u64 {
+        self.value += add.0;
+        self.value
+    }
+
+    fn epoch(&self, _: Epoch, ctx: &mut Context<Self>) -> u64 {
+        ctx.epoch()
+    }
+}
+
+const NAME: &str = "folder.total/a";
+
+fn open(folder: &Path) -> odeon::Result<System> {
+    System::local().keep_states_in(folder)
+}
+
+/// Returns a folder in which the actor `a` has the value 5, and the path of that file.
+async fn folder_with_state() -> (TempDir, PathBuf) {
+    let folder = tempdir().unwrap();
+    let system = open(folder.path()).unwrap();
+    system.named::<Total>("a").ask(Add(5)).await.unwrap();
+    system.stop().await;
+    let file = folder.path().join("folder.total%2fa.state");
+    (folder, file)
+}
+
+/// Returns the offset of the state in a file. It follows the name.
+fn state_offset(file: &[u8]) -> usize {
+    file.windows(NAME.len()).position(|window| window == NAME.as_bytes()).unwrap() + NAME.len()
+}
+
+/// Rewrites a file in format 1, which has no checksum.
+fn rewrite_in_format_1(file: &Path, epoch: u64) {
+    let bytes = fs::read(file).unwrap();
+    let (length, state) = ((NAME.len() as u32).to_le_bytes(), &bytes[state_offset(&bytes)..]);
+    let parts = [b"odeon state 1\n", &epoch.to_le_bytes()[..], &1_u64.to_le_bytes(), &length, NAME.as_bytes(), state];
+    fs::write(file, parts.concat()).unwrap();
+}
+
+#[tokio::test]
+async fn a_truncated_or_altered_file_is_refused() {
+    let (folder, file) = folder_with_state().await;
+    let whole = fs::read(&file).unwrap();
+    let without_fields = whole[..=state_offset(&whole)].to_vec();
+    let mut other_value = whole.clone();
+    *other_value.last_mut().unwrap() ^= 1;
+    for damaged in [without_fields, other_value] {
+        fs::write(&file, &damaged).unwrap();
+        let error = open(folder.path()).unwrap_err();
+        assert!(error.to_string().contains("folder.total%2fa.state: the file is damaged"), "{error}");
+        assert_eq!(fs::read(&file).unwrap(), damaged);
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_format_1_is_read() {
+    let (folder, file) = folder_with_state().await;
+    rewrite_in_format_1(&file, 1);
+    for expected in [6, 7] {
+        let system = open(folder.path()).unwrap();
+        assert_eq!(system.named::<Total>("a").ask(Add(1)).await.unwrap(), expected);
+        system.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn epochs_exceed_a_stored_one_from_a_clock_that_was_ahead() {
+    let (folder, file) = folder_with_state().await;
+    let mut latest = 1 << 60;
+    rewrite_in_format_1(&file, latest);
+    for expected in [6, 7] {
+        let system = open(folder.path()).unwrap();
+        let total = system.named::<Total>("a");
+        assert_eq!(total.ask(Add(1)).await.unwrap(), expected);
+        let epoch = total.ask(Epoch).await.unwrap();
+        assert!(epoch > latest);
+        latest = epoch;
+        system.stop().await;
+    }
+}
+
+/// The damage shows only if the state comes from the file and not from memory.
+#[tokio::test]
+async fn a_state_is_read_from_its_file_when_the_actor_starts() {
+    let (folder, file) = folder_with_state().await;
+    let system = open(folder.path()).unwrap();
+    let total = system.named::<Total>("a");
+    for expected in [6, 7] {
+        let whole = fs::read(&file).unwrap();
+        fs::write(&file, &whole[..whole.len() - 1]).unwrap();
+        let error = total.ask(Add(1)).await.unwrap_err();
+        assert!(error.to_string().contains("the file is damaged"), "{error}");
+        fs::write(&file, whole).unwrap();
+        assert_eq!(total.ask(Add(1)).await.unwrap(), expected);
+        total.stop();
+        super::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
+    }
+    system.stop().await;
+}
+
+/// It would not be found by its actor's name, and the actor would start empty.
+#[tokio::test]
+async fn a_renamed_file_is_refused() {
+    let (folder, file) = folder_with_state().await;
+    fs::rename(file, folder.path().join("copy.state")).unwrap();
+    let error = open(folder.path()).unwrap_err();
+    assert!(error.to_string().contains("Rename it to folder.total%2fa.state"), "{error}");
+}
+
+#[tokio::test]
+async fn a_state_from_before_the_folder_was_set_is_written_to_it() {
+    let (folder, system) = (tempdir().unwrap(), System::local());
+    system.named::<Total>("a").ask(Add(5)).await.unwrap();
+    system.keep_states_in(folder.path()).unwrap().stop().await;
+    let system = open(folder.path()).unwrap();
+    assert_eq!(system.named::<Total>("a").ask(Add(1)).await.unwrap(), 6);
+    system.stop().await;
+}
