@@ -94,19 +94,33 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     /// is free by the copy is claimed at once, and the directory decides: thousands are, when a host is lost.
     pub(super) fn read(&mut self, name: &Arc<str>, stale: bool) {
         let (record, epoch) = (self.host.record(name), self.host.epoch());
+        // The copy may be behind, and a signal must not be dropped if the actor has started in the meantime.
+        let would_drop = self.is_signal_for_dormant(name, record.as_ref());
         let Some(work) = self.work(name) else { return };
         work.step = NameStep::Reading;
         let is_enough = match &record {
             Some(record) => !stale || record.holder.is_none(),
             None => !stale && work.intent >= Intent::Start,
         };
-        if is_enough && self.names.heard.is_in(epoch) {
+        if is_enough && !would_drop && self.names.heard.is_in(epoch) {
             return self.decide(name, record);
         }
         self.act(NameAction::Read { name: name.clone() });
     }
 
+    fn is_signal_for_dormant(&self, name: &str, record: Option<&NameRecord>) -> bool {
+        record.is_some_and(|record| record.state == NameState::Dormant) && self.host.signal_waits(name)
+    }
+
     pub(super) fn decide(&mut self, name: &Arc<str>, record: Option<NameRecord>) {
+        if self.names.work.contains_key(name) && self.is_signal_for_dormant(name, record.as_ref()) {
+            // Stopping a dormant actor has no effect. Messages behind the signal ask for the name again.
+            self.act(NameAction::DropSignals { name: name.clone() });
+            let is_creator = |waiter: &Waiter<R>| matches!(waiter, Waiter::Creator { .. });
+            if !self.names.work.get(name).is_some_and(|work| work.waiters.iter().any(is_creator)) {
+                self.names.work.remove(name);
+            }
+        }
         let Some(work) = self.names.work.get(name) else { return };
         let &NameWork { here, intent, revives, ref waiters, .. } = &**work;
         let holder = record.as_ref().and_then(|record| record.holder);

@@ -142,6 +142,9 @@ pub enum NameAction<R> {
     Unresolved { name: Arc<str>, epoch: u64 },
     /// Those that wait come back; all, or only those that would not have started the actor.
     Missing { name: Arc<str>, was_start: bool, why: Refusal },
+    /// The name is dormant: drop the stop and kill signals at the front of its queue. If messages remain, hand in
+    /// [`NameEvent::Missed`] again.
+    DropSignals { name: Arc<str> },
     /// Messages for the name wait for its next instance.
     Hold { name: Arc<str>, epoch: u64, serial: Serial },
     /// A living troupe was created again with other sizes.
@@ -217,6 +220,8 @@ pub trait NameContext {
     fn holder(&self, name: &str) -> Option<Direct>;
     /// The latest epoch in that copy.
     fn epoch(&self) -> u64;
+    /// Returns whether the first frame that waits for the name is a stop or kill signal.
+    fn signal_waits(&self, name: &str) -> bool;
     /// Where an actor of this host is; nothing once it has ended.
     fn placement(&self, serial: Serial) -> Option<Placement>;
     /// Of which type it is.

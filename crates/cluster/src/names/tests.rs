@@ -94,6 +94,9 @@ impl NameContext for Site {
     fn epoch(&self) -> u64 {
         self.copy.epoch()
     }
+    fn signal_waits(&self, _: &str) -> bool {
+        false
+    }
     fn placement(&self, serial: Serial) -> Option<Placement> {
         let (actor, place) = (self.actors.get(&serial)?, self.place(serial));
         let address = address_of(&actor.bid.name, place, actor.epoch);
@@ -307,6 +310,7 @@ impl World {
             NameAction::Resolved { .. }
             | NameAction::Unresolved { .. }
             | NameAction::Missing { .. }
+            | NameAction::DropSignals { .. }
             | NameAction::Hold { .. }
             | NameAction::Resize { .. } => None,
         }

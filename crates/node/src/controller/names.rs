@@ -160,6 +160,7 @@ impl Controller {
             NameAction::Missing { name, was_start, why } => {
                 self.parts.router.missing(&name, was_start, &Why::not_run(why.reason, why.text));
             }
+            NameAction::DropSignals { name } => self.parts.router.drop_signals(&name),
             NameAction::Hold { name, epoch, serial } => self.parts.router.stopping(&name, epoch, serial),
             NameAction::Resize { serial, size } => self.resize_troupe(serial, size),
             NameAction::LookAgain { name } => self.watched.news(&name),
@@ -279,6 +280,10 @@ impl names::NameContext for Controller {
 
     fn is_over(&self, place: Direct) -> bool {
         self.is_dead(place.node, place.boot)
+    }
+
+    fn signal_waits(&self, name: &str) -> bool {
+        self.parts.router.signal_waits(name)
     }
 
     fn record(&self, name: &str) -> Option<NameRecord> {

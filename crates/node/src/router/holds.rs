@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use odeon_protocol::{
     Direct, Time,
     fast_hash::FastHash,
-    frame::{Header, Kind},
+    frame::{Header, Kind, kind_of},
     limits::{HELD_BYTES, HELD_FOR, LARGE_FRAME_BYTES},
     simulated::RandomState,
 };
@@ -49,6 +49,12 @@ struct HoldQueue {
     asked_to_start: bool,
 }
 
+impl HoldQueue {
+    fn signal_is_first(&self) -> bool {
+        self.returned.is_empty() && self.fresh.front().is_some_and(|held| kind_of(&held.frame) == Some(Kind::Signal))
+    }
+}
+
 /// Everything that waits, by name.
 #[derive(Debug)]
 pub(crate) struct Holds {
@@ -77,6 +83,22 @@ impl Holds {
     /// Whether something that waits for the name starts its actor.
     pub(crate) fn starts(&self, name: &str) -> bool {
         self.names.get(name).is_some_and(|queue| queue.asked_to_start)
+    }
+
+    /// Returns whether the first frame that waits for the name is a signal.
+    pub(crate) fn signal_is_first(&self, name: &str) -> bool {
+        self.names.get(name).is_some_and(HoldQueue::signal_is_first)
+    }
+
+    /// Drops the signals that no message precedes.
+    pub(crate) fn drop_first_signals(&mut self, name: &str) {
+        let Some(queue) = self.names.get_mut(name) else { return };
+        while queue.signal_is_first() {
+            self.bytes -= queue.fresh.pop_front().map_or(0, |held| held.frame.len());
+        }
+        if queue.returned.is_empty() && queue.fresh.is_empty() {
+            self.names.remove(name);
+        }
     }
 
     /// Puts a frame aside; `returned` if an instance gave it back. The frame, if too much waits already.
@@ -224,6 +246,22 @@ mod tests {
         }
         let number = |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| header.sequence).unwrap();
         assert_eq!(holds.release("n").iter().map(number).collect::<Vec<_>>(), [5, 6, 0, 7]);
+    }
+
+    #[test]
+    fn only_signals_before_the_first_message_are_dropped() {
+        let mut holds = Holds::default();
+        for (name, kind) in [("n", Kind::Signal), ("n", Kind::Tell), ("n", Kind::Signal), ("alone", Kind::Signal)] {
+            holds.push(name, held(Frame::new(Header::new(kind), &[], b"").bytes()), FRESH, Time::ZERO).unwrap();
+        }
+        for name in ["n", "alone"] {
+            assert!(holds.signal_is_first(name));
+            holds.drop_first_signals(name);
+            assert!(!holds.signal_is_first(name));
+        }
+        let kinds: Vec<_> = holds.release("n").iter().map(|held| kind_of(&held.frame)).collect();
+        assert_eq!(kinds, [Some(Kind::Tell), Some(Kind::Signal)]);
+        assert_eq!((holds.bytes(), holds.is_empty()), (0, true));
     }
 
     #[test]

@@ -281,6 +281,16 @@ impl RouterHandle {
         self.with(|router| router.missing(name, was_start, why));
     }
 
+    /// Returns whether the first frame that waits for the name is a signal.
+    pub(crate) fn signal_waits(&self, name: &str) -> bool {
+        self.with(|router| router.signal_waits(name))
+    }
+
+    /// Drops the signals at the front of a dormant name's queue.
+    pub(crate) fn drop_signals(&self, name: &str) {
+        self.with(|router| router.drop_signals(name));
+    }
+
     /// That grant of the name is over.
     pub(crate) fn unresolved(&self, name: &Arc<str>, epoch: u64) {
         self.with(|router| router.unresolved(name, epoch));

@@ -219,6 +219,31 @@ async fn what_a_dormant_actor_left_goes_to_its_next_instance_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stop_or_kill_of_a_dormant_name_has_no_effect() {
+    let (agent, _dir) = agent("h1").await;
+    let worker = Process::worker(&agent, &[("t.dormant", dormant())]).await;
+    let client = Process::client(&agent).await;
+    create(&client, spec("t.dormant", Some("sleeps"))).await.unwrap();
+    for (number, kill) in [(0, false), (1, true)] {
+        let serial = worker.start(number).await.serial;
+        worker.stop(serial);
+        worker.ended(serial, ExitCause::Stopped);
+        let began = std::time::Instant::now();
+        while client.admin(r#"{"command":"names"}"#).await.unwrap()[0]["state"] != "dormant" {
+            assert!(began.elapsed().as_secs() < 20, "the name did not become dormant");
+        }
+        client.say(&ToAgent::End { target: Address::named("sleeps", false), kill, sender: Direct::NONE, flow: 0 });
+        // The agent takes control messages in order, so the signal is ahead of the ask after this round trip.
+        client.admin(r#"{"command":"names"}"#).await.unwrap();
+        let correlation = number as u64 + 1;
+        client.send(&client.named(Kind::Ask, "sleeps", false, correlation));
+        assert_eq!(client.back(correlation).await.header.kind, Kind::Reply);
+        let signals = worker.all_got().iter().filter(|got| got.frame.header.kind == Kind::Signal).count();
+        assert_eq!((signals, worker.starts()), (0, number + 2), "only the ask starts the actor");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_name_is_free_and_a_dormant_one_is_found() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.named", Policy::default()), ("t.dormant", dormant())]).await;

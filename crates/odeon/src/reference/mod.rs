@@ -84,7 +84,7 @@ impl<A: Actor> ActorRef<A> {
         Ask::new(self.raw().clone(), message, AskPath::to::<A>())
     }
 
-    /// Stops the actor after what is queued.
+    /// Stops the actor after what is queued. It has no effect on a dormant actor.
     pub fn stop(&self) {
         self.raw().end(false);
     }

@@ -108,6 +108,19 @@ async fn a_state_outlives_its_actor() {
 }
 
 #[tokio::test]
+async fn stopping_a_dormant_actor_does_not_start_it() {
+    let system = System::local();
+    let counter = system.named::<Counter>("a");
+    counter.ask(Add(2)).await.unwrap();
+    counter.stop();
+    super::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
+    counter.stop();
+    counter.kill();
+    assert_eq!(counter.ask(Get).await.unwrap(), (2, 2));
+    system.stop().await;
+}
+
+#[tokio::test]
 async fn a_panic_costs_what_was_not_saved() {
     let system = System::local();
     let counter = system.named::<Counter>("a");

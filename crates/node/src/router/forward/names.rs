@@ -142,6 +142,20 @@ impl Router {
         }
     }
 
+    /// Returns whether the first frame that waits for the name is a signal.
+    pub(crate) fn signal_waits(&self, name: &str) -> bool {
+        self.holds.signal_is_first(name)
+    }
+
+    /// Drops the signals at the front of a dormant name's queue, and asks the controller again if messages remain.
+    pub(crate) fn drop_signals(&mut self, name: &str) {
+        self.holds.drop_first_signals(name);
+        if self.holds.has(name) {
+            let starts = self.holds.starts(name);
+            self.events.push(ControllerEvent::Missed { name: name.into(), starts, stale: false });
+        }
+    }
+
     /// The grant with that epoch is over: messages for the name wait from now on.
     pub(crate) fn unresolved(&mut self, name: &Arc<str>, epoch: u64) {
         self.table.forget(name, epoch);
