@@ -121,7 +121,8 @@ impl VoterGroup {
             // A leader that fell left a change half done: it is ended, or taken back where its end is out of reach.
             return self.voters.iter().rev().find(|voters| self.has_majority(voters)).cloned().map(VoterStep::Vote);
         };
-        if !self.may_decide(voters) {
+        // A leader that has given its vote away is about to step down, and Raft does not allow it another change.
+        if !voters.contains(&self.leader) || !self.may_decide(voters) {
             return None;
         }
         let others = self

@@ -166,6 +166,11 @@ fn a_zone_that_comes_gets_a_vote_once_its_host_is_steady() {
 }
 
 #[test]
+fn a_leader_that_has_given_its_vote_away_changes_nothing_more() {
+    assert_eq!(group("---").with([2], []).gone(1).next(), None);
+}
+
+#[test]
 fn a_blip_changes_nothing() {
     let group = group("abcabc").settled();
     for number in 2..=6 {

@@ -8,7 +8,7 @@
 use crate::convention::{
     clock::random,
     error::CallError,
-    log::{proposals, raft::RaftGroup, states, voters},
+    log::{proposals, raft::RaftGroup, voters},
     now,
     shared::ConventionCore,
 };
@@ -165,12 +165,16 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, group: RaftGroup) {
             return;
         }
         let term = metrics.borrow().current_term;
-        tokio::select! {
-            () = lead(&shared, &group) => {}
-            _ = metrics.wait_for(|now| now.state != ServerState::Leader || now.current_term != term) => {}
-        }
+        let has_raft_stopped = tokio::select! {
+            () = lead(&shared, &group) => false,
+            changed = metrics.wait_for(|now| now.state != ServerState::Leader || now.current_term != term) => changed.is_err(),
+        };
         *shared.leading.state.lock() = None;
         tracing::info!(term, "this agent no longer leads");
+        // Its last metrics would say for ever that this agent leads.
+        if has_raft_stopped {
+            return;
+        }
     }
 }
 
@@ -185,13 +189,7 @@ async fn lead(shared: &Arc<ConventionCore>, group: &RaftGroup) {
     };
     *shared.leading.state.lock() = Some(LeaderState::new(elected, &group.machine.read().directory));
     tracing::info!("this agent leads the convention");
-    tokio::join!(
-        rounds(shared),
-        expire(shared, group, elected),
-        place(shared, group),
-        voters::promote(shared, group),
-        states::follow_voters(shared, group)
-    );
+    tokio::join!(rounds(shared), expire(shared, group, elected), place(shared, group), voters::promote(shared, group));
 }
 
 async fn rounds(shared: &ConventionCore) {
