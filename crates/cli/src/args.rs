@@ -170,6 +170,9 @@ pub(crate) enum Command {
         /// Only say what would happen.
         #[arg(long)]
         dry_run: bool,
+        /// Drain even if durable actors would lose changes that cannot be saved.
+        #[arg(long)]
+        force: bool,
     },
     /// Have a drained host take actors again.
     Undrain {
@@ -185,15 +188,22 @@ pub(crate) enum Command {
         #[arg(value_name = "HOST")]
         to: String,
     },
-    /// Remove a host from the convention for good.
+    /// Remove a host from the convention permanently, after its state replica has moved to other hosts.
     Evict {
         /// Its name.
         #[arg(value_name = "HOST")]
         name: String,
+        /// Evict at once, even if the states of durable actors become unavailable.
+        #[arg(long)]
+        force: bool,
     },
-    /// Take this host out of the convention and stop its agent.
-    Leave,
-    /// Make a surviving voter the only one, when the majority of the voters is lost for ever; its agent must be stopped.
+    /// Move this host's state replica to other hosts, take the host out of the convention, and stop its agent.
+    Leave {
+        /// Leave at once, even if the states of durable actors become unavailable.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Make a surviving voter or standby the only voter, after a majority of the voters is permanently lost. Stop its agent first.
     Recover {
         /// Its data directory [default: as `odeon agent`'s].
         #[arg(long, value_name = "DIR", env = "ODEON_DATA")]
@@ -205,28 +215,19 @@ pub(crate) enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Write the convention's directory to a file; on a voter. It holds private keys.
+    /// Write the directory, the states and the deployed builds to one file. Run it on a voter. The file contains private keys.
     Backup {
         /// The file.
         file: PathBuf,
         /// Replace a file that is there.
         #[arg(long)]
         force: bool,
-    },
-    /// Make a data directory of a backup, when no voter is left.
-    Restore {
-        /// The backup.
-        file: PathBuf,
-        /// The data directory, empty or not there.
-        #[arg(long, value_name = "DIR", env = "ODEON_DATA")]
-        data: PathBuf,
-        /// The host's name in the convention.
-        #[arg(long, env = "ODEON_NAME")]
-        name: String,
-        /// Even if a voter still answers, which it ends.
+        /// Leave the states of durable actors out.
         #[arg(long)]
-        force: bool,
+        without_states: bool,
     },
+    /// Create a data directory from a backup, when no voter is left.
+    Restore(RestoreArgs),
     /// Three hosts, the poll service, a real survey, a killed host: everything compared.
     Demo(DemoArgs),
     /// Measure this machine.
@@ -252,6 +253,28 @@ pub(crate) enum Command {
         /// `poll`, `probe`, `bench-driver` or `bench-echo`.
         name: String,
     },
+}
+
+/// `odeon restore`
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// The backup.
+    pub(crate) file: PathBuf,
+    /// The data directory, empty or not there.
+    #[arg(long, value_name = "DIR", env = "ODEON_DATA")]
+    pub(crate) data: PathBuf,
+    /// The host's name in the convention.
+    #[arg(long, env = "ODEON_NAME")]
+    pub(crate) name: String,
+    /// Even if a voter still answers, which it ends.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Leave the backup's states out. Durable actors then wait for `odeon state import` or `odeon state adopt`.
+    #[arg(long)]
+    pub(crate) without_states: bool,
+    /// If the cluster used Postgres, write the states to this database, unless it already has states.
+    #[arg(long, value_name = "postgres://…", env = "ODEON_STATE", hide_env_values = true)]
+    pub(crate) state: Option<String>,
 }
 
 /// `odeon token …`
@@ -447,19 +470,25 @@ pub(crate) enum StateCommand {
         /// The file; `-` for standard output.
         file: PathBuf,
     },
-    /// Keep the states of such a file, for names that no actor holds.
+    /// Store the states of such a file. The whole file is checked first.
     Import {
         /// The file; `-` for standard input.
         file: PathBuf,
+        /// Also replace the states of running actors, which restart with the imported ones.
+        #[arg(long)]
+        replace: bool,
+        /// Import a file whose last line is missing or has another count, because lines were removed or added.
+        #[arg(long)]
+        partial: bool,
     },
     /// Forget what is kept of an actor, with its name, which nobody may hold.
     Forget {
         /// Its global name.
         target: String,
     },
-    /// Go on with what a store holds, though it is another convention's, was set back, or is not the one used so far.
+    /// Accept a replica or a database as the truth, although it has lost data, is another convention's, or was not used so far.
     Adopt {
-        /// `postgres://…`, which needs no agent; or `built-in`.
+        /// A host, whose replica becomes the whole store; `postgres://…`, which needs no agent; or `built-in`, to stop using Postgres.
         #[arg(env = "ODEON_STATE", hide_env_values = true)]
         store: String,
     },

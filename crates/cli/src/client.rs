@@ -15,12 +15,15 @@ use odeon_protocol::{
 };
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
+use tokio::time::sleep;
 
 /// How long `odeon tell` looks whether its message comes back.
 const TELL_LOOK: Duration = Duration::from_millis(500);
 
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A connection to an agent.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct AgentClient {
     admin: Admin,
 }
@@ -44,9 +47,36 @@ impl AgentClient {
     pub(crate) async fn admin(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
         // A path may be none.
         let json = serde_json::to_string(&command).map_err(CommandFailure::usage)?;
-        let answer = self.admin.admin(json).await?;
-        serde_json::from_str(&answer)
-            .map_err(|error| CommandFailure::failed(format!("the agent's answer is no JSON: {error}")))
+        parse_answer(&self.admin.admin(json).await?)
+    }
+
+    /// Sends a request that may take long, and prints its progress to standard error. `name` is the agent's name for the operation.
+    pub(crate) async fn admin_with_progress(
+        &self,
+        command: OperatorCommand,
+        name: &str,
+    ) -> Result<Value, CommandFailure> {
+        let json = serde_json::to_string(&command).map_err(CommandFailure::usage)?;
+        let report = async {
+            let mut last = Value::Null;
+            loop {
+                sleep(PROGRESS_INTERVAL).await;
+                match self.admin(OperatorCommand::Progress).await {
+                    Ok(running) if running[name].is_string() && running[name] != last => {
+                        last = running[name].clone();
+                        output::note(output::cell(&last));
+                    }
+                    // The agent hangs.
+                    Err(failure) if failure.code == ExitStatus::TimedOut => return failure,
+                    // An agent of the previous release reports no progress.
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        };
+        tokio::select! {
+            answer = self.admin.admin_without_deadline(json) => parse_answer(&answer?),
+            failure = report => Err(failure),
+        }
     }
 
     /// Creates an actor.
@@ -142,6 +172,11 @@ impl AgentClient {
             false => Err(CommandFailure::failed(format!("an actor holds {name}: stop it first"))),
         }
     }
+}
+
+fn parse_answer(answer: &str) -> Result<Value, CommandFailure> {
+    serde_json::from_str(answer)
+        .map_err(|error| CommandFailure::failed(format!("the agent's answer is no JSON: {error}")))
 }
 
 fn address(target: &str) -> Result<Address, CommandFailure> {

@@ -15,7 +15,7 @@ use args::{Cli, Command, Global, StateCommand};
 use clap::{CommandFactory, FromArgMatches};
 use client::AgentClient;
 use commands::{
-    agent, bench, capability, dead_letters, demo, deploy, dev, doctor, drain, hosts, lists, manual, membership,
+    agent, backup, bench, capability, dead_letters, demo, deploy, dev, doctor, drain, hosts, lists, manual, membership,
     messages, recovery, state, token, worker,
 };
 use failure::{CommandFailure, CommandOutcome};
@@ -87,9 +87,9 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Bench(args) => bench::run(args, json).await,
         Command::Doctor => doctor::run(AgentClient::connect(&socket(&global)).await, &socket(&global), json).await,
         Command::Recover { data, yes, force } => recovery::recover(data, yes, force, json).await,
-        Command::Restore { file, data, name, force } => recovery::restore(&file, &data, &name, force, json).await,
+        Command::Restore(args) => backup::restore(args, json).await,
         Command::Worker { name } => worker::run(&name),
-        Command::State(StateCommand::Adopt { store }) if store != "built-in" => {
+        Command::State(StateCommand::Adopt { store }) if store.contains([':', '=', '/']) => {
             state::adopt_database(&store, json).await
         }
         Command::Deploy(args) => deploy::deploy(&system(&global).await?, *args, json).await,
@@ -130,16 +130,18 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
         }
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
         Command::Stop { target, forget } => messages::stop(client, &target, forget, json).await,
-        Command::Evict { name } => membership::evict(client, &name, json).await,
-        Command::Drain { name, timeout, dry_run } => {
-            drain::drain(client, &name, (!dry_run).then_some(timeout), json).await
+        Command::Evict { name, force } => membership::evict(client, &name, force, json).await,
+        Command::Drain { name, timeout, dry_run, force } => {
+            drain::drain(client, &name, (!dry_run).then_some(timeout), force, json).await
         }
         Command::Undrain { name } => drain::undrain(client, name, json).await,
         Command::Move { target, to } => drain::move_name(client, target, to, json).await,
         Command::Deployments => deploy::list(client, json).await,
         Command::Undeploy { name } => deploy::undeploy(client, name, json).await,
-        Command::Leave => membership::leave(client, json).await,
-        Command::Backup { file, force } => recovery::backup(client, &file, force, json).await,
+        Command::Leave { force } => membership::leave(client, force, json).await,
+        Command::Backup { file, force, without_states } => {
+            backup::backup(client, &file, force, without_states, json).await
+        }
         Command::Health => membership::health(client, json).await,
         #[cfg(feature = "next-level")]
         Command::Note { text } => membership::note(client, text, json).await,
@@ -149,7 +151,7 @@ async fn talk(client: &AgentClient, command: Command, json: bool) -> CommandOutc
         | Command::Bench(_)
         | Command::Doctor
         | Command::Recover { .. }
-        | Command::Restore { .. }
+        | Command::Restore(_)
         | Command::Deploy(_)
         | Command::Rollback { .. }
         | Command::Apply { .. }

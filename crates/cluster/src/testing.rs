@@ -1,6 +1,7 @@
 //! Small worlds for this crate's tests.
 
 use crate::directory::{Claim, Command, Convention, Declaration, Directory, Joiner, RequestId, Role, Secret};
+use crate::states::{Condition, ReplicaReport, StateCopies};
 use odeon_protocol::{
     Boot, ConventionId, Direct, NodeId, Serial,
     control::{Policy, WireCodec},
@@ -74,4 +75,16 @@ pub(crate) fn claim_of(request: u64, name: &str, host: u64, epoch_seen: u64) -> 
 
 pub(crate) fn claim(request: u64, name: &str, host: u64, epoch_seen: u64) -> Command {
     Command::Claim(claim_of(request, name, host, epoch_seen))
+}
+
+/// A replica set with the number 1.
+pub(crate) fn copies(now: &[u64], next: &[u64]) -> StateCopies {
+    let nodes = |numbers: &[u64]| numbers.iter().copied().map(node).collect();
+    StateCopies { number: 1, now: nodes(now), next: nodes(next), filled: Vec::new() }
+}
+
+/// The report of an idle, complete replica with ten states.
+pub(crate) fn healthy_report() -> ReplicaReport {
+    let (condition, digest) = (Condition::Complete, Some(1));
+    ReplicaReport { number: 1, condition, digest, quiet_ms: 5000, states: 10, ..ReplicaReport::default() }
 }

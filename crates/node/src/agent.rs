@@ -26,7 +26,10 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicU32},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     thread::available_parallelism,
 };
 use tokio::sync::watch;
@@ -219,7 +222,7 @@ impl Agent {
             }
         };
         let (over, ended) = watch::channel(None);
-        let ready = watch_ready(&handle.convention, waits_for.clone(), metrics);
+        let ready = watch_ready(&handle.convention, states.clone(), waits_for.clone(), metrics);
         let (convention, path) = (handle.convention.clone(), socket.clone());
         tokio::spawn(boxed(async move {
             let how = finish(controller, convention, &states, path).await;
@@ -421,13 +424,10 @@ async fn finish(
 ) -> Result<(), AgentEnd> {
     let begun = convention::now();
     let how = controller.run().await;
-    if let Some(reply) = how.leaves {
-        let left = convention.leave().await.inspect_err(|error| {
-            warn!(%error, "the convention was not told that this host leaves: evict it from another host");
-        });
-        reply(left.map(|()| json!({ "left": convention.name() })).map_err(Refusal::from));
-    }
     states.stop().await;
+    if let Some(reply) = how.leaves {
+        reply(leave(&convention).await.map(|()| json!({ "left": convention.name() })));
+    }
     convention.stop().await;
     // It may be gone already.
     let _ = std::fs::remove_file(socket);
@@ -439,9 +439,22 @@ async fn finish(
     }
 }
 
-/// Says `ready` once the host has its place and its workers are registered.
+/// Returns once the host can be switched off.
+async fn leave(convention: &convention::ConventionHandle) -> Result<(), Refusal> {
+    convention.leave().await.inspect_err(|error| {
+        warn!(%error, "the convention was not told that this host leaves: evict it from another host");
+    })?;
+    if convention.hand_over().await {
+        return Ok(());
+    }
+    let text = "this host has left, but no other host has taken its vote. Run `odeon doctor` on another host";
+    Err(Refusal { reason: odeon_protocol::Reason::NoQuorum, text: text.to_owned() })
+}
+
+/// Says `ready` once the host has its place, its workers are registered and its state replica has caught up.
 fn watch_ready(
     convention: &convention::ConventionHandle,
+    states: StateKeeper,
     mut waits_for: watch::Receiver<Option<String>>,
     metrics: Arc<Metrics>,
 ) -> watch::Receiver<bool> {
@@ -453,7 +466,9 @@ fn watch_ready(
         if !convention.is_ready() || waits_for.wait_for(Option::is_none).await.is_err() {
             return;
         }
-        metrics.ready.set(1);
+        states.ready().await;
+        drop(states);
+        metrics.has_started.store(true, Ordering::Relaxed);
         info!(host = convention.name(), address = %convention.listens_on(), "ready");
         // Nobody may wait.
         let _ = sender.send(true);

@@ -4,6 +4,7 @@
 //! DIR/lock            held while an agent runs
 //! DIR/identity.json   everything below, 0600, replaced whole
 //! DIR/directory.redb  the Raft log and snapshots
+//! DIR/states.redb     the state replica, with its log in states-*.log
 //! DIR/left-ID.redb    those of a convention that was left for another one
 //! ```
 //!
@@ -34,7 +35,8 @@ const RECORD: &str = "identity.json";
 const LOCK: &str = "lock";
 /// What an agent waits for that is not let in yet.
 pub(crate) const WAITS: &str = "waits-for";
-const DIRECTORY: &str = "directory.redb";
+pub(crate) const DIRECTORY: &str = "directory.redb";
+pub(crate) const STATES: &str = "states.redb";
 /// The record's version; another one is refused.
 const VERSION: u32 = 1;
 
@@ -257,15 +259,7 @@ impl DataDir {
     /// # Errors
     /// Something is kept there, or the file system refuses.
     pub fn prepare(path: &Path, host: &str, key: String, belonging: Belonging) -> Result<Self, DataDirError> {
-        let io = |doing: &'static str| move |source| DataDirError::Io { path: path.to_owned(), doing, source };
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io("it cannot be made"))?;
-        check_owner(path)?;
-        let lock = lock(path)?;
-        for found in [RECORD, DIRECTORY] {
-            if path.join(found).exists() {
-                return Err(DataDirError::NotEmpty { path: path.to_owned(), found });
-            }
-        }
+        let lock = lock_empty(path)?;
         let belonging = Some(belonging);
         let record = IdentityRecord { version: VERSION, host: host.into(), boot: Boot(0), key, belonging, left: None };
         write(path, &record)?;
@@ -305,7 +299,7 @@ impl DataDir {
     /// Where states of durable actors are.
     #[must_use]
     pub fn states_file(&self) -> PathBuf {
-        self.path.join("states.redb")
+        self.path.join(STATES)
     }
 
     /// The host's name.
@@ -403,6 +397,18 @@ pub fn host_of(path: &Path) -> Option<String> {
 pub fn waits_for(path: &Path) -> Option<String> {
     let text = fs::read_to_string(path.join(WAITS)).ok()?;
     matches!(lock(path), Err(DataDirError::InUse(_))).then_some(text)
+}
+
+/// Creates and locks a data directory that belongs to no host yet.
+pub(crate) fn lock_empty(path: &Path) -> Result<File, DataDirError> {
+    let io = |source| DataDirError::Io { path: path.to_owned(), doing: "it cannot be made", source };
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io)?;
+    check_owner(path)?;
+    let lock = lock(path)?;
+    match [RECORD, DIRECTORY].into_iter().find(|found| path.join(found).exists()) {
+        Some(found) => Err(DataDirError::NotEmpty { path: path.to_owned(), found }),
+        None => Ok(lock),
+    }
 }
 
 /// Root can write everywhere, and what it writes is its own.

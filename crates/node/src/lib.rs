@@ -44,6 +44,6 @@ mod workers;
 pub use agent::{Agent, AgentEnd, StartError};
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use odeon_cluster::{capability, requirement};
-pub use states::PostgresUrl;
+pub use states::{PostgresUrl, ReplicaStatus, StoreStatus};
 #[doc(hidden)]
 pub use workers::{SimulatedProcess, SpawnSimulated};

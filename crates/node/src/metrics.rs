@@ -1,5 +1,6 @@
 //! The agent's counters, as `/metrics` shows them.
 
+use crate::states::{ReplicaStatus, StoreStatus};
 use odeon_protocol::{Counts, Reason, state::UnsavedStates};
 use parking_lot::Mutex;
 use std::{
@@ -7,7 +8,7 @@ use std::{
     fmt::Write as _,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -46,6 +47,8 @@ macro_rules! metrics {
             pub(crate) states: StatesByType,
             /// Durable actors of this host whose saves fail.
             pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
+            /// Whether the agent has been ready since its start.
+            pub(crate) has_started: AtomicBool,
         }
 
         impl Metrics {
@@ -134,6 +137,24 @@ fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
     metric("states_unsaved", "Durable actors of this host whose last save failed, by type.", |of| of.count);
     metric("states_unsaved_bytes", "The bytes of their states.", |of| of.bytes);
     metric("states_unsaved_seconds", "For how long the first of them has not been saved.", |of| of.seconds);
+}
+
+/// Renders the observed condition of the built-in state store.
+pub(crate) fn render_store(text: &mut String, store: &StoreStatus) {
+    let mut gauge = |name: &str, help: &str, value: u64| metric(text, "gauge", name, help, &Number(value.into()));
+    gauge("states_available", "1 if durable actors can start and save.", store.available.into());
+    gauge("states_may_lose", "Hosts that can be lost now without losing a committed save.", store.may_lose as u64);
+    let mut gauge = |name: &str, help: &str, of: fn(&ReplicaStatus) -> Option<u64>| {
+        let _ = writeln!(text, "# HELP odeon_state_replica_{name} {help}\n# TYPE odeon_state_replica_{name} gauge");
+        for (replica, value) in store.replicas.iter().filter_map(|replica| Some((replica, of(replica)?))) {
+            let host = replica.host.replace('\\', "\\\\").replace('"', "\\\"");
+            let _ = writeln!(text, "odeon_state_replica_{name}{{host=\"{host}\"}} {value}");
+        }
+    };
+    gauge("up", "1 if the replica answers.", |replica| Some(replica.up.into()));
+    gauge("complete", "1 if the replica counts toward quorums.", |replica| Some(replica.complete.into()));
+    gauge("behind", "States that the replica is known to lack.", |replica| replica.behind);
+    gauge("failing", "1 if the replica's disk does not take writes.", |replica| Some(replica.fault.is_some().into()));
 }
 
 /// A gauge for each actor type; nothing where there is none.

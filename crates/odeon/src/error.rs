@@ -88,7 +88,7 @@ pub enum Error {
     },
     /// The handler ran and answered an error, panicked, or dropped its `ReplyTo`.
     Handler(String),
-    /// A global name cannot be granted while no majority of the voters is reached.
+    /// The voters have no quorum to grant a global name, or the state store has none to load or save a state.
     NoQuorum(String),
     /// The actor's `start` failed. Not handled.
     StartFailed(String),
@@ -294,7 +294,7 @@ impl Error {
             Self::Unsupported(_) => ("unsupported", "not a message of this actor"),
             Self::Decode { .. } => ("decode", "does not decode"),
             Self::Handler(_) => ("handler", "the handler failed"),
-            Self::NoQuorum(_) => ("no_quorum", "no majority of the voters is reached"),
+            Self::NoQuorum(_) => ("no_quorum", "no quorum"),
             Self::StartFailed(_) => ("start_failed", "the actor did not start"),
             Self::NoHost(_) => ("no_host", "no host fits"),
             Self::NoSuchType(_) => ("no_such_type", "no such actor type"),

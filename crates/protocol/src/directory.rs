@@ -13,7 +13,8 @@ use crate::{
     address::Direct,
     deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
-    level::{FIRST_LEVEL, STATES_LEVEL},
+    level::{FIRST_LEVEL, REPLICAS_LEVEL, STATES_LEVEL},
+    replica::{ReplicaCommand, ReplicaRecord},
     state::{StateCopies, StateDatabase},
 };
 pub use denied::{Behind, Denied};
@@ -190,6 +191,8 @@ pub enum Command {
         /// How.
         step: DeployStep,
     },
+    /// Changes the replicas of the state store.
+    Replicas(ReplicaCommand),
     /// Keeps a line for people in the directory, in place of the one before.
     #[cfg(feature = "next-level")]
     Note {
@@ -224,6 +227,7 @@ impl Command {
             | Self::KeepStatesIn { .. }
             | Self::Deploy { .. }
             | Self::HandOver { .. } => STATES_LEVEL,
+            Self::Replicas(_) => REPLICAS_LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::level::FEATURE_LEVEL,
         }
@@ -546,6 +550,10 @@ pub enum Change {
     StateDatabase(Option<StateDatabase>),
     /// The deployment of that name is new, other than before, or gone.
     Deployment(String, Option<Arc<DeploymentRecord>>),
+    /// The record of the replicas has changed.
+    Replicas(Box<ReplicaRecord>),
+    /// This epoch was reserved for an operator.
+    EpochRaised(u64),
     /// The line for people is another one.
     #[cfg(feature = "next-level")]
     Noted(String),

@@ -44,6 +44,7 @@ pub mod peer;
 #[doc(hidden)]
 pub mod planted;
 pub mod reason;
+pub mod replica;
 pub mod ring;
 pub mod shape;
 #[doc(hidden)]

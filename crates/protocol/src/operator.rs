@@ -108,6 +108,9 @@ pub enum OperatorCommand {
         /// Only report.
         #[serde(default)]
         dry_run: bool,
+        /// Drain even if actors would lose changes that cannot be saved.
+        #[serde(default)]
+        force: bool,
     },
     /// Have a drained host take actors again.
     Undrain {
@@ -137,21 +140,33 @@ pub enum OperatorCommand {
         /// Which.
         name: String,
     },
-    /// Remove a host for good.
+    /// Remove a host permanently, after its state replica has moved.
     Evict {
         /// Which one.
         host: String,
+        /// Do not wait for the replica, even if states become unavailable.
+        #[serde(default)]
+        force: bool,
     },
-    /// Take this host out of its convention.
-    Leave,
-    /// Write the directory to a file.
+    /// Take this host out of its convention, after its state replica has moved.
+    Leave {
+        /// Do not wait for the replica, even if states become unavailable.
+        #[serde(default)]
+        force: bool,
+    },
+    /// Write the directory, the states and the builds to a file.
     Backup {
         /// Where to.
         file: PathBuf,
         /// Over a file that is there.
         #[serde(default)]
         force: bool,
+        /// Leave the states out.
+        #[serde(default)]
+        without_states: bool,
     },
+    /// One line about each `leave`, `evict` and `backup` that is running in this agent.
+    Progress,
     /// What is kept of durable actors, some of it, in the order of names.
     #[serde(rename = "state list")]
     States {
@@ -168,26 +183,43 @@ pub enum OperatorCommand {
         /// Its global name.
         name: String,
     },
-    /// Keep a state for a name that no actor holds.
+    /// Store a state for the next instance of a name.
     #[serde(rename = "state import")]
-    ImportState {
-        /// The global name.
-        name: String,
-        /// The actor's type.
-        #[serde(rename = "type")]
-        type_name: String,
-        /// In hexadecimal.
-        state: String,
-    },
-    /// Keep states on the voters' disks from now on, and no longer in a database.
+    ImportState(ImportedState),
+    /// Let durable actors start, if the cluster was restored without its states.
+    #[serde(rename = "state import end")]
+    EndImport,
+    /// Accept a host's replica as the whole store. Without a host, switch from a database to the built-in store.
     #[serde(rename = "state adopt")]
-    AdoptBuiltInStore,
+    AdoptStore {
+        /// The host.
+        #[serde(default)]
+        host: Option<String>,
+    },
     /// Keep a line in the directory, or show it.
     #[cfg(feature = "next-level")]
     Note {
         /// The line.
         text: Option<String>,
     },
+}
+
+/// See [`OperatorCommand::ImportState`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedState {
+    /// The global name.
+    pub name: String,
+    /// The actor's type.
+    #[serde(rename = "type")]
+    pub type_name: String,
+    /// In hexadecimal.
+    pub state: String,
+    /// What the name starts, in hexadecimal, as an export has it.
+    #[serde(default)]
+    pub declaration: Option<String>,
+    /// Kill a running actor, so that it restarts with this state.
+    #[serde(default)]
+    pub replace: bool,
 }
 
 #[cfg(test)]
@@ -198,6 +230,8 @@ mod tests {
     fn operator_commands_are_the_json_that_programs_send() {
         let said = [
             (r#"{"command":"hosts"}"#, OperatorCommand::Hosts),
+            (r#"{"command":"leave"}"#, OperatorCommand::Leave { force: false }),
+            (r#"{"command":"state adopt"}"#, OperatorCommand::AdoptStore { host: None }),
             (r#"{"command":"links close","host":"h2"}"#, OperatorCommand::CloseLink { host: "h2".into() }),
             (
                 r#"{"command":"stop","target":"visits"}"#,
@@ -214,7 +248,6 @@ mod tests {
             let again = serde_json::to_string(&command).unwrap();
             assert_eq!(serde_json::from_str::<OperatorCommand>(&again).unwrap(), command);
         }
-        assert_eq!(serde_json::to_string(&OperatorCommand::Leave).unwrap(), r#"{"command":"leave"}"#);
         let wrong = |json| serde_json::from_str::<OperatorCommand>(json).unwrap_err().to_string();
         assert!(wrong(r#"{"command":"hots"}"#).contains("unknown variant `hots`, expected one of `status`, `hosts`"));
         assert!(wrong(r#"{"command":"evict"}"#).contains("missing field `host`"));

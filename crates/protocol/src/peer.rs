@@ -10,6 +10,7 @@ use crate::{
     directory::{Answer, Command, Declaration, NameRecord},
     id::{Boot, NodeId, WorkerId},
     reason::ExitCause,
+    replica::{ReplicaReply, ReplicaRequest},
     state::{StateAnswers, StateBytes, StateRecord, StateRequest},
 };
 use serde::{Deserialize, Serialize};
@@ -129,6 +130,8 @@ pub enum PeerRequest {
     Order(HostOrder),
     /// Some bytes of an executable, from that offset. Answered by [`PeerReply::Build`].
     Build(BuildId, u64),
+    /// A request to the host's replica of the state store. Answered by [`PeerReply::Replica`].
+    Replica(ReplicaRequest),
 }
 
 /// The answer to a [`PeerRequest`].
@@ -186,6 +189,8 @@ pub enum PeerReply {
     Report(String),
     /// Some bytes of an executable; nothing if the host does not have it.
     Build(Option<StateBytes>),
+    /// A replica's answer.
+    Replica(ReplicaReply),
 }
 
 /// What an operator may want of a host through any other.

@@ -41,6 +41,14 @@ pub enum Fault {
     NoLastSave,
     /// A fence ends before answers that wait for a save.
     FenceBeforeSave,
+    /// A host leaves without waiting for its replica to move.
+    LeaveWithoutHandover,
+    /// A former replica erases its data when it joins the replica set again.
+    JoiningReplicaErases,
+    /// A complete replica never fetches the saves that it missed.
+    NoCatchUp,
+    /// A replica trusts an old copy of its disk.
+    OldDiskIsTrusted,
 }
 
 /// Those of the path of a message.
@@ -68,6 +76,10 @@ pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLas
 
 /// Those of saved states.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];
+
+/// Those that only an operator's actions reveal.
+pub const OF_OPERATIONS: [Fault; 4] =
+    [Fault::LeaveWithoutHandover, Fault::JoiningReplicaErases, Fault::NoCatchUp, Fault::OldDiskIsTrusted];
 
 #[cfg(feature = "simulation")]
 mod chosen {

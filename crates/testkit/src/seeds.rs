@@ -71,11 +71,14 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 82,
+        Fault::AnswerBeforeSave => 92,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
-        Fault::FenceBeforeSave => 31,
+        Fault::FenceBeforeSave => 36,
+        Fault::LeaveWithoutHandover => 9,
+        Fault::NoCatchUp => 25,
         Fault::NoFence => 6,
+        Fault::OldDiskIsTrusted => 77,
         Fault::ResendToNewerBoot => 164,
         _ => 0,
     }

@@ -163,7 +163,7 @@ async fn stop_gracefully(agent: &Agent, stops: &mut signals::StopSignals, leaves
 
 async fn leave(agent: &Agent) -> CommandOutcome {
     let client = AgentClient::connect(agent.socket_path()).await?;
-    client.admin(OperatorCommand::Leave).await.map(drop)
+    client.admin_with_progress(OperatorCommand::Leave { force: false }, "").await.map(drop)
 }
 
 /// As many files as the system lets it have: the limit that programs begin with is for those that know no better way to wait.

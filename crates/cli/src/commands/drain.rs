@@ -24,10 +24,11 @@ pub(crate) async fn drain(
     client: &AgentClient,
     host: &str,
     timeout: Option<Duration>,
+    force: bool,
     as_json: bool,
 ) -> CommandOutcome {
     let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
-    let ask = |dry_run| client.admin(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run });
+    let ask = |dry_run| client.admin(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run, force });
     let plan = ask(true).await?;
     let Some(timeout) = timeout else {
         print_done(&plan, as_json, &foretold(host, &plan));
@@ -63,6 +64,7 @@ pub(crate) async fn drain(
         }
     }
     (report["anew"], report["anew_names"]) = (plan["anew"].clone(), plan["anew_names"].clone());
+    report["unsaved"] = plan["unsaved"].clone();
     let moved = many(count(&report, "moved"), "global name");
     print_done(&report, as_json, &format!("{moved} moved; {host} takes no new actors until `odeon undrain {host}`"));
     match count(&report, "staying") {
@@ -90,6 +92,10 @@ fn foretold(host: &str, plan: &Value) -> String {
             "  {} without a name will end: members of troupes now, others after --timeout",
             many(nameless, "actor")
         ));
+    }
+    for unsaved in plan["unsaved"].as_array().into_iter().flatten() {
+        let [actors, type_name, why] = ["count", "type_name", "why"].map(|field| output::cell(&unsaved[field]));
+        lines.push(format!("  {actors} of type {type_name} will lose changes that cannot be saved: {why}"));
     }
     for stays in plan["staying_names"].as_array().into_iter().flatten() {
         lines.push(format!("  {} stays: {}", output::cell(&stays["name"]), output::cell(&stays["why"])));

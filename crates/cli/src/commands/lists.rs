@@ -1,5 +1,6 @@
 //! `odeon status | hosts | names | actors | troupes | workers | types | links`: what the agent knows, as tables or JSON.
 
+use super::store;
 use crate::{
     args::{LinksCommand, WorkersCommand},
     client::AgentClient,
@@ -7,7 +8,9 @@ use crate::{
     failure::CommandOutcome,
     output,
 };
+use odeon_node::StoreStatus;
 use odeon_protocol::operator::OperatorCommand;
+use serde::Deserialize;
 use serde_json::Value;
 
 /// `odeon status`
@@ -33,32 +36,26 @@ pub(crate) async fn status(client: &AgentClient, as_json: bool) -> CommandOutcom
     row("names", output::cell(&status["names"]));
     row("actors", output::cell(&status["actors"]));
     row("failover", failover);
-    row("states", kept_states(&status["states"]));
+    match (status["states"]["database"].as_str(), StoreStatus::deserialize(&status["states"])) {
+        (Some(database), _) => match status["states"]["fault"].as_str() {
+            Some(fault) => row("states", format!("in {database}: UNAVAILABLE: {fault}")),
+            None => row("states", format!("in {database}")),
+        },
+        (None, Ok(mut store)) => {
+            // An agent of the previous release does not observe the replicas.
+            store.available |= status["states"]["available"].is_null();
+            store.recoverable |= store.available;
+            row("states", store::summary(&store));
+            store.replicas.iter().filter_map(store::problem).for_each(|problem| row("replica", problem));
+            store::advice(&store).into_iter().for_each(|advice| row("", advice));
+        }
+        (None, Err(_)) => row("states", "none are kept".to_owned()),
+    }
     if let Some(far) = far_voter(&status["voters"], &hosts) {
         row("distance", far);
     }
     missing_links(&status).into_iter().for_each(|link| row("link", link));
     Ok(())
-}
-
-/// Who keeps the states of durable actors, and what that bears.
-fn kept_states(states: &Value) -> String {
-    if let Some(database) = states["database"].as_str() {
-        return format!("in {database}");
-    }
-    let names = |key: &str| states[key].as_array().map_or(0, Vec::len);
-    let hosts = output::cell(&states["hosts"]);
-    let kept = match (names("hosts"), states["may_lose"].as_u64()) {
-        (0, _) if names("moving_to") == 0 => return "none are kept".to_owned(),
-        (0, _) => "about to be kept".to_owned(),
-        (1, _) => format!("on {hosts} alone: gone with its disk"),
-        (_, Some(1)) => format!("on {hosts}: any one may be lost"),
-        (_, lost) => format!("on {hosts}: any {} may be lost", lost.unwrap_or_default()),
-    };
-    match names("moving_to") {
-        0 => kept,
-        _ => format!("{kept}; moving to {}", output::cell(&states["moving_to"])),
-    }
 }
 
 /// The farthest voter, if names are granted slowly for it, or not at all.
@@ -89,6 +86,7 @@ fn no_failover(voters: &Value, hosts: &Value) -> String {
     let up = |host: &&Value| (host["state"] == "up" || host["state"] == "draining") && voters.contains(&host["name"]);
     match (hosts.as_array().into_iter().flatten().filter(up).count(), voters.len()) {
         (_, 1) => "no (1 voter)".to_owned(),
+        (up, all) if up >= all / 2 + 2 => "no (the states are not fully replicated)".to_owned(),
         (up, all) if up > all / 2 => format!("no ({up} of {all} voters are up)"),
         (up, all) => format!("no ({up} of {all} voters up: no global name is granted)"),
     }

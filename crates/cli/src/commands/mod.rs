@@ -1,6 +1,7 @@
 //! One file per family of commands; each has a function that takes what was typed and ends in an [`CommandOutcome`].
 
 pub(crate) mod agent;
+pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod capability;
 pub(crate) mod dead_letters;
@@ -17,5 +18,7 @@ pub(crate) mod messages;
 pub(crate) mod recovery;
 pub(crate) mod settings;
 pub(crate) mod state;
+mod state_file;
+mod store;
 pub(crate) mod token;
 pub(crate) mod worker;

@@ -1,18 +1,15 @@
-//! `odeon recover`, `odeon backup FILE`, `odeon restore FILE`: what is left when a majority of the voters is lost.
+//! `odeon recover`: continue with one host after a majority of the voters is lost.
 
 use crate::{
-    client::AgentClient,
-    commands::lists::print_done,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_node::recovery::{self, RecoverError, RestoreError, SurvivingData, Survivor};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_node::recovery::{RecoverError, StoreAtRecovery, StoredReplica, SurvivingData, Survivor};
 use serde_json::{Value, json};
 use std::{
     io::{IsTerminal, Write, stderr, stdin},
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 /// Makes the voter of a data directory the only one of a new group.
@@ -42,6 +39,7 @@ pub(crate) async fn recover(data: Option<PathBuf>, yes: bool, force: bool, as_js
             "committed": kept.committed,
             "evicted": kept.lost,
             "before": done.before,
+            "states": states_json(&kept),
         }));
         return Ok(());
     }
@@ -66,7 +64,7 @@ fn failed_recovery(error: &RecoverError) -> CommandFailure {
 fn explain(data: &Path, kept: &SurvivingData) {
     let (term, last, committed) = (kept.term, kept.last, kept.committed);
     let rows = [
-        ("host", format!("{}, a voter of convention {}", kept.host, kept.convention)),
+        ("host", format!("{}, of convention {}", kept.host, kept.convention)),
         ("it has", format!("{} global names, {} members, {} tokens", kept.names, kept.members, kept.tokens)),
         ("last epoch", kept.epoch.to_string()),
         (
@@ -76,6 +74,7 @@ fn explain(data: &Path, kept: &SurvivingData) {
                 ago(kept.written)
             ),
         ),
+        ("states", stored_states(kept)),
         ("evicts", if kept.lost.is_empty() { "nobody".to_owned() } else { kept.lost.join(", ") }),
     ];
     output::line(format!("data directory {}", data.display()));
@@ -93,9 +92,68 @@ fn explain(data: &Path, kept: &SurvivingData) {
         "entries that no majority may have had. The other voters, and who stood by, are evicted: remove their data",
     );
     output::line("directories, and have them join again with a token.");
+    if let Some(consequence) = consequence_for_states(kept) {
+        output::line(consequence);
+    }
 }
 
-fn ago(written: Option<SystemTime>) -> String {
+fn stored_states(kept: &SurvivingData) -> String {
+    match (&kept.store, &kept.replica) {
+        (StoreAtRecovery::Unused, _) => "none, because no durable actor has run".to_owned(),
+        (StoreAtRecovery::Database(database), _) => format!("in {database}, which is not touched"),
+        (StoreAtRecovery::BuiltIn { .. }, None) => "this host has no replica".to_owned(),
+        (StoreAtRecovery::BuiltIn { .. }, Some(StoredReplica { was_complete, states, last_saved, problem })) => {
+            let saved = last_saved.map(|time| SystemTime::UNIX_EPOCH + Duration::from_secs(time));
+            let saved = saved.map(|time| format!(", the newest saved {}", ago(Some(time)))).unwrap_or_default();
+            let problem = problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
+            let condition = if *was_complete { "a complete" } else { "an INCOMPLETE" };
+            format!("{condition} replica with {states} states{saved}{problem}")
+        }
+    }
+}
+
+fn consequence_for_states(kept: &SurvivingData) -> Option<String> {
+    let StoreAtRecovery::BuiltIn { hosts, is_member } = &kept.store else { return None };
+    let (host, replicas) = (&kept.host, hosts.join(", "));
+    let loss = match hosts.len() {
+        _ if !kept.replica.as_ref().is_some_and(|replica| replica.was_complete) => {
+            return Some(format!(
+                "Durable actors will NOT start until you run `odeon state import FILE` or `odeon state adopt {host}`.\n\
+                 The replicas were on {replicas}. If you can, recover one of those hosts instead, or restore a backup."
+            ));
+        }
+        _ if !is_member => {
+            format!("It is not a current replica, so every later save is lost. The replicas were on {replicas}.")
+        }
+        1 => "It was the only replica, so no save is lost.".to_owned(),
+        2 => "It acknowledged every save while it was connected. Saves after it lost contact are lost.".to_owned(),
+        _ => format!("Saves that only the other replicas received are lost. The replicas were on {replicas}."),
+    };
+    Some(format!("Durable actors will continue from this host's replica. {loss}\n{NOT_EXACTLY_ONCE}"))
+}
+
+/// The warning for states that are not a consistent cut.
+pub(super) const NOT_EXACTLY_ONCE: &str = "The states of different actors may be from different moments, so the effect of a message may be missing or repeated.";
+
+fn states_json(kept: &SurvivingData) -> Value {
+    match &kept.store {
+        StoreAtRecovery::Unused => Value::Null,
+        StoreAtRecovery::Database(database) => json!({ "database": database }),
+        StoreAtRecovery::BuiltIn { hosts, is_member } => {
+            let StoredReplica { was_complete, states, last_saved, problem } = kept.replica.clone().unwrap_or_default();
+            json!({
+                "hosts": hosts,
+                "member": is_member,
+                "complete": was_complete,
+                "count": states,
+                "last_saved": last_saved,
+                "problem": problem,
+            })
+        }
+    }
+}
+
+pub(super) fn ago(written: Option<SystemTime>) -> String {
     match written.and_then(|written| written.elapsed().ok()) {
         None => "at a time that is not known".to_owned(),
         Some(since) => format!("{} ago", output::span(since.as_secs())),
@@ -120,62 +178,4 @@ fn confirm(as_json: bool) -> CommandOutcome {
         "yes" => Ok(()),
         _ => Err(CommandFailure::failed("recover: not confirmed: nothing has changed")),
     }
-}
-
-/// Has the agent write its directory to a file.
-pub(crate) async fn backup(client: &AgentClient, file: &Path, force: bool, as_json: bool) -> CommandOutcome {
-    let absolute = std::path::absolute(file).map_err(|error| {
-        CommandFailure::usage(format!("backup: {}: {error}: give the path of a file", file.display()))
-    })?;
-    let done = client.admin(OperatorCommand::Backup { file: absolute, force }).await?;
-    let text = format!(
-        "{}: {} global names and {} hosts in {} bytes; it holds the convention's private key: keep it as you keep that",
-        file.display(),
-        output::cell(&done["names"]),
-        output::cell(&done["hosts"]),
-        output::cell(&done["bytes"])
-    );
-    print_done(&done, as_json, &text);
-    if done["fresh"] == Value::Bool(false) && !as_json {
-        output::line("no majority of the voters is reached: what only the others know is not in it");
-    }
-    Ok(())
-}
-
-/// Makes a data directory of a backup.
-pub(crate) async fn restore(file: &Path, data: &Path, name: &str, force: bool, as_json: bool) -> CommandOutcome {
-    let done = recovery::restore(file, data, name, force).await.map_err(|error| {
-        let refused = matches!(error, RestoreError::Denied(_) | RestoreError::Alive(_));
-        let code = if refused { ExitStatus::Refused } else { ExitStatus::Failed };
-        CommandFailure::new(code, error)
-    })?;
-    if as_json {
-        output::json(&json!({
-            "convention": done.convention,
-            "recovery": done.recovery,
-            "epoch": done.epoch,
-            "names": done.names,
-            "taken": done.taken,
-            "by": done.by,
-        }));
-        return Ok(());
-    }
-    let taken = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(done.taken);
-    output::line(format!(
-        "restored: convention {}, {} global names, as {} had them {}; epochs go on from {}",
-        done.convention,
-        done.names,
-        done.by,
-        ago(Some(taken)),
-        done.epoch
-    ));
-    output::line(
-        "what was granted, joined or made since then is lost. The voters of that time are evicted: remove their",
-    );
-    output::line(
-        "data directories, and have them join again with a token. Should any of them still run, and be reached from",
-    );
-    output::line("here, it ends, as hosts take this directory for the newer one.");
-    output::line(format!("now start the agent: odeon agent --name {name} --data {}", data.display()));
-    Ok(())
 }

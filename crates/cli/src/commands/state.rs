@@ -1,5 +1,6 @@
 //! `odeon state list | show | export | import | forget | adopt`: what is kept of durable actors.
 
+use super::{recovery::NOT_EXACTLY_ONCE, state_file};
 use crate::{
     args::StateCommand,
     client::AgentClient,
@@ -7,18 +8,10 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
-use odeon::client::{state_from_json, state_to_json};
-use odeon_protocol::{
-    operator::OperatorCommand,
-    state::{hex, unhex},
-};
+use odeon::client::state_to_json;
+use odeon_protocol::{operator::OperatorCommand, state::unhex};
 use serde_json::{Value, json};
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, BufWriter, Write},
-    path::Path,
-    time::SystemTime,
-};
+use std::time::SystemTime;
 
 /// Runs `odeon state …`.
 pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bool) -> CommandOutcome {
@@ -30,15 +23,36 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             output::json(&fields);
             Ok(())
         }
-        StateCommand::Export { file } => export(client, &file, as_json).await,
-        StateCommand::Import { file } => import(client, &file, as_json).await,
-        StateCommand::Adopt { .. } => {
-            let done = client.admin(OperatorCommand::AdoptBuiltInStore).await?;
+        StateCommand::Export { file } => state_file::export(client, &file, as_json).await,
+        StateCommand::Import { file, replace, partial } => {
+            state_file::import(client, &file, replace, partial, as_json).await
+        }
+        StateCommand::Adopt { store } if store == "built-in" => {
+            let done = client.admin(OperatorCommand::AdoptStore { host: None }).await?;
             print_done(&done, as_json, "states are kept on the voters' disks: run every agent without --state");
             Ok(())
         }
+        StateCommand::Adopt { store } => adopt_replica(client, &store, as_json).await,
         StateCommand::Forget { target } => messages::stop(client, &target, true, as_json).await,
     }
+}
+
+async fn adopt_replica(client: &AgentClient, host: &str, as_json: bool) -> CommandOutcome {
+    // An agent of the previous release would ignore the host, and switch the cluster to the built-in store.
+    if client.admin(OperatorCommand::Progress).await.is_err() {
+        return Err(CommandFailure::failed("state adopt: this agent cannot adopt a host's replica. Upgrade it first"));
+    }
+    let done = client.admin(OperatorCommand::AdoptStore { host: Some(host.to_owned()) }).await?;
+    let text = match (done["changed"] == true, done["states"].as_u64()) {
+        (false, _) => "nothing was changed, because the replicas that are up have every committed save".to_owned(),
+        (true, None) => "durable actors start again, with the states that the store has now".to_owned(),
+        (true, Some(states)) => format!(
+            "the {states} states on {host} are now the whole store. The other replicas set their files aside and are refilled.\n\
+             {NOT_EXACTLY_ONCE}"
+        ),
+    };
+    print_done(&done, as_json, &text);
+    Ok(())
 }
 
 /// Needs no agent: none starts with another convention's database.
@@ -52,7 +66,7 @@ pub(crate) async fn adopt_database(url: &str, as_json: bool) -> CommandOutcome {
 }
 
 /// Calls for each state that is kept.
-async fn each(
+pub(super) async fn each(
     client: &AgentClient,
     whole: bool,
     mut take: impl FnMut(&Value) -> Result<(), CommandFailure>,
@@ -95,62 +109,7 @@ async fn list(client: &AgentClient, as_json: bool) -> CommandOutcome {
 }
 
 /// The fields of a state that an agent has sent, and their shapes.
-fn read(name: &str, state: &Value) -> Result<(Value, Value), CommandFailure> {
+pub(super) fn read(name: &str, state: &Value) -> Result<(Value, Value), CommandFailure> {
     let bytes = state.as_str().and_then(unhex).unwrap_or_default();
     state_to_json(&bytes).map_err(|error| CommandFailure::failed(format!("{name}: {error}")))
-}
-
-fn wrong(file: &Path, why: impl std::fmt::Display) -> CommandFailure {
-    CommandFailure::failed(format!("{}: {why}", file.display()))
-}
-
-async fn export(client: &AgentClient, file: &Path, as_json: bool) -> CommandOutcome {
-    let is_output = file == Path::new("-");
-    let out: Box<dyn Write> = match is_output {
-        true => Box::new(io::stdout()),
-        false => Box::new(File::create(file).map_err(|error| wrong(file, error))?),
-    };
-    let (mut out, mut count) = (BufWriter::new(out), 0);
-    each(client, true, |state| {
-        let (fields, shapes) = read(&output::cell(&state["name"]), &state["state"])?;
-        let line = json!({ "name": state["name"], "type": state["type"], "fields": fields, "shapes": shapes });
-        count += 1;
-        writeln!(out, "{line}").map_err(|error| wrong(file, error))
-    })
-    .await?;
-    out.flush().map_err(|error| wrong(file, error))?;
-    if !is_output {
-        print_done(
-            &json!({ "states": count, "file": file }),
-            as_json,
-            &format!("{count} states in {}", file.display()),
-        );
-    }
-    Ok(())
-}
-
-async fn import(client: &AgentClient, file: &Path, as_json: bool) -> CommandOutcome {
-    let input: Box<dyn BufRead> = match file == Path::new("-") {
-        true => Box::new(BufReader::new(io::stdin())),
-        false => Box::new(BufReader::new(File::open(file).map_err(|error| wrong(file, error))?)),
-    };
-    let mut count = 0;
-    for (number, line) in input.lines().enumerate() {
-        let line = line.map_err(|error| wrong(file, error))?;
-        let line = line.trim_start_matches('\u{feff}').trim();
-        if line.is_empty() {
-            continue;
-        }
-        let at = |why: &dyn std::fmt::Display| wrong(file, format_args!("line {}: {why}", number + 1));
-        let entry: Value = serde_json::from_str(line).map_err(|error| at(&error))?;
-        let text =
-            |key: &str| entry[key].as_str().map(str::to_owned).ok_or_else(|| at(&format_args!("it has no {key}")));
-        let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| at(&error))?;
-        let request =
-            OperatorCommand::ImportState { name: text("name")?, type_name: text("type")?, state: hex(&state) };
-        client.admin(request).await.map_err(|failure| CommandFailure::new(failure.code, at(&failure.text).text))?;
-        count += 1;
-    }
-    print_done(&json!({ "states": count }), as_json, &format!("{count} states imported"));
-    Ok(())
 }

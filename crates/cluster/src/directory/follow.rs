@@ -72,6 +72,8 @@ impl Directory {
             Change::Deployment(name, Some(record)) => drop(self.state.deployments.insert(name.clone(), record.clone())),
             Change::Deployment(name, None) => drop(self.state.deployments.remove(name)),
             Change::StatesMoved(copies) => self.state.states.clone_from(copies),
+            Change::Replicas(record) => self.state.replicas.clone_from(record),
+            Change::EpochRaised(epoch) => self.state.epoch = self.state.epoch.max(*epoch),
             #[cfg(feature = "next-level")]
             Change::Noted(text) => self.state.note.clone_from(text),
             // One that this build does not know does not decode: none is made before every host's agent knows it.

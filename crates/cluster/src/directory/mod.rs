@@ -25,6 +25,7 @@ mod names;
 mod note;
 mod parts;
 mod recovery;
+mod replicas;
 mod requests;
 mod states;
 mod tokens;
@@ -46,6 +47,7 @@ use odeon_protocol::{
     Boot, NodeId,
     deployment::DeploymentRecord,
     level::added as read_added,
+    replica::ReplicaRecord,
     state::{StateCopies, StateDatabase},
 };
 use requests::AnsweredRequests;
@@ -81,6 +83,8 @@ struct DirectoryState {
     database: Option<StateDatabase>,
     #[serde(deserialize_with = "read_added")]
     deployments: BTreeMap<String, Arc<DeploymentRecord>>,
+    #[serde(deserialize_with = "read_added")]
+    replicas: ReplicaRecord,
     #[cfg(feature = "next-level")]
     #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
     note: String,
@@ -171,6 +175,7 @@ impl Directory {
             Command::KeepStatesIn { database, adopts } => self.keep_states_in(database.as_ref(), *adopts),
             Command::Deploy { name, attempt, step } => self.deploy(name, *attempt, step),
             Command::StatesFilled { node, number } => self.states_filled(*node, *number),
+            Command::Replicas(command) => self.change_replicas(command),
             #[cfg(feature = "next-level")]
             Command::Note { text } => self.take_note(text),
             _ => Ok(Decision::unchanged(Answer::Done)),

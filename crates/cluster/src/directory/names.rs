@@ -219,7 +219,7 @@ fn moved(record: &NameRecord, state: NameState) -> Change {
     Change::NameMoved { name: record.name.clone(), state, holder, epoch: record.epoch }
 }
 
-fn check_texts(name: &str, declaration: &Declaration) -> Result<(), Denied> {
+pub(super) fn check_texts(name: &str, declaration: &Declaration) -> Result<(), Denied> {
     check_name(name).map_err(|why| Denied::BadName(why.to_string()))?;
     let policy = &declaration.policy;
     let on = declaration.on.as_deref().unwrap_or_default();

@@ -4,8 +4,8 @@
 //! every number that only grows is raised beyond all that they may have given out, nobody holds a name until it is
 //! granted again, and the lost hosts are evicted, that the new group never takes one of them for its own.
 
-use super::{Denied, Directory, Joiner, Member, NameRecord, NameState, Role, Standing, members};
-use odeon_protocol::{NodeId, state::StateCopies};
+use super::{Denied, Directory, Joiner, Member, NameRecord, NameState, Role, Standing, members, replicas};
+use odeon_protocol::{NodeId, level::REPLICAS_LEVEL};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// By how much one recovery raises epochs, versions, terms and lease generations at least: more than a group ever gives out.
@@ -35,23 +35,13 @@ impl DirectoryRecovery {
         let since = self.number.saturating_sub(self.before);
         number.saturating_add(RECOVERY_RAISES).saturating_add(since.saturating_mul(A_MILLISECOND))
     }
-
-    /// What is left of the copies of states has to do, even if no majority of them is: what only the lost had is lost.
-    fn states(&self, copies: &StateCopies) -> StateCopies {
-        if copies.number == 0 {
-            return StateCopies::default();
-        }
-        let is_left = |node: &&NodeId| !self.lost.contains(node) || **node == self.keeper.node;
-        let now = copies.now.iter().filter(is_left).copied().collect();
-        StateCopies { number: self.raise(copies.number), now, ..StateCopies::default() }
-    }
 }
 
 impl Directory {
     /// The directory that the new group begins with.
     ///
     /// Members, tokens and what names declare stay. Names that somebody held are unplaced, since nobody knows who held
-    /// them last; members have to give up the leases that they had.
+    /// them last; members have to give up the leases that they had. The keeper's replica becomes the whole state store.
     ///
     /// # Errors
     /// It was never founded, or the keeper was evicted, has left, holds the name of another member, or is too old.
@@ -76,7 +66,14 @@ impl Directory {
                 (member.standing, member.dead) = (Standing::Evicted, true);
             }
         }
-        state.states = recovery.states(&state.states);
+        if state.states.number != 0 {
+            let mut view = self.replicas();
+            let (number, generation) = (view.copies.number, view.record.generation.number);
+            replicas::adopt(&mut view, recovery.keeper.node, recovery.raise(number), recovery.raise(generation));
+            // The keeper ends this wait by itself if it has a replica that was complete.
+            view.record.awaits_import = true;
+            (state.states, state.replicas, state.level) = (view.copies, view.record, state.level.max(REPLICAS_LEVEL));
+        }
         let mut directory = Self::from(state);
         directory.keep(&recovery.keeper)?;
         Ok(directory)

@@ -1,12 +1,7 @@
-//! Which hosts keep the states of durable actors: a change is begun by the leader, and ends by itself.
+//! Which store keeps the states of durable actors, and the commands that moved its replicas before `replicas` existed.
 //!
-//! ```text
-//!  number 0 ── KeepStates on nobody ──▶ 1: wanted ── KeepStates on A ──▶ 2: next A ── each of A is filled ──▶ 3: now A
-//!                                                                          ▲                                     │
-//!                                    next B, while A still counts ◀── KeepStates on B ───────────────────────────┘
-//! ```
-//!
-//! [`crate::states`] says why nothing is lost meanwhile.
+//! The older commands are still used until every host has been upgraded, and they remain in old logs. Under them, a move finishes when
+//! every member of the new set has reported.
 
 use super::{Change, Command, Decision, Denied, Directory, Role, Standing, names::check_size};
 use odeon_protocol::{
@@ -55,30 +50,35 @@ impl Directory {
     pub(super) fn keep_states(&self, number: u64, on: &[NodeId]) -> Result<Decision, Denied> {
         let copies = &self.state.states;
         let is_first = on.is_empty();
-        if number != copies.number || is_first != (number == 0) || is_first && self.state.database.is_some() {
+        let is_obsolete = number != copies.number || self.state.replicas.is_managed;
+        if is_obsolete || is_first != (number == 0) || is_first && self.state.database.is_some() {
             return Ok(Decision::done(Vec::new()));
         }
-        let next: BTreeSet<NodeId> = on.iter().copied().collect();
-        if next.len() > COPIES_MAX {
+        let next = if is_first { Vec::new() } else { self.check_replica_hosts(on)? };
+        Ok(moved(StateCopies { number: number + 1, now: copies.now.clone(), next, filled: Vec::new() }))
+    }
+
+    /// Returns the hosts in order and without repetitions, if they can be a replica set.
+    pub(super) fn check_replica_hosts(&self, hosts: &[NodeId]) -> Result<Vec<NodeId>, Denied> {
+        let hosts: BTreeSet<NodeId> = hosts.iter().copied().collect();
+        if hosts.is_empty() {
+            return Err(Denied::StatesMoved);
+        }
+        if hosts.len() > COPIES_MAX {
             return Err(Denied::TooMany { what: "copies of states".to_owned(), max: COPIES_MAX as u64 });
         }
         let may_keep = |node: &NodeId| {
             self.member(*node).is_some_and(|member| member.standing == Standing::In && member.role == Role::Voter)
         };
-        if let Some(other) = next.iter().find(|node| !may_keep(node)) {
-            return Err(Denied::NotMember(*other));
+        match hosts.iter().find(|node| !may_keep(node)) {
+            Some(other) => Err(Denied::NotMember(*other)),
+            None => Ok(hosts.into_iter().collect()),
         }
-        Ok(moved(StateCopies {
-            number: number + 1,
-            now: copies.now.clone(),
-            next: next.into_iter().collect(),
-            filled: Vec::new(),
-        }))
     }
 
     pub(super) fn states_filled(&self, node: NodeId, number: u64) -> Result<Decision, Denied> {
         let copies = &self.state.states;
-        if number != copies.number || !copies.next.contains(&node) {
+        if number != copies.number || !copies.next.contains(&node) || self.state.replicas.is_managed {
             return Err(Denied::StatesMoved);
         }
         if copies.filled.contains(&node) {
@@ -192,8 +192,9 @@ mod tests {
     fn a_directory_of_an_older_build_is_read_and_has_no_copies() {
         let mut directory = four();
         let bytes = postcard::to_stdvec(&directory).unwrap();
-        let nothing =
-            postcard::to_stdvec(&(StateCopies::default(), None::<StateDatabase>, directory.deployments())).unwrap();
+        let added =
+            (StateCopies::default(), None::<StateDatabase>, directory.deployments(), directory.replicas().record);
+        let nothing = postcard::to_stdvec(&added).unwrap();
         let older = &bytes[..bytes.len() - nothing.len()];
         assert_eq!(postcard::from_bytes::<Directory>(older).unwrap(), directory);
         directory.apply(&Command::KeepStates { number: 0, on: Vec::new() });

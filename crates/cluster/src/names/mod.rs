@@ -517,8 +517,9 @@ impl Bid {
     }
 }
 
-/// What a name's first message starts: `type/key`.
-fn by_key(name: &str) -> Option<Spec> {
+/// Returns the actor that the first message to a name of the form `type/key` starts.
+#[must_use]
+pub fn by_key(name: &str) -> Option<Spec> {
     let (type_name, key) = name.split_once('/')?;
     Some(Spec {
         type_name: type_name.into(),

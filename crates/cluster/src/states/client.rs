@@ -1,8 +1,10 @@
-//! Saves and loads of one agent, until enough copies have answered: events go in, actions come out.
+//! Sends one agent's saves and loads to the replicas until a quorum has answered. Events go in, and actions come out.
 //!
-//! - **CL-1.** Whoever asks gets one answer, within [`WAIT`].
-//! - **CL-2.** Each copy has at most one request under way; what comes meanwhile goes with the next one, all at once.
-//! - **CL-3.** A copy that is slower than the majority is still told of a save for [`LINGER`].
+//! - **CL-1.** Every request gets one answer. It fails after [`WAIT`], or after [`WAIT_MAX`] if it is queued behind requests that are
+//!   completing.
+//! - **CL-2.** Each replica has at most one batch in flight, and later requests form the next batch. Saves go before loads, so that
+//!   waking many actors does not delay those that are running.
+//! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
 
 use super::{SaveId, StateAnswers, StateBytes, StateCopies, StateReply, StateRequest, StateSave, is_agreed};
 use odeon_protocol::{
@@ -18,6 +20,8 @@ use std::{
 
 /// For a majority of the copies to answer.
 const WAIT: Duration = Duration::from_secs(5);
+/// The limit for a request that waits while others complete.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 /// For which a copy is told of what a majority has.
 const LINGER: Duration = Duration::from_secs(2);
 /// A copy that did not answer, or could not, is asked again after this.
@@ -26,6 +30,10 @@ const AGAIN: Duration = Duration::from_millis(200);
 const MOVING: Duration = Duration::from_millis(20);
 /// While nobody keeps states that is said again after this.
 const WANT_AGAIN: Duration = Duration::from_secs(1);
+
+/// The size of a request without its state, roughly.
+const REQUEST_BYTES: usize = 256;
+const LOADS_PER_BATCH_MIN: usize = 64;
 
 /// What the client is told. `R` is whatever answers who asked.
 #[derive(Debug)]
@@ -67,6 +75,13 @@ pub enum ClientAction<R> {
         /// What is asked.
         requests: Vec<StateRequest>,
     },
+    /// Tell a replica that it has missed saves, so that it catches up.
+    Missed {
+        /// The replica.
+        copy: NodeId,
+        /// How many.
+        count: u64,
+    },
     /// The directory is to know that states are to be kept.
     Want,
     /// Somebody has an answer.
@@ -100,6 +115,8 @@ pub struct StateClient<R> {
     wanted: Option<Time>,
     /// Why nobody keeps states, if that is known.
     refused: Option<String>,
+    /// When a request last reached a quorum.
+    progressed: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -118,9 +135,18 @@ struct ClientRequest<R> {
 /// What goes to one copy.
 #[derive(Debug, Default)]
 struct CopyWay {
-    waiting: VecDeque<u64>,
+    saves: VecDeque<u64>,
+    loads: VecDeque<u64>,
     under_way: Option<(u64, Vec<u64>)>,
     rests_until: Time,
+    /// Saves that were dropped before this replica acknowledged them.
+    missed: u64,
+}
+
+impl CopyWay {
+    const fn queue_of(&mut self, request: &StateRequest) -> &mut VecDeque<u64> {
+        if matches!(request, StateRequest::Save(_)) { &mut self.saves } else { &mut self.loads }
+    }
 }
 
 impl<R> Default for StateClient<R> {
@@ -133,14 +159,15 @@ impl<R> Default for StateClient<R> {
             bytes: 0,
             wanted: None,
             refused: None,
+            progressed: None,
         }
     }
 }
 
 const fn bytes_of(request: &StateRequest) -> usize {
     match request {
-        StateRequest::Save(StateSave { state: Some(state), .. }) => 256 + state.0.len(),
-        _ => 256,
+        StateRequest::Save(StateSave { state: Some(state), .. }) => REQUEST_BYTES + state.0.len(),
+        _ => REQUEST_BYTES,
     }
 }
 
@@ -201,9 +228,11 @@ impl<R> ClientTurn<'_, R> {
             asked.answered.clear();
             asked.latest = None;
         }
-        let all: VecDeque<u64> = client.requests.keys().copied().collect();
-        let way = |node: &NodeId| (*node, CopyWay { waiting: all.clone(), ..CopyWay::default() });
-        client.ways = copies.now.iter().chain(&copies.next).map(way).collect();
+        // Every replica compares itself with the others under a new number, so it needs no count of missed saves.
+        client.ways = copies.now.iter().chain(&copies.next).map(|node| (*node, CopyWay::default())).collect();
+        for (id, asked) in &client.requests {
+            client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(*id));
+        }
     }
 
     fn ask(&mut self, request: StateRequest, reply: R) {
@@ -224,9 +253,9 @@ impl<R> ClientTurn<'_, R> {
             since: self.now,
             why: None,
         };
-        self.client.requests.insert(self.client.next, asked);
         let id = self.client.next;
-        self.client.ways.values_mut().for_each(|way| way.waiting.push_back(id));
+        self.client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
+        self.client.requests.insert(id, asked);
     }
 
     fn answered(&mut self, copy: NodeId, turn: u64, answer: Result<StateAnswers, String>) {
@@ -244,6 +273,10 @@ impl<R> ClientTurn<'_, R> {
                 return self.rest(copy, asked, AGAIN);
             }
         };
+        let has_progressed = replies.iter().any(|reply| !matches!(reply, StateReply::Failed(_)));
+        if has_progressed && way.missed > 0 {
+            self.actions.push(ClientAction::Missed { copy, count: mem::take(&mut way.missed) });
+        }
         let mut failed = Vec::new();
         for (id, reply) in asked.into_iter().zip(replies) {
             let Some(asked) = self.client.requests.get_mut(&id) else { continue };
@@ -271,7 +304,8 @@ impl<R> ClientTurn<'_, R> {
             self.look(id);
         }
         if !failed.is_empty() {
-            self.rest(copy, failed, AGAIN);
+            // A replica refuses the loads that do not fit into one reply.
+            self.rest(copy, failed, if has_progressed { Duration::ZERO } else { AGAIN });
         }
     }
 
@@ -279,7 +313,11 @@ impl<R> ClientTurn<'_, R> {
     fn rest(&mut self, copy: NodeId, asked: Vec<u64>, span: Duration) {
         if let Some(way) = self.client.ways.get_mut(&copy) {
             way.rests_until = self.now + span;
-            asked.into_iter().rev().for_each(|id| way.waiting.push_front(id));
+            for id in asked.into_iter().rev() {
+                if let Some(asked) = self.client.requests.get(&id) {
+                    way.queue_of(&asked.request).push_front(id);
+                }
+            }
         }
     }
 
@@ -307,6 +345,7 @@ impl<R> ClientTurn<'_, R> {
     fn look(&mut self, id: u64) {
         let Some(asked) = self.client.requests.get_mut(&id) else { return };
         if asked.reply.is_some() && is_agreed(self.copies, &asked.answered) {
+            self.client.progressed = Some(self.now);
             if let StateRequest::Load { name, epoch } = &asked.request {
                 // Kept once more, by this instance, so that no later one finds another state.
                 let id_now = SaveId { epoch: *epoch, number: 0 };
@@ -317,10 +356,7 @@ impl<R> ClientTurn<'_, R> {
                 asked.request = StateRequest::Save(save);
                 asked.answered.clear();
                 self.client.bytes += bytes_of(&asked.request) - before;
-                for way in self.client.ways.values_mut() {
-                    // A copy that has not been asked for the state yet is told the save twice, which does no harm.
-                    way.waiting.push_back(id);
-                }
+                self.client.ways.values_mut().for_each(|way| way.saves.push_back(id));
                 return;
             }
             if let StateRequest::Read { .. } = &asked.request {
@@ -336,22 +372,33 @@ impl<R> ClientTurn<'_, R> {
     }
 
     fn give_up_late(&mut self) {
-        let late =
-            |asked: &ClientRequest<R>| self.now.since(asked.since) >= if asked.reply.is_some() { WAIT } else { LINGER };
+        let is_progressing = self.client.progressed.is_some_and(|when| self.now.since(when) < LINGER);
+        let late = |asked: &ClientRequest<R>| {
+            let wait = if is_progressing { WAIT_MAX } else { WAIT };
+            self.now.since(asked.since) >= if asked.reply.is_some() { wait } else { LINGER }
+        };
         // Numbered in the order in which they came.
         let is_old = |asked: &ClientRequest<R>| self.now.since(asked.since) >= LINGER;
         let old = self.client.requests.iter().take_while(|(_, asked)| is_old(asked));
         let late: Vec<u64> = old.filter(|(_, asked)| late(asked)).map(|(id, _)| *id).collect();
         for id in late {
             let Some(asked) = self.remove(id) else { continue };
+            if asked.reply.is_none() && matches!(asked.request, StateRequest::Save(_)) {
+                let ways = self.client.ways.iter_mut();
+                ways.filter(|(copy, _)| !asked.answered.contains_key(copy)).for_each(|(_, way)| way.missed += 1);
+            }
             let hosts = self.copies.now.len().max(self.copies.next.len());
+            let incomplete = asked.answered.values().filter(|is_complete| !**is_complete).count();
             let why = asked.why.map(|why| format!(": {why}")).unwrap_or_default();
             let text = match hosts {
                 0 => match &self.client.refused {
                     Some(why) => format!("no host keeps states: {why}"),
                     None => "no host keeps states yet: is a majority of the voters reached?".to_owned(),
                 },
-                1 => format!("the store of states does not answer{why}"),
+                _ if incomplete > 0 => format!(
+                    "the state store has no quorum, because {incomplete} of its {hosts} replicas lack data{why}. Run `odeon doctor`"
+                ),
+                1 => format!("the state store is unavailable{why}"),
                 _ => format!("no majority of the {hosts} hosts that keep the states answers{why}"),
             };
             self.reply(asked.reply, Err(Refusal { reason: Reason::NoQuorum, text }));
@@ -369,16 +416,22 @@ impl<R> ClientTurn<'_, R> {
                 continue;
             }
             let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
-            while let Some(id) = way.waiting.front()
-                && requests.len() < STATE_REQUESTS_MAX
-                && bytes < STATE_REQUEST_BYTES
-            {
-                if let Some(ClientRequest { request, .. }) = client.requests.get(id) {
-                    bytes += bytes_of(request);
-                    asked.push(*id);
-                    requests.push(request.clone());
+            // A few loads go with every batch, so that a stream of saves cannot starve them.
+            for (queue, least) in [(&mut way.saves, 0), (&mut way.loads, LOADS_PER_BATCH_MIN)] {
+                let most = STATE_REQUESTS_MAX.max(requests.len() + least);
+                let most_bytes = STATE_REQUEST_BYTES.max(bytes + least * REQUEST_BYTES);
+                while requests.len() < most
+                    && bytes < most_bytes
+                    && let Some(id) = queue.pop_front()
+                {
+                    let Some(ClientRequest { request, .. }) = client.requests.get(&id) else { continue };
+                    // A load that has become its write-back is in the other queue too.
+                    if least == 0 || !matches!(request, StateRequest::Save(_)) {
+                        bytes += bytes_of(request);
+                        asked.push(id);
+                        requests.push(request.clone());
+                    }
                 }
-                way.waiting.pop_front();
             }
             if requests.is_empty() {
                 continue;
@@ -390,3 +443,6 @@ impl<R> ClientTurn<'_, R> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

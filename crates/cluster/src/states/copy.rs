@@ -1,11 +1,10 @@
 //! What one copy does with a request: it decides by what it has of that name alone.
 
 use odeon_protocol::{
-    NodeId,
+    hash::fnv1a,
     planted::{self, Fault},
-    state::{SaveId, StateCopies, StateRecord, StateReply, StateRequest, StateSave},
+    state::{SaveId, StateRecord, StateReply, StateRequest, StateSave},
 };
-use serde::{Deserialize, Serialize};
 
 /// What a copy knows of a name without reading its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -138,39 +137,17 @@ pub trait StateTable {
     }
 }
 
-/// What a copy's disk says of itself as a whole.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyMark {
-    /// The highest number of an arrangement by which it has gone: nothing that is asked by a lower one is done any more.
-    pub number: u64,
-    /// It has all that it was to keep: the directory has taken its word that it is filled, and it has lost nothing since.
-    pub is_whole: bool,
-}
-
-impl CopyMark {
-    /// The mark of a disk from now on, where the directory has moved on, and whether the disk is to be emptied before: what it has
-    /// of a time before it belonged is of no use.
-    #[must_use]
-    pub fn follow(&self, copies: &StateCopies, me: NodeId) -> Option<(Self, bool)> {
-        if copies.number <= self.number {
-            // A host that starts anew may know an older directory than its disk.
-            return None;
-        }
-        let begins = copies.next.contains(&me) && !copies.now.contains(&me);
-        Some((Self { number: copies.number, is_whole: self.is_whole && !begins }, begins))
+/// Returns one state's share of a replica's digest, which is the wrapping sum over all its states. Replicas compare digests across
+/// releases, so this function must not change.
+#[must_use]
+pub const fn digest_of(name: &str, id: SaveId) -> u64 {
+    /// The finalizer of SplitMix64.
+    const fn mix(value: u64) -> u64 {
+        let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        value ^ (value >> 31)
     }
-
-    /// Whether the copy answers what is asked by that number, and then whether it counts as whole.
-    ///
-    /// # Errors
-    /// The number by which it goes itself.
-    pub fn admits(&self, copies: &StateCopies, me: NodeId, number: u64) -> Result<bool, u64> {
-        let keeps = copies.now.contains(&me) || copies.next.contains(&me);
-        if number != self.number || number != copies.number || !keeps {
-            return Err(self.number.max(copies.number));
-        }
-        Ok(self.is_whole && copies.now.contains(&me))
-    }
+    mix(mix(mix(fnv1a(name)) ^ id.epoch) ^ id.number)
 }
 
 #[cfg(test)]

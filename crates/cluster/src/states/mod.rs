@@ -1,30 +1,39 @@
-//! States of durable actors, kept as copies on several hosts: no log, as each name has one writer at a time.
+//! The built-in store for the states of durable actors. It needs no log, because each name has one writer at a time.
 //!
-//! A grant of a name gives its holder an epoch, which the directory has ordered. So a majority of the copies suffices:
+//! The directory orders the instances of a name by their epochs, so a majority of the replicas is enough:
 //!
-//! - **Saving** ([`StateClient`]): the state goes to all copies, and is kept once a majority has it on disk. A copy refuses epochs
-//!   below the highest that it has seen ([`CopyRecord`]).
-//! - **Loading**, when an instance starts: a majority promises to refuse all lower epochs, and says what it has. The latest of that is
-//!   saved once more, under the new epoch, before anybody is answered.
+//! - **Saving** ([`StateClient`]). The state goes to every replica and is committed once a majority has it on disk. A replica refuses
+//!   epochs below the highest one that it has seen ([`CopyRecord`]).
+//! - **Loading.** A majority promises to refuse all lower epochs and returns its last save. The newest of these is saved again under
+//!   the new epoch before the actor starts.
 //!
-//! The copies are on other hosts from time to time ([`StateCopies`]). Every request carries the number of the present
-//! arrangement, and answers count only within one:
+//! The replica set ([`StateCopies`]) has a number that every request carries, and answers count only under one number.
 //!
-//! - **SC-1.** While copies move, majorities of both the old and the new hosts have to agree ([`is_agreed`]).
-//! - **SC-2.** A new copy takes part at once. It counts alone only after it has read all that a majority of the old ones had
-//!   ([`filling`]); who was read from has gone by the new number before, and takes nothing more that is asked by the old one.
-//! - **SC-3.** A copy that has lost its disk counts among the old ones no more, until it is filled again as a new one.
+//! - **SC-1.** During a move, a request needs a majority of both the old and the new set ([`is_agreed`]).
+//! - **SC-2.** A move finishes when a majority of the new set has merged enough of the old set to see every committed save
+//!   ([`sources_needed`]). The sources already use the new number, so nothing more can be committed under the old one.
+//! - **SC-3.** Only a complete replica counts toward a quorum. A replica that has lost data raises the number and merges the others
+//!   before it counts again ([`ReplicaMark::duty`]).
+//! - **SC-4.** A replica never erases its data. Data of an earlier generation is set aside instead of being merged
+//!   ([`ReplicaMark::follow`]).
 //!
-//! From these follows what users rely on: once a state is kept no later load misses it, and after a load no earlier instance has
-//! anything kept.
+//! It follows that no load misses a committed save, and that no earlier instance commits anything after a load.
+//!
+//! [`ReplicaPlanner`] chooses the hosts, and [`StoreHealth`] derives the store's fault tolerance from the replicas' reports.
 
 mod client;
-mod copies;
 mod copy;
+mod health;
 mod list;
+mod planner;
+mod quorum;
+mod replica;
 
 pub use client::{ClientAction, ClientEvent, StateClient, StateOutcome};
-pub use copies::{Filling, filling, is_agreed, losses_borne};
-pub use copy::{CopyMark, CopyRecord, StateTable, Verdict};
+pub use copy::{CopyRecord, StateTable, Verdict, digest_of};
+pub use health::{ReplicaHealth, StoreHealth};
 pub use list::{ListedState, merged};
-pub use odeon_protocol::state::*;
+pub use odeon_protocol::{replica::*, state::*};
+pub use planner::{Candidate, ReplicaPlanner, TOMBSTONE_SECONDS, purge};
+pub use quorum::{is_agreed, majority, sources_needed};
+pub use replica::{Cleanup, Duty, Opening, ReplicaMark, ReplicaView};

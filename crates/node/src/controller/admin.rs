@@ -5,24 +5,33 @@ use crate::{
     config::WorkerCommand,
     convention::{HostState, ProposeError},
     doctor,
-    recovery::BackupError,
+    recovery::{BackupRequest, take_backup},
+    states::{StateKeeper, StoreStatus},
     task::boxed,
     workers::UnitOrder,
 };
+use odeon_cluster::Liveness;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, WorkerId,
     control::{ActorInfo, FromAgent, Refusal, Value as Fact},
     directory::{Answer, Command, Denied, NameRecord, Role, TokenId},
-    limits::MOVE_WAIT,
     operator::OperatorCommand,
     peer::{HostOrder, PeerReply, PeerRequest},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// A copy of the directory is hardly ever so far behind.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
+
+/// A host that gossip believes to be down gets only this long to list its actors.
+const CALL_WAIT_IF_DOWN: Duration = Duration::from_millis(200);
 
 /// For which a join token is valid unless its maker says otherwise.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -74,38 +83,69 @@ impl Controller {
                 self.parts.log_level.send_replace(level.clone());
                 reply(Ok(json!({ "level": level })));
             }
-            OperatorCommand::Evict { host } => self.evict(host, reply),
+            OperatorCommand::Evict { host, force } => self.evict(host, force, reply),
             OperatorCommand::Drain { host, dry_run: true, .. } => self.order_host(&host, HostOrder::DrainReport, reply),
-            OperatorCommand::Drain { host, timeout_ms, .. } => {
-                let within_ms = timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32);
-                self.order_host(&host, HostOrder::Drain { within_ms }, reply);
-            }
+            OperatorCommand::Drain { host, timeout_ms, force, .. } => self.drain_host(&host, timeout_ms, force, reply),
             OperatorCommand::Undrain { host } => self.order_host(&host, HostOrder::Undrain, reply),
             OperatorCommand::Move { target, host } => self.move_name(&target, &host, reply),
             OperatorCommand::Upload { upload, bytes } => self.upload(upload, bytes, reply),
             OperatorCommand::Deploy(request) => self.deploy(*request, reply),
             OperatorCommand::Deployments => self.deployment_list(reply),
             OperatorCommand::Undeploy { name } => self.undeploy(name, reply),
-            OperatorCommand::Leave => self.leave(reply),
-            OperatorCommand::Backup { file, force } => self.backup(file, force, reply),
-            OperatorCommand::States { after, whole } => self.state_list(after.as_deref(), whole, reply),
-            OperatorCommand::AdoptBuiltInStore => self.adopt_built_in_store(reply),
-            OperatorCommand::ShowState { name } => self.show_state(&name, reply),
-            OperatorCommand::ImportState { name, type_name, state } => {
-                self.import_state(&name, &type_name, &state, reply);
+            OperatorCommand::Leave { force } => self.leave(force, reply),
+            OperatorCommand::Backup { file, force, without_states } => {
+                self.backup(BackupRequest { file, force, without_states }, reply);
             }
+            OperatorCommand::Progress => reply(Ok(json!(self.operations.list()))),
+            OperatorCommand::States { after, whole } => {
+                self.with_states(reply, |states| async move { states.list(after, whole).await });
+            }
+            OperatorCommand::AdoptStore { host } => self.adopt_store(host.as_deref(), reply),
+            OperatorCommand::ShowState { name } => {
+                self.with_states(reply, |states| async move { states.show(&name).await })
+            }
+            OperatorCommand::ImportState(imported) => self.import_state(imported, reply),
+            OperatorCommand::EndImport => self.with_states(reply, |states| async move { states.end_import().await }),
             #[cfg(feature = "next-level")]
             OperatorCommand::Note { text } => self.note(text, reply),
         }
+    }
+
+    /// Runs a command of the state store in the background, and answers with its result.
+    pub(super) fn with_states<F: Future<Output = Result<Value, Refusal>> + Send + 'static>(
+        &self,
+        reply: AdminReply,
+        command: impl FnOnce(StateKeeper) -> F,
+    ) {
+        self.begin(command(self.parts.states.clone()), |_, result| reply(result));
     }
 }
 
 /// Lists.
 impl Controller {
     fn status(&self, reply: AdminReply) {
+        let states = self.parts.states.clone();
+        let observed = async move { tokio::join!(states.status(), states.database_fault_now()) };
+        self.begin(observed, |controller, (store, fault)| {
+            reply(Ok(controller.status_with(store.as_ref(), fault.as_deref())))
+        });
+    }
+
+    fn status_with(&self, store: Option<&StoreStatus>, database_fault: Option<&str>) -> Value {
+        let states = match self.parts.states.database() {
+            Some(database) => json!({
+                "database": database,
+                "available": database_fault.is_none(),
+                "fault": database_fault,
+                "hosts": [],
+                "moving_to": [],
+                "replicas": [],
+            }),
+            None => json!(store),
+        };
         let status = self.parts.convention.status();
         let actors: u64 = self.parts.convention.hosts().iter().map(|host| host.load.actors).sum();
-        reply(Ok(json!({
+        json!({
             "convention": status.convention.to_string(),
             "leader": status.leader,
             "voters": status.voters,
@@ -114,13 +154,13 @@ impl Controller {
             "up": status.up,
             "names": status.names,
             "actors": actors,
-            "failover": status.failover,
-            "states": self.state_copies(),
+            "failover": status.failover && store.is_none_or(|store| store.may_lose > 0),
+            "states": states,
             "suspicions": self.parts.convention.suspicions(),
             "missing_links": self.missing_links(),
             "host": self.parts.config.name,
             "messages": self.message_totals(),
-        })));
+        })
     }
 
     fn host_list(&self) -> Value {
@@ -186,8 +226,10 @@ impl Controller {
         let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
         let asked = others.into_iter().map(|host| {
             let convention = convention.clone();
+            let is_down = matches!(host.liveness, Liveness::Suspect | Liveness::Down);
+            let within = if is_down { CALL_WAIT_IF_DOWN } else { CALL_WAIT };
             tokio::spawn(boxed(async move {
-                match convention.call(host.node, PeerRequest::Actors, CALL_WAIT).await {
+                match convention.call(host.node, PeerRequest::Actors, within).await {
                     Ok(PeerReply::Actors(actors)) => actor_entries((host.node, host.boot), &host.name, &actors),
                     _ => Vec::new(),
                 }
@@ -249,12 +291,16 @@ impl Controller {
     fn doctor(&self, reply: AdminReply) {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
         let states = self.parts.states.clone();
+        let medium = self.parts.convention.states_medium();
         self.begin(
-            async move { tokio::join!(looked, states.database_fault()) },
-            move |controller, (facts, database_fault)| {
+            async move { tokio::join!(looked, states.database_fault(), states.status()) },
+            move |controller, (facts, database_fault, store)| {
                 let facts = doctor::DoctorFacts {
-                    database: controller.state_database(),
+                    database: controller.parts.states.database(),
                     database_fault,
+                    state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
+                    store,
+                    set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
                     unsaved: controller.unsaved(),
                     ..facts
                 };
@@ -265,9 +311,16 @@ impl Controller {
     }
 
     fn health(&self) -> Value {
-        let waiting = self.parts.registered.borrow().clone();
-        let ready = self.parts.metrics.ready.get() == 1;
-        let waiting = (!ready).then(|| waiting.unwrap_or_else(|| "its place in the convention".to_owned()));
+        let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
+        let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
+        let waiting = match has_started {
+            true => replica,
+            false if !self.parts.convention.is_ready() => {
+                workers.or_else(|| Some("its place in the convention".to_owned()))
+            }
+            false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),
+        };
+        let ready = waiting.is_none();
         json!({ "ready": ready, "waiting_for": waiting, "missing_links": self.missing_links() })
     }
 }
@@ -336,8 +389,8 @@ impl Controller {
                 }
                 reply(Ok(json!({ "stopping": target.to_string() })));
             }
-            Ok(None) if forget => controller.forget_state(&asked, 0, move |_, done| {
-                reply(done.map(|()| json!({ "free": true })));
+            Ok(None) if forget => controller.with_states(reply, |states| async move {
+                states.delete(&asked, None).await.map(|()| json!({ "free": true }))
             }),
             Ok(None) => reply(Err(refusal(Reason::NoSuchActor, format!("{target}: nobody holds this global name")))),
             Err(error) => reply(Err(error.into())),
@@ -351,7 +404,8 @@ impl Controller {
             return reply(Ok(json!({ "free": false })));
         }
         // First its state: a name that is free is not to begin with it.
-        self.forget_state(&record.name, epoch, move |controller, done| {
+        let (states, deleted) = (self.parts.states.clone(), name.clone());
+        self.begin(async move { states.delete(&deleted, Some(epoch)).await }, move |controller, done| {
             if let Err(why) = done {
                 return match why.reason {
                     // It was started meanwhile.
@@ -436,39 +490,13 @@ impl Controller {
         });
     }
 
-    fn evict(&self, host: String, reply: AdminReply) {
-        let node = match self.chosen_host(&host) {
-            Ok(node) => node,
-            Err(why) => return reply(Err(why)),
-        };
-        let convention = self.parts.convention.clone();
-        self.begin(async move { convention.evict(node).await }, move |_, done| {
-            reply(done.map(|()| json!({ "evicted": host })).map_err(Refusal::from));
+    /// Writes a backup as the agent's user. That gives nothing away, because the caller may start programs as that user.
+    fn backup(&self, request: BackupRequest, reply: AdminReply) {
+        let (convention, builds) = (self.parts.convention.clone(), self.parts.builds.clone());
+        let progress = self.operations.begin(format!("backup {}", request.file.display()));
+        self.with_states(reply, |states| async move {
+            take_backup(&convention, &states, &builds, request, &progress?).await
         });
-    }
-
-    /// Writes the directory with its secrets to a file, as the agent's user; whoever asks may start programs as that one.
-    fn backup(&self, file: PathBuf, force: bool, reply: AdminReply) {
-        let convention = self.parts.convention.clone();
-        let written = async move {
-            let (backup, fresh) =
-                convention.backup().await.map_err(|why| refusal(Reason::NoQuorum, why.to_string()))?;
-            let write = move || {
-                let bytes = backup.write(&file, force)?;
-                Ok(json!({
-                    "file": file,
-                    "bytes": bytes,
-                    "names": backup.names(),
-                    "hosts": backup.hosts(),
-                    "fresh": fresh,
-                }))
-            };
-            let done: Result<Value, BackupError> = tokio::task::spawn_blocking(write)
-                .await
-                .map_err(|error| refusal(Reason::Protocol, error.to_string()))?;
-            done.map_err(|error| refusal(Reason::Protocol, error.to_string()))
-        };
-        self.begin(written, move |_, done| reply(done));
     }
 
     fn close_link(&self, host: &str) -> Result<Value, Refusal> {
@@ -485,19 +513,6 @@ impl Controller {
         let found = members.iter().find(|member| member.state != HostState::Left).or(members.first());
         let unknown = || refusal(Reason::NoSuchActor, format!("{host}: there is no such host: see `odeon hosts`"));
         Ok(found.ok_or_else(unknown)?.node)
-    }
-
-    /// Stops every actor, then leaves, and answers; the agent ends with it.
-    fn leave(&self, reply: AdminReply) {
-        let convention = self.parts.convention.clone();
-        self.begin(async move { convention.may_leave().await }, |controller, may| match may {
-            Ok(()) if controller.leaving.is_none() => {
-                controller.leaving = Some(reply);
-                controller.parts.stop.cancel();
-            }
-            Ok(()) => reply(Err(refusal(Reason::Protocol, "this host is leaving already"))),
-            Err(error) => reply(Err(error.into())),
-        });
     }
 }
 

@@ -3,15 +3,17 @@
 //! A draining host takes no new actors. Its global names move, members of troupes stop after what is queued, and other actors have
 //! until the drain's time is over; then they end as `Drained`. It lasts until `undrain`, or the agent's next start.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply, moves::MovePlan, refusal};
+use super::{CALL_WAIT, Controller, admin::AdminReply, moves::MovePlan, refusal, removal::refuse_unsaved};
 use crate::convention::ConventionHandle;
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
     control::Refusal,
     level::STATES_LEVEL,
-    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STOP_GRACE},
+    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STATE_BYTES_MAX, STOP_GRACE},
     peer::{Adoption, HostOrder, PeerReply, PeerRequest},
+    state::UnsavedStates,
 };
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -93,6 +95,7 @@ impl Controller {
             "nameless": self.records.len() - named.len(),
             "anew": anew.len(),
             "anew_names": anew[..anew.len().min(DRAIN_NAMES_SHOWN)],
+            "unsaved": self.unsaved(),
             "staying": staying.len(),
             "staying_names": shown.collect::<Vec<_>>(),
         })
@@ -105,6 +108,17 @@ impl Controller {
         let Some(serial) = self.names.held(&name) else { return reply(Ok(json!({ "anew": false }))) };
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(refusal(why.reason, format!("{name} stays where it is: {why}"))));
+        }
+        // Workers report unsaved actors by type only.
+        let type_name = self.records.get(&serial).map(|record| record.type_name.clone()).unwrap_or_default();
+        let is_too_large =
+            |of: &UnsavedStates| *of.type_name == *type_name && of.bytes > STATE_BYTES_MAX as u64 * of.count;
+        if let Some(unsaved) = self.unsaved().into_iter().find(is_too_large) {
+            let text = format!(
+                "{name} stays where it is, because it might lose changes that cannot be saved: {}",
+                unsaved.why
+            );
+            return reply(Err(refusal(Reason::NoHost, text)));
         }
         let anew = self.records.get(&serial).is_some_and(|record| !self.is_movable(record));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE });
@@ -124,6 +138,20 @@ impl Controller {
     pub(super) fn order_host(&self, host: &str, order: HostOrder, reply: AdminReply) {
         let (convention, node) = (self.parts.convention.clone(), self.chosen_host(host));
         self.begin(async move { send(&convention, node?, order).await }, |_, done| reply(done));
+    }
+
+    pub(super) fn drain_host(&self, host: &str, timeout_ms: Option<u32>, force: bool, reply: AdminReply) {
+        let (convention, node, host) = (self.parts.convention.clone(), self.chosen_host(host), host.to_owned());
+        let drained = async move {
+            let node = node?;
+            if !force {
+                let report = send(&convention, node, HostOrder::DrainReport).await?;
+                refuse_unsaved(&host, &Vec::deserialize(&report["unsaved"]).unwrap_or_default())?;
+            }
+            send(&convention, node, HostOrder::Drain { within_ms: timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32) })
+                .await
+        };
+        self.begin(drained, |_, done| reply(done));
     }
 
     pub(super) fn move_name(&self, target: &str, host: &str, reply: AdminReply) {

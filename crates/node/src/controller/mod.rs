@@ -29,6 +29,7 @@ mod note;
 mod peers;
 mod processes;
 mod records;
+mod removal;
 mod shapes;
 mod shutdown;
 mod states;
@@ -47,11 +48,12 @@ use crate::{
     metrics::Metrics,
     queue::Queue,
     router,
-    states::StateKeeper,
+    states::{Operations, StateKeeper},
     task::boxed,
     workers::{self, listeners::Listeners},
 };
 use admin::AdminReply;
+pub(crate) use deployments::needed_builds;
 pub(crate) use odeon_cluster::names::Placement;
 use odeon_cluster::{
     capability::Map,
@@ -145,6 +147,7 @@ pub(crate) struct Controller {
     watched: watch::Watched,
     /// Held while the disk is looked at.
     disk: doctor::DiskTurn,
+    operations: Operations,
     /// Its workers were told to stop.
     stopping: bool,
     /// Set once the agent was asked to stop.
@@ -259,6 +262,7 @@ impl Controller {
             watchers: hosts::Watchers::default(),
             watched,
             disk: doctor::DiskTurn::default(),
+            operations: Operations::default(),
             stopping: false,
             shutdown: None,
             leaving: None,
@@ -439,9 +443,7 @@ impl Controller {
     }
 
     fn host_name(&self, node: NodeId) -> String {
-        self.parts.convention.directory(|directory| {
-            directory.member(node).map_or_else(|| format!("node {node}"), |member| member.name.clone())
-        })
+        self.parts.convention.host_name(node)
     }
 
     fn new_block(&mut self) -> u64 {

@@ -29,7 +29,7 @@ pub(crate) struct Seam {
 
 impl PeerService for Seam {
     fn call(&self, from: NodeId, request: PeerRequest) -> Answering<PeerReply> {
-        if matches!(request, PeerRequest::States { .. } | PeerRequest::StatePage { .. }) {
+        if matches!(request, PeerRequest::States { .. } | PeerRequest::StatePage { .. } | PeerRequest::Replica(_)) {
             let states = self.states.clone();
             return Box::pin(async move { states.serve(request).await });
         }

@@ -69,7 +69,9 @@ impl Controller {
         self.publish_load();
         let mut others = self.hosts();
         others.retain(|host| host.node != self.me() && host.liveness == Liveness::Up);
-        let is_needed = !others.is_empty() && !self.is_alone() && (self.moves.ended > 0 || self.keeps_a_copy());
+        let keeps_a_replica =
+            self.parts.convention.directory(|directory| directory.state_copies().now.contains(&self.me()));
+        let is_needed = !others.is_empty() && !self.is_alone() && (self.moves.ended > 0 || keeps_a_replica);
         let saves_last = |host: &HostView| host.draining && host.types.is_empty() && host.load.workers > 0;
         if is_needed && waited < if others.iter().any(saves_last) { STOP_GRACE } else { LINGER } {
             return false;

@@ -20,6 +20,7 @@ use odeon_cluster::{
     Liveness, capability,
     directory::{Answer, Command, Denied, Directory, NameRecord, RequestId, Role, Token, TokenId},
     host::{HostView, Load},
+    voters::WELL,
 };
 use odeon_protocol::{
     Boot, ConventionId, NodeId,
@@ -95,6 +96,34 @@ impl ConventionHandle {
     /// Where this host has the states that it keeps for durable actors.
     pub(crate) fn states_medium(&self) -> Medium {
         self.shared.states.clone()
+    }
+
+    /// Returns a host's name, for people.
+    pub(crate) fn host_name(&self, node: NodeId) -> String {
+        self.directory(|directory| {
+            directory.member(node).map_or_else(|| format!("node {node}"), |member| member.name.clone())
+        })
+    }
+
+    /// Returns what gossip believes of a host.
+    pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
+        self.shared.seen.liveness(node)
+    }
+
+    /// Returns the voters, as far as this agent knows.
+    pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
+        self.shared.leadership.voters()
+    }
+
+    /// Returns the voters if this agent leads and no change of the voters is in progress.
+    pub(crate) fn voters_if_leading(&self) -> Option<BTreeSet<NodeId>> {
+        let (leadership, is_elected) = (&self.shared.leadership, self.shared.leading.heard(self.shared.me).is_some());
+        (is_elected && leadership.leads() && leadership.voters_are_settled()).then(|| leadership.voters())
+    }
+
+    /// Returns whether a host has recently renewed its lease with this agent, which leads.
+    pub(crate) fn is_renewing(&self, node: NodeId) -> bool {
+        node == self.shared.me || self.shared.leading.heard(node).is_some_and(|(silent, _)| silent < WELL)
     }
 
     /// A number for [`RequestId`], never used twice in this boot.
@@ -336,6 +365,11 @@ impl ConventionHandle {
         self.propose(Command::RevokeToken { token }).await.map(drop)
     }
 
+    /// Refuses the eviction of a host whose vote no other host could take.
+    pub(crate) fn may_evict(&self, node: NodeId) -> Result<(), ProposeError> {
+        Ok(self.vote_goes_on_without(node)?)
+    }
+
     /// Keeps a host out from now on.
     ///
     /// # Errors
@@ -387,6 +421,28 @@ impl ConventionHandle {
             tracing::error!(%error, "the convention was left, but the data directory still names it");
         }
         Ok(())
+    }
+
+    /// Begins to stop, and returns once the other hosts no longer need this one's vote. Returns `false` if they still do.
+    pub(crate) async fn hand_over(&self) -> bool {
+        self.shared.stop.cancel();
+        let mut handed_over = self.shared.handed_over.subscribe();
+        tokio::select! {
+            biased;
+            outcome = handed_over.wait_for(Option::is_some) => outcome.is_ok_and(|outcome| *outcome == Some(true)),
+            () = self.shared.stopped.cancelled() => false,
+        }
+    }
+
+    /// Waits until an evicted host no longer votes. Returns `false` if it still does.
+    pub(crate) async fn until_vote_has_moved(&self, node: NodeId) -> bool {
+        const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+        let has_moved = async {
+            while self.voters().contains(&node) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(super::tasks::HAND_VOTE_OVER, has_moved).await.is_ok()
     }
 
     /// Hands a leadership over, closes every connection and ends; the data directory is free afterwards.

@@ -52,6 +52,8 @@ pub(crate) struct ConventionCore {
     pub(crate) lease: watch::Sender<Lease>,
     pub(crate) over: watch::Sender<Option<BootEnd>>,
     pub(crate) ready: watch::Sender<bool>,
+    /// Set while the agent stops: whether the other hosts can continue without its vote.
+    pub(crate) handed_over: watch::Sender<Option<bool>>,
     /// When this agent's router last moved something, as [`ConventionCore::serves`] was told; 0 where nobody tells.
     pub(crate) served: AtomicU64,
     /// The named actors of a lost lease are at rest.

@@ -323,7 +323,8 @@ pub(super) async fn build(
         true => {
             let started = raft::start(me, &medium, peers.clone(), version.clone()).await;
             let group = started.map_err(|error| other(&error))?;
-            if let Some(own) = recovery_of(&group, belonging.recovery)? {
+            // Simulated connections have no handshake that could carry the number, so every simulated agent keeps the number 0.
+            if let (Some(own), Medium::File(_)) = (recovery_of(&group, belonging.recovery)?, &medium) {
                 recovery.rise(own);
             }
             Some(group)
@@ -356,6 +357,7 @@ pub(super) async fn build(
         rested: Notify::new(),
         stop: CancellationToken::new(),
         stopped: CancellationToken::new(),
+        handed_over: watch::Sender::new(None),
         requests: AtomicU64::new(1),
         dial_backs: Arc::new(Semaphore::new(DIAL_BACKS_MAX)),
     });

@@ -41,7 +41,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// For another voter to be elected while the leader stops: an election's times, twice.
 const HAND_OVER: Duration = Duration::from_secs(2);
 /// For another host to vote in the place of the only voter.
-const HAND_VOTE_OVER: Duration = Duration::from_secs(20);
+pub(super) const HAND_VOTE_OVER: Duration = Duration::from_secs(20);
 /// Between two looks at who belongs.
 const LOOK: Duration = Duration::from_secs(1);
 /// How long an agent whose vote is wanted waits for it before it calls itself ready.
@@ -77,7 +77,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: AgentConfig, queue:
     until_stopped(&shared, &mut tasks).await;
     links.abort();
     gossip::leave(&shared);
-    hand_over(&shared).await;
+    shared.handed_over.send_replace(Some(hand_over(&shared).await));
     shared.peers.links.drain(DRAIN).await;
     tasks.shutdown().await;
     if let Some(group) = &shared.group {
@@ -139,13 +139,13 @@ async fn until_stopped(shared: &ConventionCore, tasks: &mut JoinSet<()>) {
 }
 
 /// A leader that stops has another voter elected first, so that names are granted on without a pause. Who belongs no more
-/// votes until another does so in its place.
-async fn hand_over(shared: &ConventionCore) {
-    let Some(group) = &shared.group else { return };
+/// votes until another does so in its place. Returns `false` if no other host took that vote.
+async fn hand_over(shared: &ConventionCore) -> bool {
+    let Some(group) = &shared.group else { return true };
     if shared.leadership.leads() {
         have_another_elected(shared, group).await;
     }
-    hand_vote_over(shared).await;
+    hand_vote_over(shared).await
 }
 
 async fn have_another_elected(shared: &ConventionCore, group: &RaftGroup) {
@@ -168,7 +168,7 @@ async fn have_another_elected(shared: &ConventionCore, group: &RaftGroup) {
 }
 
 /// Who votes and belongs no more goes once its vote is another's: the others may have no majority without it.
-async fn hand_vote_over(shared: &ConventionCore) {
+async fn hand_vote_over(shared: &ConventionCore) -> bool {
     // They may leave meanwhile.
     let others_stay = || {
         shared.copies.read(|directory| {
@@ -182,18 +182,24 @@ async fn hand_vote_over(shared: &ConventionCore) {
             sleep(RETRY).await;
         }
     };
-    if timeout(HAND_VOTE_OVER, handed_over).await.is_err() {
+    let has_moved = timeout(HAND_VOTE_OVER, handed_over).await.is_ok();
+    if !has_moved {
         tracing::error!(
             "no other host has taken this one's vote on the directory: if names are refused from now on, start the voters \
              that are down, or restore a backup"
         );
     }
+    has_moved
 }
 
 /// Whether the others count on this agent's vote. The own log may never hear that they do not any more: the leader knows, and
 /// lets in whoever votes. `last` is the last one that was known: who is not fed any more forgets it.
 async fn has_vote(shared: &ConventionCore, last: &mut Option<NodeId>) -> bool {
-    if !shared.leadership.voters().contains(&shared.me) && shared.leadership.voters_are_settled() {
+    let voters = shared.leadership.voters();
+    // A voter that has the new voter set refuses this agent, possibly before it has acknowledged that entry.
+    let is_known =
+        || shared.leadership.voters_are_settled() || voters.iter().any(|voter| shared.peers.is_refused_by(*voter));
+    if !voters.contains(&shared.me) && is_known() {
         return false;
     }
     *last = shared.leadership.leader().or(*last);

@@ -34,8 +34,12 @@ pub struct DoctorFacts {
     pub not_asked: usize,
     /// Hosts that do not reach each other, though others reach both.
     pub missing_links: Vec<MissingLink>,
-    /// Who keeps the states of durable actors, by name; nobody where none are kept.
+    /// The hosts that keep the replicas of the built-in state store.
     pub state_hosts: Vec<String>,
+    /// The condition of that store, if it is in use.
+    pub store: Option<crate::StoreStatus>,
+    /// The files of earlier replicas that were set aside in this host's data directory.
+    pub set_aside: Vec<String>,
     /// The database that keeps them in their place.
     pub database: Option<String>,
     /// Why this host cannot use it now.

@@ -19,8 +19,9 @@ use crate::{
     config::AgentConfig,
     controller::{Controller, Placement},
     event::{Continuation, ControllerEvent},
-    metrics::Metrics,
+    metrics::{Metrics, render_store},
     queue::Queue,
+    states::StoreStatus,
 };
 use axum::{
     Json, Router,
@@ -45,7 +46,7 @@ use odeon_transport::socket::Socket;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{io, sync::Arc, time::Duration};
-use tokio::{net::TcpListener, sync::oneshot};
+use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The longest wait for a reply.
@@ -243,8 +244,21 @@ async fn list(State(shared): State<Arc<HttpState>>, command: OperatorCommand) ->
     Ok(Json(shared.admin(command).await?))
 }
 
+/// A replica that does not answer takes one second.
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(2);
+
 async fn metrics(State(shared): State<Arc<HttpState>>) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], shared.metrics.render()).into_response()
+    let observed = async { tokio::join!(shared.admin(OperatorCommand::Health), shared.admin(OperatorCommand::Status)) };
+    // The counters are most useful when the controller is stalled, so they do not wait for it for long.
+    let (health, status) =
+        timeout(OBSERVE_TIMEOUT, observed).await.map_or((None, None), |(health, status)| (health.ok(), status.ok()));
+    shared.metrics.ready.set(health.is_some_and(|health| health["ready"] == true).into());
+    let mut text = shared.metrics.render();
+    let store = status.as_ref().map(|status| &status["states"]).filter(|states| states["database"].is_null());
+    if let Some(store) = store.and_then(|store| StoreStatus::deserialize(store).ok()) {
+        render_store(&mut text, &store);
+    }
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
 async fn ready(State(shared): State<Arc<HttpState>>) -> Result<Response, HttpError> {

@@ -1,17 +1,22 @@
 //! A data directory made of a backup: a new host, with a key of its own, is the only voter of a new group.
 
-use super::{Backup, BackupError, later_than, living};
+use super::{
+    Backup, BackupContents, BackupError, HostFiles,
+    archive::ArchiveReader,
+    later_than, living,
+    unpack::{StateTarget, unpack, verify},
+};
 use crate::{
+    PostgresUrl,
+    builds::BuildStore,
     convention::{clock::wall, log::store},
-    identity::{Belonging, DataDir, DataDirError, aside, put},
+    identity::{Belonging, DataDir, DataDirError, STATES, lock_empty},
+    medium::Medium,
 };
 use odeon_cluster::directory::{Denied, DirectoryRecovery, Joiner, Role};
 use odeon_protocol::{Boot, level::FEATURE_LEVEL};
 use odeon_transport::tls::{Authority, NodeKey, TlsError};
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 /// Other hosts learn the address when the agent starts.
 const NOWHERE: &str = "0.0.0.0:0";
@@ -38,6 +43,9 @@ pub enum RestoreError {
     /// Its authority's key does not work.
     #[error("restore: the backup's certificate authority: {0}: use another backup")]
     Authority(String),
+    /// The states or the builds cannot be written. The data directory is not an agent's yet, so the command can be repeated.
+    #[error("restore: {0}. Fix that, and run the command again")]
+    Write(String),
     /// The new log cannot be written.
     #[error("restore: {why}: remove what is in {} and try again", path.display())]
     Log {
@@ -46,6 +54,38 @@ pub enum RestoreError {
         /// Why.
         why: String,
     },
+}
+
+/// What to restore, and where.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreRequest {
+    /// The backup.
+    pub file: PathBuf,
+    /// The data directory, which must belong to no host.
+    pub data: PathBuf,
+    /// The new host's name.
+    pub name: String,
+    /// Restore even if a voter of the backup's convention answers.
+    pub force: bool,
+    /// Leave the backup's states out.
+    pub without_states: bool,
+    /// The database that the states go into, if the cluster used one and it has no states.
+    pub database: Option<PostgresUrl>,
+}
+
+/// Where the restored cluster finds its states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoredStates {
+    /// No durable actor had run.
+    Unused,
+    /// The backup's states are in the built-in store.
+    BuiltIn,
+    /// The cluster used the built-in store, and its states were not restored.
+    Missing,
+    /// The backup's states were written to this database.
+    Database(String),
+    /// The cluster used this database, and nothing was written to it.
+    DatabaseUntouched(String),
 }
 
 /// What was restored.
@@ -63,18 +103,23 @@ pub struct Restored {
     pub taken: u64,
     /// The host that wrote it.
     pub by: String,
+    /// What the backup had besides the directory.
+    pub contents: BackupContents,
+    /// Where the states are now.
+    pub states: RestoredStates,
 }
 
-/// Makes the data directory, which must be empty, that of the host `name`, the only voter of the backup's convention.
+/// Makes the data directory that of a new host, which is the only voter of the backup's convention.
 ///
-/// Unless told to `force` it, it first looks whether a voter of that time still answers; that takes up to three seconds.
+/// Unless `force` is set, it first checks whether a voter of that convention still answers, which takes up to three seconds. `progress`
+/// gets the current step and the bytes of the file that this step has read.
 ///
 /// # Errors
-/// See [`RestoreError`]. Where the backup is what is wrong, or somebody answers, nothing was written.
-pub async fn restore(file: &Path, data: &Path, name: &str, force: bool) -> Result<Restored, RestoreError> {
-    let backup = Backup::read(file)?;
-    let (authority, key) = authority(&backup)?;
-    if !force {
+/// See [`RestoreError`]. If the backup is damaged or a voter answers, nothing has been written.
+pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u64)) -> Result<Restored, RestoreError> {
+    let (backup, reader) = ArchiveReader::open(&request.file)?;
+    let (authority, key) = (authority_of(&backup)?, NodeKey::create().map_err(|error| unusable(&error))?);
+    if !request.force {
         let asker = living::asker(key.clone(), &authority).map_err(|error| unusable(&error))?;
         let mut living = living::living(&asker, &backup.directory, &backup.nodes).await;
         living.retain(|host| {
@@ -84,10 +129,37 @@ pub async fn restore(file: &Path, data: &Path, name: &str, force: bool) -> Resul
             return Err(RestoreError::Alive(living.iter().map(ToString::to_string).collect()));
         }
     }
-    let belonging = belong(&backup, &authority, &key)?;
-    let beginning = beginning(&backup, &key, name)?;
-    let made = DataDir::prepare(data, name, key.to_pem(), belonging)?;
-    write(&beginning, &made).map_err(|why| RestoreError::Log { path: data.to_owned(), why })?;
+    write_data_directory(request, (backup, reader), (&authority, &key), &HostFiles::of(&request.data), progress).await
+}
+
+/// The identity is written last but one, so an interrupted restore can be repeated in the same place. An agent refuses an identity
+/// without its log, which is the last.
+pub(super) async fn write_data_directory(
+    request: &RestoreRequest,
+    archive: (Backup, ArchiveReader),
+    keys: (&Authority, &NodeKey),
+    files: &HostFiles,
+    progress: &mut dyn FnMut(&str, u64),
+) -> Result<Restored, RestoreError> {
+    let ((backup, reader), (authority, key), data) = (archive, keys, &request.data);
+    let contents = verify(reader, &mut |bytes| progress("checking", bytes))?;
+    let (belonging, beginning) = (belong(&backup, authority, key)?, beginning(&backup, key, &request.name)?);
+    let (lock, staged) = (lock_empty(data)?, files.states.sibling("states.redb.new"));
+    let (target, states) = state_target(request, &backup, contents, files, &staged).await?;
+    let has_replica = matches!(target, StateTarget::Replica(_));
+    let builds = BuildStore::new(data, matches!(files.log, Medium::Simulated(_)));
+    unpack(&request.file, target, &builds, &mut |bytes| progress("writing", bytes)).await?;
+    drop(lock);
+    let _made = DataDir::prepare(data, &request.name, key.to_pem(), belonging)?;
+    let failed = |why: &dyn std::fmt::Display| RestoreError::Log { path: data.clone(), why: why.to_string() };
+    if has_replica {
+        staged.replace(&files.states).map_err(|error| failed(&error))?;
+    }
+    let log = files.log.sibling("directory.redb.new");
+    // An interrupted restore may have left the file.
+    _ = log.remove();
+    beginning.write(&log).map_err(|error| failed(&error))?;
+    log.replace(&files.log).map_err(|error| failed(&error))?;
     Ok(Restored {
         convention: backup.convention.to_string(),
         recovery: beginning.recovery,
@@ -95,23 +167,49 @@ pub async fn restore(file: &Path, data: &Path, name: &str, force: bool) -> Resul
         epoch: beginning.directory.epoch(),
         taken: backup.taken,
         by: backup.host,
+        contents,
+        states,
     })
 }
 
-/// Its record says that there is a log before there is one: what is left of a failure between is refused by every agent.
-fn write(beginning: &store::Beginning, data: &DataDir) -> Result<(), String> {
-    let file = data.directory_file();
-    let new = aside(&file).map_err(|error| error.to_string())?;
-    beginning.write(&new).map_err(|error| error.to_string())?;
-    put(&new, &file).map_err(|error: io::Error| error.to_string())
+async fn state_target(
+    request: &RestoreRequest,
+    backup: &Backup,
+    contents: BackupContents,
+    files: &HostFiles,
+    staged: &Medium,
+) -> Result<(StateTarget, RestoredStates), RestoreError> {
+    let has_states = contents.states.is_some() && !request.without_states;
+    let replica = || match files.states.size() {
+        Some(_) => Err(DataDirError::NotEmpty { path: request.data.clone(), found: STATES }.into()),
+        None => StateTarget::replica(staged, backup.convention).map_err(RestoreError::Write),
+    };
+    let Some(database) = backup.directory.state_database() else {
+        return Ok(match (has_states, backup.directory.state_copies().number) {
+            (true, _) => (replica()?, RestoredStates::BuiltIn),
+            (false, 0) => (StateTarget::Nowhere, RestoredStates::Unused),
+            (false, _) => (StateTarget::Nowhere, RestoredStates::Missing),
+        });
+    };
+    let untouched = RestoredStates::DatabaseUntouched(database.label.clone());
+    match (has_states, &request.database) {
+        (false, _) => Ok((StateTarget::Nowhere, untouched)),
+        // The built-in store uses them if the operator switches to it.
+        (true, None) => Ok((replica()?, untouched)),
+        (true, Some(url)) => {
+            Ok(match url.begin_restore(backup.convention, database).await.map_err(RestoreError::Write)? {
+                Some(restore) => (StateTarget::Database(Box::new(restore)), RestoredStates::Database(url.to_string())),
+                None => (StateTarget::Nowhere, RestoredStates::DatabaseUntouched(url.to_string())),
+            })
+        }
+    }
 }
 
 fn unusable(error: &TlsError) -> RestoreError {
     RestoreError::Authority(error.to_string())
 }
 
-/// The convention's authority, and a new key for the host.
-fn authority(backup: &Backup) -> Result<(Authority, NodeKey), RestoreError> {
+pub(super) fn authority_of(backup: &Backup) -> Result<Authority, RestoreError> {
     let key = backup.directory.ca_key().ok_or_else(|| RestoreError::Authority("it has no key".to_owned()))?;
     let pem = std::str::from_utf8(&key.0).map_err(|error| RestoreError::Authority(error.to_string()))?;
     let authority = Authority::from_pem(pem).map_err(|error| unusable(&error))?;
@@ -119,8 +217,7 @@ fn authority(backup: &Backup) -> Result<(Authority, NodeKey), RestoreError> {
         let other = format!("it is that of convention {}, not of {}", authority.convention(), backup.convention);
         return Err(RestoreError::Authority(other));
     }
-    let key = NodeKey::create().map_err(|error| unusable(&error))?;
-    Ok((authority, key))
+    Ok(authority)
 }
 
 fn belong(backup: &Backup, authority: &Authority, key: &NodeKey) -> Result<Belonging, RestoreError> {
@@ -168,10 +265,13 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<store::Beginn
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::convention::clock::unix_now;
+    use crate::{
+        convention::clock::unix_now,
+        recovery::archive::{ArchiveWriter, Section},
+    };
     use odeon_cluster::directory::{Command, Convention, Directory, Secret};
     use odeon_protocol::{ConventionId, NodeId};
-    use std::fs;
+    use std::{fs, path::Path};
 
     /// Of a convention that the host `one` formed.
     pub(in crate::recovery) fn backup() -> Backup {
@@ -201,8 +301,15 @@ pub(super) mod tests {
     fn written(backup: &Backup) -> (tempfile::TempDir, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("backup");
-        backup.write(&file, false).unwrap();
+        let mut writer = ArchiveWriter::create(&file, false).unwrap();
+        writer.write(&Section::Directory(Box::new(backup.clone()))).unwrap();
+        writer.finish().unwrap();
         (dir, file)
+    }
+
+    async fn restore(file: &Path, data: &Path, name: &str, force: bool) -> Result<Restored, RestoreError> {
+        let (file, data, name) = (file.to_owned(), data.to_owned(), name.to_owned());
+        super::restore(&RestoreRequest { file, data, name, force, ..RestoreRequest::default() }, &mut |_, _| {}).await
     }
 
     #[tokio::test]
@@ -211,7 +318,7 @@ pub(super) mod tests {
         let data = dir.path().join("data");
         // The lost host's name is free again.
         let restored = restore(&file, &data, "one", false).await.unwrap();
-        let kept = store::VoterFile::read(&data.join("directory.redb")).unwrap();
+        let kept = store::VoterFile::read(&HostFiles::of(&data).log).unwrap();
         assert_eq!((kept.voters.len(), kept.recovery), (1, restored.recovery));
         assert!(restored.recovery > 3 && kept.term > 5);
         let belonging = DataDir::open_stopped(&data).unwrap().belonging().unwrap();

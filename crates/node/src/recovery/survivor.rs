@@ -1,14 +1,16 @@
-//! A voter's data directory, whose agent is stopped, made that of a new group's only voter.
+//! Makes the data directory of a stopped voter or standby that of a new group's only voter.
 //!
 //! - **SV-1.** The old file stays beside the new one, which takes its place in one step; before that step nothing has
 //!   changed, after it everything has.
 //! - **SV-2.** No lease of the old group is good any more when the new file takes its place: the voter whose file it is
 //!   confirmed none since its agent stopped, and a lease ends by itself.
 
-use super::{later_than, living};
+use super::{HostFiles, StoredReplica, later_than, living};
 use crate::{
     convention::{authority, log::store, now},
-    identity::{Belonging, DataDir, DataDirError, aside, put},
+    identity::{Belonging, DataDir, DataDirError},
+    medium::Medium,
+    states::offline,
 };
 use odeon_cluster::{
     directory::{Denied, DirectoryRecovery, Joiner, Standing},
@@ -30,9 +32,9 @@ pub enum RecoverError {
     /// The data directory: empty, in use, damaged.
     #[error(transparent)]
     Data(#[from] DataDirError),
-    /// The host has no directory, or had no vote when its log ended.
+    /// The host has no directory, or was neither a voter nor a standby when its log ended.
     #[error(
-        "data directory {}: host {host} is no voter, so that it has no directory of its own to recover: use the data directory of one that `odeon status` lists under `voters`, or `odeon restore` a backup",
+        "data directory {}: host {host} is no voter, so that it has no directory of its own to recover: use the data directory of one that `odeon status` lists under `voters` or `stand-bys`, or `odeon restore` a backup",
         path.display()
     )]
     NoVoter {
@@ -91,6 +93,8 @@ pub struct Survivor {
     key: NodeKey,
     opened: Time,
     written: Option<SystemTime>,
+    files: HostFiles,
+    replica: Option<StoredReplica>,
 }
 
 /// What a surviving data directory holds.
@@ -119,6 +123,26 @@ pub struct SurvivingData {
     pub written: Option<SystemTime>,
     /// Who may hold an older or newer log, and is evicted: by name, or node id where the name is not known.
     pub lost: Vec<String>,
+    /// The store of the durable actors' states, according to this host's log.
+    pub store: StoreAtRecovery,
+    /// This host's replica, if the built-in store is in use and the host has one.
+    pub replica: Option<StoredReplica>,
+}
+
+/// Where a recovered convention had its states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoreAtRecovery {
+    /// No durable actor had run.
+    Unused,
+    /// In this database, which a recovery does not touch.
+    Database(String),
+    /// In the built-in store.
+    BuiltIn {
+        /// The hosts of the replica set.
+        hosts: Vec<String>,
+        /// Whether this host was one of them.
+        is_member: bool,
+    },
 }
 
 /// What was made of it.
@@ -141,7 +165,7 @@ impl Survivor {
     /// # Errors
     /// See [`RecoverError`].
     pub async fn open(path: &Path, force: bool) -> Result<Self, RecoverError> {
-        let survivor = Self::read(path, force)?;
+        let survivor = Self::read(path, force, None)?;
         if !force {
             survivor.check_majority().await?;
         }
@@ -161,12 +185,12 @@ impl Survivor {
         let living: Vec<String> =
             living.iter().filter(|host| voters.contains(&host.node)).map(ToString::to_string).collect();
         let of = voters.len();
-        // With this host they may be a majority.
-        if !living.is_empty() && living.len() + 1 > of / 2 { Err(RecoverError::Alive { living, of }) } else { Ok(()) }
+        let with_this_host = living.len() + usize::from(voters.contains(&self.me()));
+        if !living.is_empty() && with_this_host > of / 2 { Err(RecoverError::Alive { living, of }) } else { Ok(()) }
     }
 
-    fn read(path: &Path, force: bool) -> Result<Self, RecoverError> {
-        let data = DataDir::open_stopped(path)?;
+    pub(super) fn read(path: &Path, force: bool, files: Option<HostFiles>) -> Result<Self, RecoverError> {
+        let (data, files) = (DataDir::open_stopped(path)?, files.unwrap_or_else(|| HostFiles::of(path)));
         let opened = now();
         // Opening the file writes to it.
         let written = fs::metadata(data.directory_file()).and_then(|file| file.modified()).ok();
@@ -184,11 +208,13 @@ impl Survivor {
         }
         let damaged = |why: String| DataDirError::Damaged { path: path.to_owned(), why };
         let key = NodeKey::from_pem(&data.key()).map_err(|error| damaged(error.to_string()))?;
-        let kept = read_log(&data)?;
-        if !kept.voters.contains(&key.node()) || kept.directory.convention().is_none() {
+        let kept = read_log(&files.log)?;
+        if !kept.members.contains(&key.node()) || kept.directory.convention().is_none() {
             return Err(no_voter());
         }
-        Ok(Self { data, kept, belonging, key, opened, written })
+        let has_replicas = kept.directory.state_copies().number != 0 && kept.directory.state_database().is_none();
+        let replica = has_replicas.then(|| offline::inspect(&files.states, belonging.convention)).flatten();
+        Ok(Self { data, kept, belonging, key, opened, written, files, replica })
     }
 
     /// The newest recovery that the host has heard of.
@@ -209,6 +235,15 @@ impl Survivor {
         };
         let mut lost: Vec<String> = self.lost().iter().map(name).collect();
         lost.sort_unstable();
+        let copies = directory.state_copies();
+        let store = match directory.state_database() {
+            Some(database) => StoreAtRecovery::Database(database.label.clone()),
+            None if copies.number == 0 => StoreAtRecovery::Unused,
+            None => StoreAtRecovery::BuiltIn {
+                hosts: copies.now.iter().map(name).collect(),
+                is_member: copies.now.contains(&self.me()),
+            },
+        };
         SurvivingData {
             host: self.data.host().to_owned(),
             convention: self.belonging.convention.to_string(),
@@ -221,6 +256,8 @@ impl Survivor {
             committed: self.kept.committed.unwrap_or(0),
             written: self.written,
             lost,
+            store,
+            replica: self.replica.clone(),
         }
     }
 
@@ -238,23 +275,24 @@ impl Survivor {
         self.replace()
     }
 
-    fn replace(self) -> Result<Recovered, RecoverError> {
+    pub(super) fn replace(self) -> Result<Recovered, RecoverError> {
         let path = self.data.path().to_owned();
         let io = |doing: &'static str| {
             let path = path.clone();
             move |source| RecoverError::Io { path, doing, source }
         };
         let beginning = self.beginning()?;
-        let file = self.data.directory_file();
-        let new = aside(&file).map_err(io("a file of an earlier attempt cannot be removed"))?;
-        beginning.write(&new).map_err(|error| {
-            // On a full disk it would be in the way of everything else. It may not be there.
-            let _ = fs::remove_file(&new);
-            RecoverError::Log(error.to_string())
-        })?;
+        let new = self.files.log.sibling("directory.redb.new");
+        // An earlier attempt may have left the file. After a failure it would be in the way on a full disk.
+        _ = new.remove();
+        beginning
+            .write(&new)
+            .inspect_err(|_| _ = new.remove())
+            .map_err(|error| RecoverError::Log(error.to_string()))?;
         let before = path.join(format!("directory.redb.before-{}", beginning.recovery));
-        fs::hard_link(&file, &before).map_err(io("the old directory.redb cannot be kept beside the new one"))?;
-        put(&new, &file).map_err(io("the new directory.redb cannot take its place"))?;
+        fs::hard_link(self.data.directory_file(), &before)
+            .map_err(io("the old directory.redb cannot be kept beside the new one"))?;
+        new.replace(&self.files.log).map_err(io("the new directory.redb cannot take its place"))?;
         go_by_log(&self.data)?;
         Ok(Recovered { recovery: beginning.recovery, epoch: beginning.directory.epoch(), before })
     }
@@ -302,14 +340,14 @@ impl Survivor {
 /// The log does not read, or the record cannot be written.
 pub(crate) fn finish_recovery(data: &DataDir) -> Result<(), RecoverError> {
     let Some(belonging) = data.belonging().filter(|belonging| belonging.superseded) else { return Ok(()) };
-    if data.directory_file().exists() && read_log(data)?.recovery > belonging.recovery {
+    if data.directory_file().exists() && read_log(&HostFiles::of(data.path()).log)?.recovery > belonging.recovery {
         go_by_log(data)?;
     }
     Ok(())
 }
 
-fn read_log(data: &DataDir) -> Result<store::VoterFile, RecoverError> {
-    store::VoterFile::read(&data.directory_file()).map_err(|error| RecoverError::Log(error.to_string()))
+fn read_log(log: &Medium) -> Result<store::VoterFile, RecoverError> {
+    store::VoterFile::read(log).map_err(|error| RecoverError::Log(error.to_string()))
 }
 
 /// The log alone says who votes; without peers in its record the agent does not search for hosts that are gone.
@@ -362,12 +400,12 @@ mod tests {
         directory.apply(&Command::Found { convention, ca_key: Secret(vec![1]), founder });
         drop(DataDir::prepare(dir.path(), "one", key.to_pem(), belonging(true)).unwrap());
         let beginning = store::Beginning { directory, voter: key.node(), term: 3, index: 9, recovery: 0 };
-        beginning.write(&dir.path().join("directory.redb")).unwrap();
+        beginning.write(&HostFiles::of(dir.path()).log).unwrap();
         dir
     }
 
     fn refused(dir: &TempDir) -> String {
-        Survivor::read(dir.path(), false).unwrap_err().to_string()
+        Survivor::read(dir.path(), false, None).unwrap_err().to_string()
     }
 
     #[test]
@@ -375,12 +413,12 @@ mod tests {
         let dir = voter();
         let mut last = (0, 0, 0);
         for _ in 1..=2 {
-            let survivor = Survivor::read(dir.path(), false).unwrap();
+            let survivor = Survivor::read(dir.path(), false, None).unwrap();
             assert!(refused(&dir).contains("another agent uses it"), "it is held meanwhile");
             assert_eq!((survivor.kept().members, survivor.kept().host.as_str()), (1, "one"));
             let done = survivor.replace().unwrap();
             assert!(done.before.exists());
-            let kept = store::VoterFile::read(&dir.path().join("directory.redb")).unwrap();
+            let kept = store::VoterFile::read(&HostFiles::of(dir.path()).log).unwrap();
             assert_eq!((kept.recovery, kept.directory.epoch()), (done.recovery, done.epoch));
             let (recovery, term, epoch) = last;
             assert!(kept.recovery > recovery && kept.term >= term + RECOVERY_RAISES, "{} after {term}", kept.term);
@@ -428,7 +466,7 @@ mod tests {
         drop(data);
         assert!(refused(&dir).contains("recovered without this host"));
         // What it was recovered with may be lost as well.
-        let done = Survivor::read(dir.path(), true).unwrap().replace().unwrap();
+        let done = Survivor::read(dir.path(), true, None).unwrap().replace().unwrap();
         assert!(done.epoch > recovery << 12, "the group of that recovery has given out {}", done.epoch);
         let superseded = || DataDir::open_stopped(dir.path()).unwrap().belonging().unwrap().superseded;
         assert!(!superseded());

@@ -1,107 +1,210 @@
-//! States of durable actors: those of this host's actors are saved and loaded here, and a copy of all is kept if the directory says so.
-//! What is decided is in [`odeon_cluster::states`].
+//! The states of durable actors. This agent saves and loads those of its own actors, and keeps a replica of all states if the directory
+//! says so. The decisions are in [`odeon_cluster::states`].
 //!
 //! ```text
-//! worker ─▶ controller ─▶ StateKeeper ── client ──┬─▶ other agents that keep a copy
-//!                                                 ├─▶ or Postgres, in place of all copies
-//!                                                 └─▶ this agent: Seam ─▶ StateKeeper ── copy ── store ── states.redb
+//! worker ─▶ controller ─▶ StateKeeper ── client ── backend ──┬─▶ the agents that keep replicas ── replica ── engine
+//!                                                            └─▶ or Postgres
 //! ```
+//!
+//! | module | job |
+//! |---|---|
+//! | `client`, `backend` | saves and loads |
+//! | `replica`, `engine` | this host's replica and its files |
+//! | `postgres` | the other store |
+//! | `leader`, `handover` | where the replicas are, and moving them off a host that leaves |
+//! | `observe` | the replicas' reports |
+//! | `admin`, `cut`, `offline`, `progress` | operators' commands, backups and restores |
 
+mod admin;
+mod backend;
 mod client;
-mod copy;
+mod cut;
+mod engine;
+mod handover;
+mod leader;
+mod observe;
+pub(crate) mod offline;
 mod postgres;
-mod store;
+mod progress;
+mod replica;
 
+pub(crate) use admin::Import;
+pub(crate) use backend::StateCut;
 pub(crate) use client::StateReplyTo;
+pub use observe::{ReplicaStatus, StoreStatus};
+pub(crate) use postgres::PostgresRestore;
 pub use postgres::PostgresUrl;
+pub(crate) use progress::{Operations, Progress};
 
 use crate::{convention::ConventionHandle, metrics::Metrics, queue::Queue, task::boxed};
+use backend::StateBackend;
 use client::ClientMessage;
-use odeon_cluster::states::{ClientEvent, StateRequest};
+use odeon_cluster::{
+    directory::Role,
+    states::{ClientEvent, StateRequest},
+};
 use odeon_protocol::{
     Reason,
     control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
 use postgres::PostgresStore;
-use std::sync::Arc;
-use store::StateStore;
+use replica::Replica;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-/// See the module's head. Clones are the same.
+/// A host that has just started waits this long for the leader to give it a replica, if it expects one.
+const REPLICA_EXPECTED_WITHIN: Duration = Duration::from_secs(2);
+const DATABASE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// See the module documentation. Clones share everything.
 #[derive(Clone)]
 pub(crate) struct StateKeeper {
     convention: ConventionHandle,
+    backend: StateBackend,
     asked: Arc<Queue<ClientMessage>>,
-    store: StateStore,
-    /// Keeps them in place of the copies.
-    pub(crate) database: Option<Arc<PostgresStore>>,
+    replica: Arc<Replica>,
+    /// The database of `--state`, for people.
+    configured_database: Option<Arc<str>>,
+    stopped: CancellationToken,
 }
 
 impl StateKeeper {
-    /// Begins on the current runtime, as tasks that end with `self`.
-    /// An error is about the database: what, why, what to do.
+    /// Starts the tasks on the current runtime. They end with [`Self::stop`]. An error is about the database.
     pub(crate) async fn start(
         convention: &ConventionHandle,
         metrics: &Arc<Metrics>,
         url: Option<&PostgresUrl>,
     ) -> Result<Self, String> {
-        let database = match url {
-            Some(url) => Some(PostgresStore::open(url.clone(), convention.clone(), metrics.clone()).await?),
-            None => None,
+        let backend = match url {
+            Some(url) => {
+                StateBackend::Postgres(PostgresStore::open(url.clone(), convention.clone(), metrics.clone()).await?)
+            }
+            None => StateBackend::Replicas(convention.clone()),
         };
-        let (asked, store) = (Arc::<Queue<ClientMessage>>::default(), StateStore::new(convention, metrics.clone()));
-        tokio::spawn(boxed(copy::run(convention.clone(), store.clone())));
-        let keeper = Self { convention: convention.clone(), asked, store, database };
+        let keeper = Self {
+            convention: convention.clone(),
+            backend,
+            asked: Arc::default(),
+            replica: Replica::start(convention, metrics.clone()),
+            configured_database: url.map(|url| url.to_string().into()),
+            stopped: CancellationToken::new(),
+        };
         tokio::spawn(boxed(client::run(keeper.clone(), metrics.clone())));
+        let (convention, stopped) = (convention.clone(), keeper.stopped.clone());
+        tokio::spawn(boxed(async move { _ = stopped.run_until_cancelled(leader::run(&convention)).await }));
         Ok(keeper)
     }
 
-    /// Why this agent may use no copies: the states are in a database that it was not told of.
-    pub(crate) fn lacks_database(&self) -> Option<Refusal> {
-        if self.database.is_some() {
-            return None;
-        }
-        let label = self.convention.directory(|directory| Some(directory.state_database()?.label.clone()))?;
+    /// Returns the database that keeps the states, for people.
+    pub(crate) fn database(&self) -> Option<String> {
+        let known = self.convention.directory(|directory| Some(directory.state_database()?.label.clone()));
+        known.or_else(|| self.configured_database.as_deref().map(str::to_owned))
+    }
+
+    /// Returns whether the built-in store is in use.
+    pub(crate) fn has_replicas(&self) -> bool {
+        self.convention
+            .directory(|directory| directory.state_copies().number != 0 && directory.state_database().is_none())
+    }
+
+    /// Returns whether no durable actor has ever asked for a store.
+    pub(crate) fn is_unused(&self) -> bool {
+        !self.has_replicas() && self.database().is_none()
+    }
+
+    /// Refuses if the states are in a database that this agent was not given.
+    fn check_backend(&self) -> Result<(), Refusal> {
+        let (StateBackend::Replicas(_), Some(label)) = (&self.backend, self.database()) else { return Ok(()) };
         let text = format!(
             "this convention's states are in {label}: start the agent of {} with --state",
             self.convention.name()
         );
-        Some(Refusal { reason: Reason::Unsupported, text })
+        Err(Refusal { reason: Reason::Unsupported, text })
     }
 
-    /// Why the database cannot be used now, if there is one.
+    /// Returns why the database cannot be used now, if there is one.
     pub(crate) async fn database_fault(&self) -> Option<String> {
-        match &self.database {
-            Some(database) => database.check().await.err(),
-            None => self.lacks_database().map(|why| why.text),
+        match &self.backend {
+            StateBackend::Postgres(database) => database.check().await.err(),
+            StateBackend::Replicas(_) => self.check_backend().err().map(|why| why.text),
         }
     }
 
-    /// Saves or loads a state; `reply` is called once with what came of it, on any thread.
+    /// Does the same as [`Self::database_fault`], but does not wait for a database that hangs.
+    pub(crate) async fn database_fault_now(&self) -> Option<String> {
+        self.database()?;
+        let keeper = self.clone();
+        // The check finishes by itself, because dropping it would close the connection that the saves use.
+        let check = tokio::spawn(boxed(async move { keeper.database_fault().await }));
+        match timeout(DATABASE_CHECK_TIMEOUT, check).await {
+            Ok(Ok(fault)) => fault,
+            _ => Some(format!("it has not answered for {DATABASE_CHECK_TIMEOUT:?}. Run `odeon doctor`")),
+        }
+    }
+
+    /// Asks every replica for its condition. Returns `None` if the built-in store is not in use.
+    pub(crate) async fn status(&self) -> Option<StoreStatus> {
+        if self.has_replicas() { Some(observe::status(&self.convention).await) } else { None }
+    }
+
+    /// Returns why this host's replica keeps it from being ready.
+    pub(crate) fn waits_for(&self, is_starting: bool) -> Option<String> {
+        self.replica.waits_for(is_starting).filter(|_| self.has_replicas())
+    }
+
+    /// Returns once this host's replica, if it is to have one, is complete and has caught up.
+    pub(crate) async fn ready(&self) {
+        let (began, me) = (Instant::now(), self.convention.me());
+        let expects_replica = || {
+            let is_voter = self.convention.voters().contains(&me);
+            self.convention.directory(|directory| {
+                let view = directory.replicas();
+                let may_keep = directory.member(me).is_some_and(|own| own.role == Role::Voter);
+                may_keep && !view.has(me) && (is_voter || view.members().len() < 2)
+            })
+        };
+        while !self.stopped.is_cancelled()
+            && self.has_replicas()
+            && (self.waits_for(true).is_some() || began.elapsed() < REPLICA_EXPECTED_WITHIN && expects_replica())
+        {
+            sleep(READY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Saves or loads a state. `reply` is called once, on any thread.
     pub(crate) fn ask(&self, request: StateRequest, reply: StateReplyTo) {
-        if let Some(why) = self.lacks_database() {
+        if let Err(why) = self.check_backend() {
             return reply(Err(why));
+        }
+        if matches!(request, StateRequest::Load { .. }) && self.awaits_import() {
+            return reply(Err(Refusal { reason: Reason::NoQuorum, text: replica::AWAITS_IMPORT.to_owned() }));
         }
         self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply }));
     }
 
-    /// Answers what another agent asks of this host's copy.
-    pub(crate) async fn serve(&self, request: PeerRequest) -> PeerReply {
-        let copies = self.convention.directory(|directory| directory.state_copies().clone());
-        match request {
-            PeerRequest::States { number, requests } => {
-                PeerReply::States(self.store.answer(copies, number, requests).await)
-            }
-            PeerRequest::StatePage { number, after, is_list } => {
-                PeerReply::StatePage(self.store.page(copies, number, after, is_list).await)
-            }
-            _ => PeerReply::Done,
-        }
+    /// Returns whether the cluster was restored without its states.
+    pub(crate) fn awaits_import(&self) -> bool {
+        self.convention.directory(odeon_cluster::Directory::awaits_import)
     }
 
-    /// Nothing is saved, loaded or kept any more.
+    /// Returns all states at one moment.
+    pub(crate) async fn cut(&self) -> Result<StateCut, String> {
+        self.check_backend().map_err(|why| why.text)?;
+        self.backend.cut().await
+    }
+
+    /// Answers a request to this host's replica.
+    pub(crate) async fn serve(&self, request: PeerRequest) -> PeerReply {
+        self.replica.serve(request).await
+    }
+
+    /// Stops saving and loading, and closes the replica.
     pub(crate) async fn stop(&self) {
+        self.stopped.cancel();
         self.asked.push(ClientMessage::Stop);
-        self.store.close().await;
+        self.replica.stop().await;
     }
 }

@@ -159,6 +159,17 @@ impl Admin {
         }
     }
 
+    /// Sends an operator's request that may take any time, such as a backup.
+    #[doc(hidden)]
+    pub async fn admin_without_deadline(&self, json: String) -> Result<String, Failure> {
+        const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+        let request = self.shared.number();
+        match self.shared.exchange(request, control_frame(&ToAgent::Admin { request, json }), A_YEAR).await? {
+            AdminResult::Json(json) => Ok(json),
+            _ => Err(odd()),
+        }
+    }
+
     /// Places and starts an actor.
     ///
     /// # Errors

@@ -10,14 +10,17 @@ use odeon_node::{
     Agent, AgentConfig, Bind, StartError, WorkerCommand,
     convention::{ConventionHandle, Lease, SimulatedDisk, SimulatedMachine},
     identity::{Belonging, DataDir},
+    recovery::{RestoreRequest, recover_simulated, restore_simulated},
 };
 use odeon_protocol::{
     Direct, Time,
+    control::Refusal,
     operator::OperatorCommand,
     planted::{self, Fault},
     simulated::{Clocks, set_clocks},
 };
 use odeon_transport::{quic::simulated::SimulatedNetwork, tls::NodeKey};
+use parking_lot::Mutex;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -27,6 +30,9 @@ use tokio::{
 
 /// The time of day at which every run begins: 2026-01-01.
 const DAY: Duration = Duration::from_secs(1_767_225_600);
+
+/// The result of an operator's command, once there is one.
+pub(super) type CommandResult = Arc<Mutex<Option<Result<serde_json::Value, Refusal>>>>;
 
 /// See the module's head.
 #[derive(Debug)]
@@ -45,6 +51,10 @@ pub(super) struct SimulatedHost {
     pub(super) workers_stand: bool,
     /// Its agent was asked to stop.
     pub(super) stops: bool,
+    /// It is no member of the convention at present.
+    pub(super) is_spare: bool,
+    /// An operator is taking it out of the convention.
+    pub(super) is_leaving: bool,
     pub(super) programs: Programs,
     /// Its durable actors come by a deployment.
     pub(super) deploys: bool,
@@ -100,6 +110,8 @@ impl SimulatedHost {
             stands: false,
             workers_stand: false,
             stops: false,
+            is_spare: false,
+            is_leaving: false,
             programs: Programs::default(),
             deploys: false,
             data,
@@ -156,8 +168,7 @@ impl SimulatedHost {
         self.keep_time(origin);
         let spawn = programs::spawn(&self.programs, self.deploys);
         let agent = Arc::new(runtime.block_on(Agent::start_simulated(config, simulated, spawn))?);
-        // Where a file would be: without it a voter does not start again.
-        std::fs::write(self.data.join("directory.redb"), "is on the simulated disk").expect("an own directory");
+        self.mark_log();
         let handle = agent.convention().clone();
         let lease = handle.lease();
         self.process = Some(SimulatedHostProcess { agent, handle, lease, origin, runtime });
@@ -243,7 +254,7 @@ impl SimulatedHost {
                 return true;
             }
             // A worker that does not stop ends with its agent.
-            let ends_too = self.stops || process.handle.over().borrow().is_some();
+            let ends_too = self.stops || self.is_leaving || process.handle.over().borrow().is_some();
             if let Some(beside) = program.killed_after().filter(|_| !ends_too) {
                 stage::saw(StageEvent::Killed { beside });
             }
@@ -322,6 +333,42 @@ impl SimulatedHost {
         if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
             self.within(|_| tokio::spawn(async move { drop(agent.operate(command).await) }));
         }
+    }
+
+    /// Gives its agent an operator's command. The result appears in the returned place.
+    pub(super) fn command(&self, command: OperatorCommand) -> CommandResult {
+        let result = CommandResult::default();
+        if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
+            let place = result.clone();
+            self.within(|_| {
+                tokio::spawn(async move {
+                    let outcome = agent.operate(command).await;
+                    *place.lock() = Some(outcome);
+                })
+            });
+        }
+        result
+    }
+
+    /// Runs `odeon recover` on the stopped host. Returns whether its replica was complete.
+    pub(super) fn recover(&self) -> Result<bool, String> {
+        self.show_time();
+        recover_simulated(&self.data, &self.disk, &self.states)
+    }
+
+    /// Runs `odeon restore` on the wiped host.
+    pub(super) fn restore(&self, file: PathBuf) -> Result<(), String> {
+        self.show_time();
+        let request = RestoreRequest { file, data: self.data.clone(), name: self.name(), ..RestoreRequest::default() };
+        let runtime = Builder::new_current_thread().build().expect("a runtime");
+        runtime.block_on(restore_simulated(&request, &self.key(), &self.disk, &self.states))?;
+        self.mark_log();
+        Ok(())
+    }
+
+    /// Writes a file where the log would be, because a voter does not start again without one.
+    fn mark_log(&self) {
+        std::fs::write(self.data.join("directory.redb"), "is on the simulated disk").expect("an own directory");
     }
 
     /// Asks its agent to stop.

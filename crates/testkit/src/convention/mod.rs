@@ -16,6 +16,7 @@ mod actors;
 mod checks;
 mod faults;
 mod machine;
+mod operations;
 mod paths;
 mod programs;
 mod savers;
@@ -23,6 +24,7 @@ mod stage;
 mod world;
 
 pub use faults::{ConventionFault, FAULTS};
+pub use operations::{OPERATIONS, Operation};
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -47,6 +49,8 @@ pub struct ConventionReport {
     pub failed: u64,
     /// Faults injected.
     pub faults: BTreeMap<ConventionFault, u64>,
+    /// The operator's actions that were carried out.
+    pub operations: BTreeMap<Operation, u64>,
     /// A sum over everything that was seen, in order.
     pub sum: u64,
 }
@@ -180,6 +184,14 @@ pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// What does not hold.
 pub fn deployments(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::deployments)
+}
+
+/// Durable actors are asked while an operator adds, removes and replaces hosts and disks, recovers, backs up and restores.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn operators(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 6).run(world::ConventionWorld::operators)
 }
 
 /// Runs one seed with so many hosts, of which not all vote.

@@ -6,6 +6,7 @@ mod deploying;
 mod disks;
 mod durable;
 mod ends;
+mod operators;
 mod outages;
 mod settling;
 mod voters;
@@ -21,7 +22,7 @@ use super::{
 use crate::{Random, panics, sleepers};
 use admission::Newcomer;
 use breaking::{AwayHost, Lasting};
-use odeon_node::StartError;
+use odeon_node::{AgentEnd, StartError};
 use odeon_protocol::{Time, simulated};
 use odeon_transport::quic::simulated::Packet;
 use std::{
@@ -59,7 +60,7 @@ pub(super) struct ConventionWorld {
     /// Since when an even number of hosts votes.
     even: Option<Time>,
     story: Vec<String>,
-    _data: tempfile::TempDir,
+    data: tempfile::TempDir,
 }
 
 impl ConventionWorld {
@@ -94,7 +95,7 @@ impl ConventionWorld {
             story: Vec::new(),
             machines,
             random,
-            _data: data,
+            data,
         }
     }
 
@@ -166,7 +167,7 @@ impl ConventionWorld {
                 return Err("the first host does not form a convention".into());
             }
         }
-        for index in 1..self.machines.len() {
+        for index in 1..self.machines.iter().take_while(|machine| !machine.is_spare).count() {
             self.admit(Newcomer::new(index, None))?;
             self.start(index, false)?;
         }
@@ -267,9 +268,12 @@ impl ConventionWorld {
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];
             let Some(how) = machine.process.as_ref().and_then(|process| process.agent.ended()) else { continue };
-            let was_asked = machine.stops;
+            let (was_asked, is_leaving) = (machine.stops, machine.is_leaving);
             self.kill(index);
             self.tell(format!("h{} has ended: {how:?}", index + 1));
+            if is_leaving && matches!(how, Ok(()) | Err(AgentEnd::NotMember)) {
+                continue;
+            }
             agents::look(how, was_asked).map_err(|why| format!("the agent of h{} has ended: {why}", index + 1))?;
             if !was_asked {
                 self.start(index, false)?;

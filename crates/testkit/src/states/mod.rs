@@ -1,7 +1,7 @@
 //! Saved states under faults: the shipped decisions of those who save and of the copies, on five hosts.
 //!
 //! Names are granted to one host after the other, while earlier holders go on saving. Requests are lost, late and done twice;
-//! hosts end and start again with an older directory; copies move to other hosts, and lose their disks, one at a time. A state is
+//! hosts end and start again with an older directory; replicas move to other hosts, and lose their disks or get old copies of them, one at a time. A state is
 //! the list of all saves that led to it, so that one that is missing shows:
 //!
 //! - **ST-1.** Once a save is kept, every load of a later instance has it.

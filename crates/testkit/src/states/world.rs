@@ -5,11 +5,12 @@ use crate::random::Random;
 use odeon_cluster::{
     directory::{Answer, Applied, Command, Convention, Directory, Joiner, Role, Secret, Token, TokenId},
     states::{
-        ClientAction, ClientEvent, CopyMark, CopyRecord, Filling, SaveId, StateAnswers, StateBytes, StateClient,
-        StateCopies, StateOutcome, StateRecord, StateRequest, StateSave, StateTable, filling, losses_borne,
+        Cleanup, ClientAction, ClientEvent, Condition, CopyRecord, Duty, Opening, ReplicaCommand, ReplicaMark,
+        ReplicaPlanner, ReplicaView, SaveId, StateAnswers, StateBytes, StateClient, StateCopies, StateOutcome,
+        StateRecord, StateRequest, StateSave, StateTable, sources_needed,
     },
 };
-use odeon_protocol::{Boot, ConventionId, NodeId, Time, level::STATES_LEVEL};
+use odeon_protocol::{Boot, ConventionId, NodeId, Time, level::REPLICAS_LEVEL};
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -32,7 +33,7 @@ type History = BTreeMap<u64, u64>;
 /// A copy's disk.
 #[derive(Clone, Debug, Default)]
 struct Disk {
-    mark: CopyMark,
+    mark: ReplicaMark,
     records: BTreeMap<Arc<str>, StateRecord>,
 }
 
@@ -58,13 +59,26 @@ impl StateTable for Disk {
     }
 }
 
+impl Host {
+    /// Returns whether its replica answers under this number, and then whether it counts toward a quorum.
+    fn admits(&self, me: NodeId, number: u64) -> Option<bool> {
+        let (view, opening) = self.replica.as_ref()?;
+        let serves = view.copies.number == number && self.disk.mark.serves(view, me, *opening);
+        serves.then(|| self.disk.mark.counts(view, me))
+    }
+}
+
 #[derive(Debug, Default)]
 struct Host {
     is_up: bool,
     disk: Disk,
     client: StateClient<usize>,
-    /// What it knows of the directory.
+    /// What its client knows of the directory.
     view: StateCopies,
+    /// What its replica knows, once the directory lists this boot.
+    replica: Option<(ReplicaView, Opening)>,
+    /// A copy of its disk from the end of an earlier boot.
+    old_disk: Option<Disk>,
     /// Copies that it has read, and for which arrangement.
     read: (u64, BTreeSet<NodeId>),
 }
@@ -143,7 +157,7 @@ fn five() -> Directory {
         boot: Boot(1),
         role: Role::Voter,
         witness: false,
-        level: STATES_LEVEL,
+        level: REPLICAS_LEVEL,
     };
     let mut directory = Directory::default();
     let convention = Convention { id: ConventionId(1), ca_cert: Vec::new() };
@@ -213,7 +227,7 @@ impl StatesWorld {
 
     fn propose(&mut self, command: Command) -> bool {
         let Applied { answer, delta } = self.directory.apply(&command);
-        if delta.is_some() {
+        if delta.is_some() && self.said.last() != Some(self.directory.state_copies()) {
             let copies = self.directory.state_copies().clone();
             self.report.moves += u64::from(copies.next.is_empty() && !copies.now.is_empty());
             self.story(|| format!("the directory: {copies:?}"));
@@ -224,8 +238,9 @@ impl StatesWorld {
 
     /// As the leader does when these vote.
     fn move_copies(&mut self, voters: &[usize]) {
-        let voters = voters.iter().copied().map(node).collect();
-        let command = self.directory.move_states(&voters);
+        let voters: BTreeSet<NodeId> = voters.iter().copied().map(node).collect();
+        let command =
+            ReplicaPlanner::command(&self.directory.replicas(), voters.into_iter().collect()).map(Command::Replicas);
         command.into_iter().for_each(|command| _ = self.propose(command));
     }
 
@@ -246,7 +261,7 @@ impl StatesWorld {
             0..=2 if self.hosts.iter().filter(|host| !host.is_up).count() < 2 => self.end(host),
             3..=14 => self.start(host),
             15..=16 => {
-                let count = [1, 3, 3, 3, 5][self.random.below(5) as usize];
+                let count = [1, 2, 3, 3, 3, 5][self.random.below(6) as usize];
                 let first = self.random.below(HOSTS) as usize;
                 let voters: Vec<usize> = (first..first + count).map(|host| host % HOSTS as usize).collect();
                 self.move_copies(&voters);
@@ -274,18 +289,25 @@ impl StatesWorld {
             let age = self.random.below(4).min(self.said.len() as u64 - 1) as usize;
             let view = self.said[self.said.len() - 1 - age].clone();
             let disk = mem::take(&mut self.hosts[host].disk);
-            self.hosts[host] = Host { is_up: true, disk, view, ..Host::default() };
+            let old_disk =
+                self.hosts[host].old_disk.take().filter(|_| self.random.chance(70)).or_else(|| Some(disk.clone()));
+            self.hosts[host] = Host { is_up: true, disk, view, old_disk, ..Host::default() };
             self.story(|| format!("h{host} starts"));
         }
     }
 
-    /// A disk is lost, if the states bear that.
+    /// A disk is lost or replaced by an old copy, if the states tolerate that.
     fn wipe(&mut self, host: usize) {
-        let copies = self.directory.state_copies();
-        let is_whole = |node: &NodeId| self.hosts[host_of(*node)].disk.mark.is_whole;
-        let bears = losses_borne(copies) > 0 && copies.next.is_empty() && copies.now.iter().all(is_whole);
-        if bears && copies.now.contains(&node(host)) {
-            self.hosts[host].disk = Disk::default();
+        let view = self.directory.replicas();
+        let is_complete = |node: &NodeId| {
+            let host = &self.hosts[host_of(*node)];
+            host.admits(*node, view.copies.number) == Some(true) && host.is_up
+        };
+        let copies = &view.copies;
+        let is_tolerated = copies.now.len() > sources_needed(copies.now.len()) && copies.next.is_empty();
+        if is_tolerated && copies.now.iter().all(is_complete) && copies.now.contains(&node(host)) {
+            let old_disk = self.hosts[host].old_disk.take().filter(|_| self.random.chance(50));
+            self.hosts[host].disk = old_disk.unwrap_or_default();
             self.report.wiped += 1;
             self.end(host);
             self.story(|| format!("h{host} has lost its disk"));
@@ -350,6 +372,7 @@ impl StatesWorld {
                     let late = (self.now + Duration::from_millis(700), self.sent);
                     self.messages.insert(late, (host_of(copy), host, Message::Answer { turn, answer }));
                 }
+                ClientAction::Missed { .. } => {}
                 ClientAction::Want => _ = self.propose(Command::KeepStates { number: 0, on: Vec::new() }),
                 ClientAction::Reply { reply, outcome } => {
                     let (at, save) = self.asked[reply];
@@ -396,12 +419,16 @@ impl StatesWorld {
     }
 
     fn arrive(&mut self, from: usize, to: usize, message: Message) {
-        let Host { is_up: true, disk, view, .. } = &mut self.hosts[to] else { return };
+        let host = &mut self.hosts[to];
+        if !host.is_up {
+            return;
+        }
         match message {
             Message::Ask { number, turn, requests } => {
-                let answer = match disk.mark.admits(view, node(to), number) {
-                    Err(number) => StateAnswers::Elsewhere { number },
-                    Ok(is_whole) => {
+                let answer = match host.admits(node(to), number) {
+                    None => StateAnswers::Elsewhere { number: host.view.number },
+                    Some(is_whole) => {
+                        let disk = &mut host.disk;
                         let replies =
                             requests.iter().map(|request| disk.answer(request).unwrap_or_else(|never| match never {}));
                         StateAnswers::Replies { is_whole, replies: replies.collect() }
@@ -413,14 +440,12 @@ impl StatesWorld {
                 self.tell(to, Some(ClientEvent::Answered { copy: node(from), turn, answer }))
             }
             Message::Read { number } => {
-                let is_whole = disk.mark.admits(view, node(to), number) == Ok(true);
-                let records = is_whole.then(|| disk.records.clone());
+                let is_source = host.admits(node(to), number).is_some() && host.disk.mark.condition.is_intact();
+                let records = is_source.then(|| host.disk.records.clone());
                 self.send((to, from), Message::Page { number, records });
             }
             Message::Page { number, records } => {
-                let host = &mut self.hosts[to];
-                if let (Some(records), true) = (records, number == host.view.number && number == host.disk.mark.number)
-                {
+                if let (Some(records), Some(_)) = (records, host.admits(node(to), number)) {
                     for (name, record) in &records {
                         host.disk.take_over(name, record).unwrap_or_else(|never| match never {});
                     }
@@ -439,37 +464,48 @@ impl StatesWorld {
             return;
         }
         if self.random.chance(30) {
-            self.hosts[at].view = self.said.last().cloned().unwrap_or_default();
-        }
-        let Host { disk, view, read, .. } = &mut self.hosts[at];
-        if let Some((mark, is_emptied)) = disk.mark.follow(view, node(at)) {
-            if is_emptied {
-                disk.records.clear();
+            let (view, host) = (self.directory.replicas(), &mut self.hosts[at]);
+            let (mark, cleanup) = host.disk.mark.follow(&view, node(at));
+            if cleanup == Cleanup::SetAside {
+                host.disk.records.clear();
             }
-            disk.mark = mark;
-        }
-        let number = view.number;
-        if disk.mark.number == number {
-            let has_lost = view.now.contains(&node(at)) && !disk.mark.is_whole && view.next.is_empty();
-            let is_filled = match filling(view, node(at), disk.mark.is_whole) {
-                Filling::NotAsked => false,
-                Filling::Done | Filling::Lost => true,
-                Filling::Read { count, from } if read.0 != number || read.1.len() < count => {
-                    let from: Vec<NodeId> = from.into_iter().collect();
-                    if let Some(copy) = self.random.one(&from).filter(|_| self.random.chance(20)) {
-                        self.send((at, host_of(copy)), Message::Read { number });
-                    }
-                    false
-                }
-                Filling::Read { .. } => true,
-            };
-            if is_filled {
-                self.hosts[at].disk.mark.is_whole |= self.propose(Command::StatesFilled { node: node(at), number });
-            } else if has_lost {
-                let on = self.hosts[at].view.now.clone();
-                self.propose(Command::KeepStates { number, on });
+            let first = Opening { number: view.copies.number, watermark: mark.watermark };
+            // As in an agent, the files are opened when the host first is a member.
+            if view.has(node(at)) || host.replica.is_some() {
+                let opening = host.replica.take().map_or(first, |(_, opening)| opening);
+                (host.disk.mark, host.replica) = (mark, Some((view.clone(), opening)));
             }
+            host.view = view.copies;
+        }
+        if let Some((view, opening)) = self.hosts[at].replica.clone() {
+            self.perform_duty(at, &view, opening);
         }
         self.tell(at, None);
+    }
+
+    fn perform_duty(&mut self, at: usize, view: &ReplicaView, opening: Opening) {
+        let (Host { disk, read, .. }, me, number) = (&mut self.hosts[at], node(at), view.copies.number);
+        match disk.mark.duty(view, me, opening) {
+            Duty::None | Duty::Wait => {}
+            Duty::Propose(command) => _ = self.propose(command),
+            // Waiting for sources only delays a registration, so registering at once covers more cases.
+            Duty::Register(_) => {
+                disk.mark.watermark += 1;
+                let ReplicaMark { generation, watermark, .. } = disk.mark;
+                self.propose(Command::Replicas(ReplicaCommand::Watermark { node: me, generation, watermark }));
+            }
+            Duty::Fill(count) if count > 0 && (read.0 != number || read.1.len() < count) => {
+                let others: Vec<NodeId> = view.copies.now.iter().copied().filter(|other| *other != me).collect();
+                if let Some(source) = self.random.one(&others).filter(|_| self.random.chance(20)) {
+                    self.send((at, host_of(source)), Message::Read { number });
+                }
+            }
+            Duty::Fill(_) => {
+                disk.mark.condition = Condition::Complete;
+                if view.copies.next.contains(&me) {
+                    self.propose(view.filled(me));
+                }
+            }
+        }
     }
 }

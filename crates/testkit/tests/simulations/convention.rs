@@ -2,10 +2,10 @@
 
 use odeon_protocol::planted;
 use odeon_testkit::{
-    convention::{self, ConventionFault, ConventionReport, FAULTS},
+    convention::{self, ConventionFault, ConventionReport, FAULTS, OPERATIONS},
     seeds,
 };
-use std::{env, thread, time::Duration};
+use std::{collections::BTreeMap, env, thread, time::Duration};
 
 fn show() {
     if let Some(level) = env::var("ODEON_SHOW").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
@@ -216,4 +216,28 @@ fn a_fence_that_passes_answers_is_found() {
     let (seed, found) = seeds::first_to_find(planted::Fault::FenceBeforeSave, convention::deployments);
     println!("FenceBeforeSave: found by seed {seed}: {}", found.what);
     assert!(found.what.contains("was lost with its process"), "{seed}: {}", found.what);
+}
+
+#[test]
+fn no_operation_loses_a_state() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::operators, |found| found.story.len(), first);
+    let count = |operation| reports.iter().filter_map(|report| report.operations.get(operation)).sum::<u64>();
+    let counts: BTreeMap<_, _> = OPERATIONS.iter().map(|operation| (operation, count(operation))).collect();
+    println!(
+        "{} seeds: {} asks answered, {counts:?}",
+        reports.len(),
+        reports.iter().map(|run| run.answered).sum::<u64>()
+    );
+    assert!(reports.len() < 500 || counts.values().all(|count| *count >= 20), "some operation is hardly tested");
+}
+
+#[test]
+fn each_planted_fault_of_operations_is_found() {
+    for fault in planted::OF_OPERATIONS {
+        let (seed, found) = seeds::first_to_find(fault, convention::operators);
+        println!("{fault:?}: found by seed {seed}: {}", found.what);
+        assert!(!found.what.contains("panicked"), "an invariant must find it");
+    }
 }

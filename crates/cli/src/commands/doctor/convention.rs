@@ -1,8 +1,9 @@
 //! What the facts say of this host's place in its convention.
 
 use super::Finding;
-use crate::output::span;
+use crate::{commands::store, output::span};
 use odeon_node::{
+    StoreStatus,
     convention::MissingLink,
     doctor::{DialBack, DoctorFacts, HostReport, Silence},
 };
@@ -21,7 +22,11 @@ pub(super) fn judge(facts: &DoctorFacts) -> Vec<Finding> {
     findings.extend(peers(facts));
     findings.push(missing_links(facts));
     findings.push(advertised(facts));
-    findings.extend(database(facts).or_else(|| states(&facts.state_hosts)));
+    match facts.store.as_ref().map(replicas).filter(|problems| !problems.is_empty()) {
+        Some(problems) => findings.extend(problems),
+        None => findings.extend(database(facts).or_else(|| states(&facts.state_hosts))),
+    }
+    findings.extend(set_aside(&facts.set_aside));
     findings.extend(facts.unsaved.iter().map(unsaved));
     findings.push(clocks(&facts.hosts));
     findings.extend(distance(&facts.hosts));
@@ -172,6 +177,27 @@ fn unsaved(of: &odeon_protocol::state::UnsavedStates) -> Finding {
     Finding::look("unsaved states", format!("{count} of type {} not saved for {since}: {}", of.type_name, of.why))
 }
 
+/// Returns the problems of the built-in store.
+fn replicas(store: &StoreStatus) -> Vec<Finding> {
+    let problems = store.replicas.iter().filter_map(store::problem).map(|problem| Finding::look("replica", problem));
+    let mut findings: Vec<_> = problems.collect();
+    let advice = store::advice(store);
+    if !findings.is_empty() || advice.is_some() {
+        let advice =
+            advice.unwrap_or_else(|| "a replica catches up by itself once its host runs and its disk works".to_owned());
+        findings.insert(0, Finding::look("states", format!("{}: {advice}", store::summary(store))));
+    }
+    findings
+}
+
+fn set_aside(files: &[String]) -> Option<Finding> {
+    let text = format!(
+        "the data directory has old replicas that are never read again: {}. Remove them when you no longer need them",
+        files.join(", ")
+    );
+    (!files.is_empty()).then(|| Finding::good("old replicas", text))
+}
+
 /// What the states of durable actors bear.
 fn states(hosts: &[String]) -> Option<Finding> {
     let what = "states";
@@ -179,7 +205,7 @@ fn states(hosts: &[String]) -> Option<Finding> {
         [] => None,
         [host] => {
             let text = format!(
-                "those of durable actors are kept on {host} alone, and gone with its disk: have two more hosts join with the token \
+                "those of durable actors are kept on {host} alone, and gone with its disk: let another host join with the token \
                  of `odeon token create --role voter`"
             );
             Some(Finding::look(what, text))

@@ -44,7 +44,7 @@ impl Controller {
             (self.parts.convention.directory(Directory::clone), record.types.keys().cloned().collect::<Vec<_>>());
         let owners =
             types.iter().filter(|own| !had.contains(own)).try_for_each(|own| self.check_owner(&name, own, &directory));
-        let states = (!self.keeps_none()).then(|| self.parts.states.clone());
+        let states = (!self.parts.states.is_unused()).then(|| self.parts.states.clone());
         let check = VersionCheck { events: self.events.clone(), states, new, old, no_way_back };
         let checked = async move {
             owners?;

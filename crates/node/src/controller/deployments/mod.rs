@@ -215,7 +215,7 @@ impl Controller {
     }
 }
 
-fn needed_builds(declared: &BTreeMap<String, Arc<DeploymentRecord>>) -> Vec<BuildId> {
+pub(crate) fn needed_builds(declared: &BTreeMap<String, Arc<DeploymentRecord>>) -> Vec<BuildId> {
     let versions = declared.values().flat_map(|record| {
         record.current.iter().chain(&record.previous).chain(record.rollout.iter().map(|rollout| &rollout.version))
     });

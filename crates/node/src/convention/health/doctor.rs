@@ -136,19 +136,11 @@ pub(in crate::convention) async fn examine(shared: &Arc<ConventionCore>) -> Doct
         hosts,
         not_asked: left_out.len(),
         missing_links: missing::list(shared),
-        state_hosts: state_hosts(shared),
         dialled_back,
         socket: shared.peers.endpoint.socket().map(SocketReport::from),
         certificate: Some(certificate(shared)),
         ..DoctorFacts::default()
     }
-}
-
-fn state_hosts(shared: &ConventionCore) -> Vec<String> {
-    shared.copies.read(|directory| {
-        let hosts = directory.state_copies().now.iter().filter_map(|node| directory.member(*node));
-        hosts.map(|host| host.name.clone()).collect()
-    })
 }
 
 /// What is known of a host without asking it.

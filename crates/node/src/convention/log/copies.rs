@@ -157,7 +157,10 @@ fn changed_by(steps: &[Arc<Delta>]) -> Option<Changed> {
             | Change::MemberGone(_)
             | Change::Token(_)
             | Change::TokenGone(_)
-            | Change::LevelRaised(_) => {}
+            | Change::LevelRaised(_)
+            | Change::StatesMoved(_)
+            | Change::Replicas(_)
+            | Change::EpochRaised(_) => {}
             _ => return None,
         }
     }
@@ -217,6 +220,13 @@ mod tests {
             copies.take_delta(&step(version, moved)).expect("it follows");
         }
         assert_eq!(changed(4), (6, told(&["dormant"])));
+    }
+
+    /// Watermarks change every second under load, and comparing a million names takes seconds.
+    #[test]
+    fn changes_of_the_state_replicas_concern_no_name() {
+        let steps = [step(1, Change::Replicas(Box::default())), step(2, Change::EpochRaised(7))];
+        assert_eq!(changed_by(&steps), Some(Changed::default()));
     }
 
     #[test]

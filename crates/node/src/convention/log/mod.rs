@@ -10,6 +10,5 @@ pub(crate) mod lease;
 pub(crate) mod proposals;
 pub(crate) mod raft;
 pub(crate) mod seek;
-pub(crate) mod states;
 pub(crate) mod store;
 pub(crate) mod voters;

@@ -25,6 +25,7 @@ use odeon_protocol::{
     deployment::DeployStep,
     limits::{BATCH_MAX, LOG_BYTES},
     peer::{PeerReply, PeerRequest},
+    replica::ReplicaCommand,
 };
 use odeon_transport::{
     quic::Publisher,
@@ -348,7 +349,10 @@ async fn propose(shared: &ConventionCore, from: NodeId, address: SocketAddr, mut
         let proposer = directory.member(from);
         let may = |command: &&Command| {
             let may_move = match command {
-                Command::KeepStates { on, .. } => on.is_empty() || *on == directory.state_copies().now,
+                // A leader that has just lost its place may still propose a move.
+                Command::KeepStates { on, .. } => {
+                    on.is_empty() || proposer.is_some_and(|member| member.role == Role::Voter)
+                }
                 _ => true,
             };
             may_propose(from, command)
@@ -381,6 +385,15 @@ fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
         Command::Deploy { step: DeployStep::Begin(_) | DeployStep::Remove, .. } => {
             is_in && proposer.is_some_and(|member| member.role == Role::Voter)
         }
+        Command::Replicas(ReplicaCommand::Move { .. } | ReplicaCommand::Purge { .. }) => {
+            proposer.is_some_and(|member| member.role == Role::Voter)
+        }
+        Command::Replicas(
+            ReplicaCommand::Retire { .. }
+            | ReplicaCommand::Adopt { .. }
+            | ReplicaCommand::ReserveEpoch { .. }
+            | ReplicaCommand::EndImport,
+        ) => is_in,
         Command::CreateToken { token, .. } => {
             is_in && (token.role != Role::Voter || proposer.is_some_and(|member| member.role == Role::Voter))
         }
@@ -399,8 +412,13 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
         Command::Started { .. } | Command::StartFailed { .. } | Command::HandOver { .. } => true,
         Command::Released { .. } | Command::GivenUp { .. } | Command::Forget { .. } => true,
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::CreateToken { .. } => true,
-        // Others only say that states are to be kept, or that what they keep is to be read again.
-        Command::KeepStates { on, .. } => on.is_empty() || on.contains(&from),
+        Command::Replicas(
+            ReplicaCommand::Filled { node, .. }
+            | ReplicaCommand::Fence { node, .. }
+            | ReplicaCommand::Watermark { node, .. },
+        ) => *node == from,
+        Command::Replicas(ReplicaCommand::Retire { by: Some((by, _)), .. }) => *by == from,
+        Command::KeepStates { .. } | Command::Replicas(_) => true,
         Command::Deploy { step: DeployStep::Checked(node, _) | DeployStep::Done(node), .. } => *node == from,
         Command::Deploy { .. } | Command::KeepStatesIn { .. } => true,
         Command::StatesFilled { node, .. } => *node == from,

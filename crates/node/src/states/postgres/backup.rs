@@ -1,7 +1,5 @@
 //! Reads all states for a backup, and writes them back in a restore. Each is one transaction on its own connection.
 
-#![expect(dead_code, reason = "`odeon backup` and `odeon restore` do not call this yet")]
-
 use super::{
     PostgresStore, PostgresUrl,
     connect::Connector,

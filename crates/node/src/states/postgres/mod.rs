@@ -20,7 +20,6 @@ mod tables;
 mod tls;
 mod url;
 
-#[expect(unused_imports, reason = "`odeon backup` and `odeon restore` do not use them yet")]
 pub(crate) use backup::{PostgresRestore, PostgresSnapshot};
 pub use url::PostgresUrl;
 

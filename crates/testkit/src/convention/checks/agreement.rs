@@ -7,8 +7,8 @@ use odeon_node::convention::ConventionHandle;
 
 /// Who does not, if anybody.
 pub(in crate::convention) fn disagreement(machines: &[SimulatedHost]) -> Option<String> {
-    let mut known = Vec::new();
-    for machine in machines {
+    let (mut known, machines) = (Vec::new(), machines.iter().filter(|machine| !machine.is_spare).collect::<Vec<_>>());
+    for machine in &machines {
         if may_run(machine).is_none() {
             return Some(format!("{} holds no lease", machine.name()));
         }

@@ -14,7 +14,7 @@ pub(super) fn look(scene: &Scene<'_>, node: NodeId, boot: Boot) -> Result<(), St
         let process = machines[*host].process.as_ref();
         process.is_some_and(|process| (process.handle.me(), process.handle.boot()) == (node, boot))
     };
-    match (0..machines.len()).find(runs).filter(|host| absence(*host) < AWAY) {
+    match (0..machines.len()).find(runs).filter(|host| absence(*host) < AWAY && !machines[*host].is_leaving) {
         Some(host) => Err(format!("{} was given up after {:?} of absence", machines[host].name(), absence(host))),
         None => Ok(()),
     }

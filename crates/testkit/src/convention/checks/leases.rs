@@ -28,7 +28,9 @@ impl LeasesCheck {
 
     pub(super) fn look(&self, machines: &[SimulatedHost]) -> Result<(), String> {
         for machine in machines {
-            let Some((node, boot, generation)) = may_run(machine) else { continue };
+            // A host leaves only after its workers have stopped.
+            let has_left = machine.is_leaving && machine.pids().is_empty();
+            let Some((node, boot, generation)) = may_run(machine).filter(|_| !has_left) else { continue };
             let newest = self.0.get(&node).filter(|newest| (newest.0, newest.1) > (boot, generation));
             if let Some((newest, now, _)) = newest {
                 let name = machine.name();

@@ -4,6 +4,7 @@
 //!   retire, rest and move.
 //! - **CS-4.** A crash costs an actor that is saved lazily its interval at most.
 //! - **CS-5.** Only the newest instance takes messages, and none is taken twice.
+//! - **CS-6.** A restored backup has every answer from before it began. If it has a message, it also has every answer from before that.
 
 use crate::convention::savers::{SaverEvent, WITHIN, is_lazy};
 use odeon_protocol::Time;
@@ -30,7 +31,14 @@ pub(in crate::convention) struct SavedCheck {
     /// For each message that was taken: the one before it, and when.
     taken: BTreeMap<u64, (u64, Time)>,
     savers: BTreeMap<u64, SaverHistory>,
+    /// The answers of actors that save `always`, since the last backup began: key, message and time.
+    answers: Vec<(u64, u64, Time)>,
+    /// The state with which each actor began after a restore, while that is being checked.
+    restored: Option<BTreeMap<u64, u64>>,
 }
+
+/// What every later state of each actor has to hold.
+pub(in crate::convention) type Promises = BTreeMap<u64, Vec<u64>>;
 
 #[derive(Debug, Default)]
 struct SaverHistory {
@@ -41,6 +49,36 @@ struct SaverHistory {
 }
 
 impl SavedCheck {
+    /// A backup begins.
+    pub(in crate::convention) fn promises(&mut self) -> Promises {
+        self.answers.clear();
+        self.savers.iter().map(|(key, saver)| (*key, saver.promised.clone())).collect()
+    }
+
+    /// That backup is restored, so later promises are void.
+    pub(in crate::convention) fn rewind(&mut self, mut promises: Promises) {
+        self.savers.iter_mut().for_each(|(key, saver)| saver.promised = promises.remove(key).unwrap_or_default());
+        self.restored = Some(BTreeMap::new());
+    }
+
+    /// Checks CS-6, after every actor has started from the backup.
+    pub(in crate::convention) fn check_cut(&mut self) -> Result<(), String> {
+        let restored = self.restored.take().unwrap_or_default();
+        let Some(newest) = restored.values().filter_map(|id| self.taken.get(id)).map(|(_, time)| *time).max() else {
+            return Ok(());
+        };
+        let chain = |last: Option<u64>| iter::successors(last, |id| self.taken.get(id).map(|(before, _)| *before));
+        let is_missing = |(key, id, time): &&(u64, u64, Time)| {
+            *time < newest && !chain(restored.get(key).copied()).any(|held| held == *id)
+        };
+        match self.answers.iter().find(is_missing) {
+            Some((key, id, _)) => {
+                Err(format!("the backup lacks {id} of saver {key}, but has a message from after its answer"))
+            }
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn saw(&mut self, key: u64, event: &SaverEvent, now: Time) -> Result<(), String> {
         let (saver, taken) = (self.savers.entry(key).or_default(), &self.taken);
         let chain = |last: u64| iter::successors(Some(last), |id| taken.get(id).map(|(before, _)| *before));
@@ -60,6 +98,7 @@ impl SavedCheck {
                         return Err(format!("has lost what it took at {taken:?}; trouble: {trouble:?}"));
                     }
                 }
+                self.restored.iter_mut().for_each(|restored| _ = restored.entry(key).or_insert(with));
                 *saver = SaverHistory { epoch, last: with, promised: vec![with] };
             }
             SaverEvent::Takes { id, .. } => {
@@ -73,6 +112,7 @@ impl SavedCheck {
             SaverEvent::Answered(id) => {
                 self.answered += 1;
                 saver.promised.extend((!is_lazy(key)).then_some(id));
+                self.answers.extend((!is_lazy(key)).then_some((key, id, now)));
             }
             SaverEvent::Failed(ref why) if self.trouble == Trouble::None => return Err(format!("fails an ask: {why}")),
             SaverEvent::Asked | SaverEvent::Failed(_) => {}

@@ -17,7 +17,7 @@ impl ConventionWorld {
         let leaving = self.random.below(3) as usize;
         let (askers, host) = ([(leaving + 1) % 3, (leaving + 2) % 3], self.machines[leaving].name());
         self.put_for(1000, &askers)?;
-        self.operate(OperatorCommand::Drain { host: host.clone(), timeout_ms: None, dry_run: false });
+        self.operate(OperatorCommand::Drain { host: host.clone(), timeout_ms: None, dry_run: false, force: false });
         self.put_for(500, &askers)?;
         self.operate(OperatorCommand::Undrain { host });
         self.put_for(700, &askers)?;
@@ -87,7 +87,8 @@ impl ConventionWorld {
         while self.now < until {
             self.until_nothing_is_open(AGREES)?;
             let wanted = self.checks.saved.answered + SAVERS.end - SAVERS.start;
-            SAVERS.for_each(|key| self.put(0, key));
+            let asker = self.machines.iter().position(|machine| !machine.is_spare).unwrap_or_default();
+            SAVERS.for_each(|key| self.put(asker, key));
             self.until_nothing_is_open(AGREES)?;
             if self.checks.saved.answered == wanted {
                 return Ok(());

@@ -10,16 +10,11 @@ use super::{
     file::{FoundFile, read_file, write_file},
     machine::DirectoryMachine,
 };
+use crate::medium::Medium;
 use odeon_cluster::directory::Directory;
 use odeon_protocol::NodeId;
 use openraft::{EntryPayload, LeaderId};
-use std::{
-    collections::BTreeSet,
-    fs::{File, Permissions, set_permissions},
-    io,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-};
+use std::collections::BTreeSet;
 
 /// What a voter's file holds.
 #[derive(Debug)]
@@ -35,6 +30,8 @@ pub(crate) struct VoterFile {
     pub(crate) term: u64,
     /// Who votes, by the newest entry that says so.
     pub(crate) voters: BTreeSet<NodeId>,
+    /// The voters and the standbys, by the same entry.
+    pub(crate) members: BTreeSet<NodeId>,
     /// Everybody who ever voted or learned, as far as the file goes back.
     pub(crate) nodes: BTreeSet<NodeId>,
     pub(crate) recovery: u64,
@@ -42,8 +39,8 @@ pub(crate) struct VoterFile {
 
 impl VoterFile {
     /// Reads the file, which no agent has open.
-    pub(crate) fn read(path: &Path) -> Result<Self, OpenError> {
-        let found = read_file(path)?;
+    pub(crate) fn read(medium: &Medium) -> Result<Self, OpenError> {
+        let found = read_file(medium)?;
         let mut machine = DirectoryMachine::new(found.snapshot);
         let mut nodes = nodes_of(machine.membership());
         let mut term = found.vote.map_or(0, |vote| vote.leader_id.term);
@@ -53,7 +50,7 @@ impl VoterFile {
                 continue;
             }
             if entry.log_id.index > next {
-                return Err(OpenError::Gap { path: path.to_owned(), before: entry.log_id.index });
+                return Err(OpenError::Gap { path: medium.path().to_owned(), before: entry.log_id.index });
             }
             let names_members = matches!(entry.payload, EntryPayload::Membership(_));
             machine.apply(entry);
@@ -69,6 +66,7 @@ impl VoterFile {
             committed: found.committed.map(|committed| committed.index),
             term,
             voters: machine.membership().voter_ids().map(NodeId).collect(),
+            members: nodes_of(machine.membership()),
             nodes,
             recovery: found.recovery,
             directory: machine.directory,
@@ -94,8 +92,7 @@ pub(crate) struct Beginning {
 
 impl Beginning {
     /// Makes the file, which must not be there, readable for its owner alone; it is on disk when this returns.
-    pub(crate) fn write(&self, path: &Path) -> Result<(), OpenError> {
-        let file = |source: io::Error| OpenError::File { path: path.to_owned(), source: redb::Error::Io(source) };
+    pub(crate) fn write(&self, medium: &Medium) -> Result<(), OpenError> {
         let log_id = LogId::new(LeaderId::new(self.term, self.voter.0), self.index);
         let voters = openraft::Membership::new(vec![BTreeSet::from([self.voter.0])], ());
         let meta = SnapshotMeta {
@@ -103,11 +100,8 @@ impl Beginning {
             last_membership: Membership::new(Some(log_id), voters),
             snapshot_id: format!("recovery-{}", self.recovery),
         };
-        // Made beforehand, that it is never readable for others.
-        let private = File::options().write(true).create_new(true).open(path).map_err(file)?;
-        set_permissions(path, Permissions::from_mode(0o600)).map_err(file)?;
         write_file(
-            path,
+            medium,
             &FoundFile {
                 vote: Some(Vote::new(self.term, self.voter.0)),
                 committed: Some(log_id),
@@ -116,7 +110,6 @@ impl Beginning {
                 snapshot: Some((meta, self.directory.clone())),
                 recovery: self.recovery,
             },
-        )?;
-        private.sync_all().map_err(file)
+        )
     }
 }

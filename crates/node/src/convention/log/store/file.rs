@@ -15,12 +15,12 @@ use super::{
     pending::WriteGroup,
     writer::{SnapshotPart, Write},
 };
+use crate::medium::Medium;
 use odeon_cluster::directory::{Command, Directory, Draft};
 use odeon_protocol::level::{FEATURE_LEVEL, FIRST_LEVEL, decode_known};
 use openraft::EntryPayload;
 use redb::{
-    Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError,
-    WriteTransaction,
+    Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError, WriteTransaction,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
@@ -131,17 +131,23 @@ pub(crate) enum OpenError {
 }
 
 /// What a file holds that nobody writes now; see [`super::anew`].
-pub(super) fn read_file(path: &Path) -> Result<FoundFile, OpenError> {
-    let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
-    let opened = Builder::new().set_check_integrity_on_open(true).set_cache_size(CACHE_BYTES).open(path);
-    read_all(&opened.map_err(|error| file(error.into()))?, path)
+pub(super) fn read_file(medium: &Medium) -> Result<FoundFile, OpenError> {
+    let file = |source: redb::Error| OpenError::File { path: medium.path().to_owned(), source };
+    if medium.size().is_none_or(|size| size == 0) {
+        return Err(file(redb::Error::Io(io::ErrorKind::NotFound.into())));
+    }
+    read_all(&medium.open(CACHE_BYTES).map_err(|error| file(error.into()))?, medium.path())
 }
 
 /// Makes a file that holds this and no log.
-pub(super) fn write_file(path: &Path, found: &FoundFile) -> Result<(), OpenError> {
+pub(super) fn write_file(medium: &Medium, found: &FoundFile) -> Result<(), OpenError> {
     let written = (|| -> Result<(), redb::Error> {
-        let database = Builder::new().set_cache_size(CACHE_BYTES).create(path)?;
-        let transaction = database.begin_write()?;
+        if medium.size().is_some() {
+            return Err(redb::Error::Io(io::ErrorKind::AlreadyExists.into()));
+        }
+        let database = medium.open(CACHE_BYTES)?;
+        let mut transaction = database.begin_write()?;
+        transaction.set_two_phase_commit(true);
         {
             transaction.open_table(LOG)?;
             let mut meta = transaction.open_table(META)?;
@@ -161,7 +167,7 @@ pub(super) fn write_file(path: &Path, found: &FoundFile) -> Result<(), OpenError
         }
         Ok(transaction.commit()?)
     })();
-    written.map_err(|source| OpenError::File { path: path.to_owned(), source })
+    written.map_err(|source| OpenError::File { path: medium.path().to_owned(), source })
 }
 
 /// Writes these in one transaction. Where nothing is said to be committed, what was noted of that stays.
@@ -224,7 +230,9 @@ fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, redb::Error> {
 pub(super) fn read_all(database: &Database, path: &Path) -> Result<FoundFile, OpenError> {
     let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
     let made = (|| -> Result<(), redb::Error> {
-        let transaction = database.begin_write()?;
+        let mut transaction = database.begin_write()?;
+        // After a commit in one phase, redb would adopt a later transaction whose sync had failed.
+        transaction.set_two_phase_commit(true);
         transaction.open_table(LOG)?;
         transaction.open_table(PARTS)?;
         transaction.open_table(META)?;

@@ -147,7 +147,7 @@ async fn a_file_that_is_none_is_named() {
 async fn a_file_that_was_changed_behind_its_back_is_refused_or_holds_the_same() {
     let dir = tempfile::tempdir().unwrap();
     let path = survivor(dir.path()).await;
-    let whole = VoterFile::read(&path).unwrap();
+    let whole = VoterFile::read(&Medium::File(path.to_owned())).unwrap();
     let refusals = changed_behind_its_back(&path, &whole).await;
     // A debug build of redb fills what is free.
     assert!(refusals > 20, "{refusals}");
@@ -174,7 +174,7 @@ async fn changed_behind_its_back(path: &Path, whole: &VoterFile) -> u32 {
             Ok((mut log, _)) => {
                 assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(4, 2)), "byte {at}");
                 log.close().await;
-                let kept = VoterFile::read(path).unwrap();
+                let kept = VoterFile::read(&Medium::File(path.to_owned())).unwrap();
                 assert_eq!((kept.last, kept.committed), (whole.last, whole.committed), "byte {at}");
                 assert_eq!(all(&kept), all(whole), "byte {at}");
             }
@@ -220,8 +220,10 @@ async fn a_snapshot_of_a_higher_level_is_refused_although_it_reads() {
     directory.apply(&Command::Found { convention, ca_key, founder });
     directory.apply(&Command::RaiseLevel { level: FEATURE_LEVEL + 1, voters: Vec::new() });
     let path = dir.path().join("directory.redb");
-    Beginning { directory, voter: NodeId(1), term: 1, index: 1, recovery: 0 }.write(&path).unwrap();
-    let kept = VoterFile::read(&path);
+    Beginning { directory, voter: NodeId(1), term: 1, index: 1, recovery: 0 }
+        .write(&Medium::File(path.clone()))
+        .unwrap();
+    let kept = VoterFile::read(&Medium::File(path.to_owned()));
     assert!(matches!(kept, Err(OpenError::Later { .. })), "{kept:?}");
     let said = refused(&path);
     assert!(said.contains(&format!("this Odeon is of level {FEATURE_LEVEL}: start an Odeon of level")), "{said}");
@@ -248,7 +250,7 @@ async fn survivor(dir: &Path) -> std::path::PathBuf {
 #[tokio::test]
 async fn all_that_a_survivor_has_is_read_committed_or_not() {
     let dir = tempfile::tempdir().unwrap();
-    let kept = VoterFile::read(&survivor(dir.path()).await).unwrap();
+    let kept = VoterFile::read(&Medium::File(survivor(dir.path()).await)).unwrap();
     assert_eq!(kept.directory.tokens().count(), 2);
     assert_eq!((kept.last, kept.committed, kept.term, kept.recovery), (Some(3), Some(2), 4, 0));
     assert_eq!(kept.voters, [1, 2, 3].map(NodeId).into());
@@ -277,21 +279,21 @@ async fn a_log_with_a_gap_is_refused() {
     let (mut log, _) = open_in(dir.path());
     log.blocking_append([entry(0, vec![founding()]), entry(2, Vec::new())]).await.unwrap();
     log.close().await;
-    let refused = VoterFile::read(&dir.path().join("directory.redb")).unwrap_err().to_string();
+    let refused = VoterFile::read(&Medium::File(dir.path().join("directory.redb"))).unwrap_err().to_string();
     assert!(refused.contains("gap before entry 2"), "{refused}");
 }
 
 #[tokio::test]
 async fn a_group_that_begins_anew_has_one_voter_and_later_terms() {
     let dir = tempfile::tempdir().unwrap();
-    let kept = VoterFile::read(&survivor(dir.path()).await).unwrap();
+    let kept = VoterFile::read(&Medium::File(survivor(dir.path()).await)).unwrap();
     let new = dir.path().join("anew");
     std::fs::create_dir(&new).unwrap();
     let beginning =
         Beginning { directory: kept.directory.clone(), voter: NodeId(1), term: 1 << 32, index: 4, recovery: 9 };
     let path = new.join("directory.redb");
-    beginning.write(&path).unwrap();
-    assert!(beginning.write(&path).is_err(), "nothing is overwritten");
+    beginning.write(&Medium::File(path.clone())).unwrap();
+    assert!(beginning.write(&Medium::File(path.clone())).is_err(), "nothing is overwritten");
     let (mut log, mut machine) = open_in(&new);
     assert_eq!((log.recovery(), log.is_pristine()), (9, false));
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(1 << 32, 1)));
@@ -300,7 +302,7 @@ async fn a_group_that_begins_anew_has_one_voter_and_later_terms() {
     assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [1]);
     assert_eq!(machine.read().directory, kept.directory);
     log.close().await;
-    let again = VoterFile::read(&path).unwrap();
+    let again = VoterFile::read(&Medium::File(path.to_owned())).unwrap();
     assert_eq!((again.last, again.term, again.recovery), (Some(4), 1 << 32, 9));
 }
 

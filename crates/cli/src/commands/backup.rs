@@ -1,0 +1,143 @@
+//! `odeon backup FILE` and `odeon restore FILE`.
+
+use super::recovery::{NOT_EXACTLY_ONCE, ago};
+use crate::{
+    args::RestoreArgs,
+    client::AgentClient,
+    commands::lists::print_done,
+    failure::{CommandFailure, CommandOutcome, ExitStatus},
+    output,
+};
+use odeon_node::recovery::{self, RestoreError, RestoreRequest, Restored, RestoredStates};
+use odeon_protocol::operator::OperatorCommand;
+use serde_json::json;
+use std::{
+    path::Path,
+    time::{Duration, Instant, SystemTime},
+};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Has the agent write a backup.
+pub(crate) async fn backup(
+    client: &AgentClient,
+    file: &Path,
+    force: bool,
+    without_states: bool,
+    as_json: bool,
+) -> CommandOutcome {
+    let absolute = std::path::absolute(file).map_err(|error| {
+        CommandFailure::usage(format!("backup: {}: {error}: give the path of a file", file.display()))
+    })?;
+    let name = format!("backup {}", absolute.display());
+    let done =
+        client.admin_with_progress(OperatorCommand::Backup { file: absolute, force, without_states }, &name).await?;
+    let [names, hosts, bytes] = ["names", "hosts", "bytes"].map(|field| output::cell(&done[field]));
+    let states = done["states"].as_u64().map_or_else(|| "no".to_owned(), |states| states.to_string());
+    let builds = done["builds"].as_u64().unwrap_or(0);
+    let text = format!(
+        "{}: {names} global names and {hosts} hosts, {states} states and {builds} builds in {bytes} bytes\n\
+         The file contains the convention's private key, so keep it secret.",
+        file.display()
+    );
+    print_done(&done, as_json, &text);
+    if done["fresh"] == false && !as_json {
+        output::line("no majority of the voters is reached: what only the others know is not in it");
+    }
+    if done["consistent"] == false {
+        output::note(format!(
+            "warning: the backup was taken without a quorum of the replicas, so it may lack saves. {NOT_EXACTLY_ONCE}"
+        ));
+    }
+    if done["missing_builds"].as_array().is_some_and(|builds| !builds.is_empty()) {
+        let builds = output::cell(&done["missing_builds"]);
+        output::note(format!(
+            "warning: no host that is up has the builds {builds}. After a restore, deploy them again"
+        ));
+    }
+    Ok(())
+}
+
+/// Creates a data directory from a backup.
+pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome {
+    let RestoreArgs { file, data, name, force, without_states, state } = args;
+    let database = state
+        .map(|url| url.parse())
+        .transpose()
+        .map_err(|why| CommandFailure::usage(format!("restore: --state: {why}")))?;
+    let (size, mut reported) = (file.metadata().map_or(0, |file| file.len()), Instant::now());
+    let mut progress = |step: &str, bytes: u64| {
+        if reported.elapsed() >= PROGRESS_INTERVAL {
+            output::note(format!("{step}: {} of {} MB", bytes / 1_000_000, size / 1_000_000));
+            reported = Instant::now();
+        }
+    };
+    let request = RestoreRequest { file, data, name, force, without_states, database };
+    let done = recovery::restore(&request, &mut progress).await.map_err(|error| {
+        let refused = matches!(error, RestoreError::Denied(_) | RestoreError::Alive(_));
+        CommandFailure::new(if refused { ExitStatus::Refused } else { ExitStatus::Failed }, error)
+    })?;
+    let are_restored = matches!(done.states, RestoredStates::BuiltIn | RestoredStates::Database(_));
+    if are_restored && !done.contents.is_consistent {
+        output::note(format!("warning: the backup was taken without a quorum of the replicas. {NOT_EXACTLY_ONCE}"));
+    }
+    if as_json {
+        output::json(&json!({
+            "convention": done.convention,
+            "recovery": done.recovery,
+            "epoch": done.epoch,
+            "names": done.names,
+            "taken": done.taken,
+            "by": done.by,
+            "states": done.contents.states.filter(|_| are_restored),
+            "builds": done.contents.builds,
+            "awaits_import": done.states == RestoredStates::Missing,
+        }));
+        return Ok(());
+    }
+    let taken = ago(Some(SystemTime::UNIX_EPOCH + Duration::from_secs(done.taken)));
+    let Restored { convention, names, by, epoch, .. } = &done;
+    output::line(format!(
+        "restored: convention {convention}, {names} global names, as {by} had them {taken}; epochs go on from {epoch}"
+    ));
+    output::line(states(&done, &request));
+    output::line(
+        "Everything that happened since then is lost. The voters of that time are evicted. Remove their data directories,\n\
+         and let them join again with a token. If one of them still runs and can be reached from here, it stops.",
+    );
+    let uses_database = matches!(done.states, RestoredStates::Database(_) | RestoredStates::DatabaseUntouched(_));
+    let state = if uses_database { " --state URL" } else { "" };
+    output::line(format!(
+        "now start the agent: odeon agent --name {} --data {}{state}",
+        request.name,
+        request.data.display()
+    ));
+    Ok(())
+}
+
+fn states(done: &Restored, request: &RestoreRequest) -> String {
+    let (states, builds) = (done.contents.states.unwrap_or(0), done.contents.builds);
+    match &done.states {
+        RestoredStates::Unused => format!("{builds} builds were restored. The cluster had no durable actors."),
+        RestoredStates::BuiltIn => format!("{states} states and {builds} builds were restored."),
+        RestoredStates::Database(database) => {
+            format!(
+                "{states} states were written to {database}, and {builds} builds were restored. Start the agent with --state."
+            )
+        }
+        RestoredStates::Missing => format!(
+            "The states were NOT restored. Durable actors will not start until you run `odeon state import FILE`,\n\
+             or accept that they are empty with `odeon state adopt {}`.",
+            request.name
+        ),
+        RestoredStates::DatabaseUntouched(database)
+            if request.database.is_some() || request.without_states || states == 0 =>
+        {
+            format!("The states stay as they are in {database}. Start the agent with --state.")
+        }
+        RestoredStates::DatabaseUntouched(database) => format!(
+            "The states stay as they are in {database}. Start the agent with --state. If that database is lost, restore again\n\
+             with --state and an empty database, or use the backup's {states} states with `odeon state adopt built-in`."
+        ),
+    }
+}

@@ -1,0 +1,237 @@
+//! `odeon state export` and `odeon state import`.
+//!
+//! An export has one line of JSON for each state, and then `{"format":2,"states":COUNT}`. Every line has `"format":2`, so a file that was
+//! cut at a line end can be told from an export of the previous release, which had neither.
+
+use super::{lists::print_done, recovery::NOT_EXACTLY_ONCE, state};
+use crate::{
+    client::AgentClient,
+    failure::{CommandFailure, CommandOutcome},
+    output,
+};
+use odeon::client::state_from_json;
+use odeon_protocol::{
+    address::check_name,
+    limits::STATE_BYTES_MAX,
+    operator::{ImportedState, OperatorCommand},
+    state::hex,
+};
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    fs::{self, File},
+    io::{self, BufRead, BufReader, BufWriter, Seek, Write},
+    path::Path,
+    time::{Duration, Instant},
+};
+use tempfile::NamedTempFile;
+use tokio::task::JoinSet;
+
+const FORMAT: u64 = 2;
+/// The imports that are in flight at once, and the size of their lines.
+const IN_FLIGHT_MAX: usize = 128;
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+fn wrong(file: &Path, why: impl Display) -> CommandFailure {
+    CommandFailure::failed(format!("{}: {why}", file.display()))
+}
+
+/// Replaces the file only after the whole export has been written. Only its owner may read it.
+pub(super) async fn export(client: &AgentClient, file: &Path, as_json: bool) -> CommandOutcome {
+    if file == Path::new("-") {
+        return write_states(client, file, io::stdout()).await.map(drop);
+    }
+    let io = |error: io::Error| wrong(file, error);
+    let count = match fs::metadata(file) {
+        // A pipe or a device cannot be replaced.
+        Ok(existing) if !existing.is_file() => write_states(client, file, File::create(file).map_err(io)?).await?,
+        Ok(_) if is_backup(file) => {
+            return Err(wrong(file, "it is a backup, so it was not replaced. Choose another name"));
+        }
+        _ => {
+            let target = fs::canonicalize(file).or_else(|_| std::path::absolute(file)).map_err(io)?;
+            let folder = target.parent().unwrap_or(&target);
+            let partial = NamedTempFile::with_prefix_in(".odeon-export-", folder).map_err(io)?;
+            let count = tokio::select! {
+                count = write_states(client, file, partial.as_file()) => count?,
+                _ = crate::signals::wait() => return Err(wrong(file, "the export was interrupted, and the file is unchanged")),
+            };
+            partial.as_file().sync_all().map_err(io)?;
+            partial.persist(&target).map_err(|error| io(error.error))?;
+            File::open(folder).and_then(|folder| folder.sync_all()).map_err(io)?;
+            count
+        }
+    };
+    print_done(&json!({ "states": count, "file": file }), as_json, &format!("{count} states in {}", file.display()));
+    Ok(())
+}
+
+fn is_backup(file: &Path) -> bool {
+    let mut head = [0; 13];
+    File::open(file).and_then(|mut file| io::Read::read_exact(&mut file, &mut head)).is_ok()
+        && head == *b"odeon-backup "
+}
+
+async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Result<u64, CommandFailure> {
+    let (mut out, mut count) = (BufWriter::new(out), 0);
+    state::each(client, true, |stored| {
+        let (fields, shapes) = state::read(&output::cell(&stored["name"]), &stored["state"])?;
+        let mut line = json!({ "format": FORMAT, "name": stored["name"], "type": stored["type"], "fields": fields, "shapes": shapes });
+        if stored["declaration"].is_string() {
+            line["declaration"] = stored["declaration"].clone();
+        }
+        count += 1;
+        writeln!(out, "{line}").map_err(|error| wrong(file, error))
+    })
+    .await?;
+    let last = json!({ "format": FORMAT, "states": count });
+    writeln!(out, "{last}").and_then(|()| out.flush()).map_err(|error| wrong(file, error))?;
+    Ok(count)
+}
+
+enum Line {
+    /// A state, and whether a count has to follow it.
+    State(ImportedState, bool),
+    Count(u64),
+}
+
+fn parse(line: &str) -> Result<Line, String> {
+    let entry: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
+    match (entry["format"].as_u64(), entry["states"].as_u64()) {
+        (Some(format), _) if format > FORMAT => {
+            return Err(format!("it has format {format}, which needs a later release"));
+        }
+        (Some(_), Some(count)) => return Ok(Line::Count(count)),
+        _ => {}
+    }
+    let text = |key: &str| entry[key].as_str().map(str::to_owned).ok_or_else(|| format!("it has no {key}"));
+    let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| error.to_string())?;
+    let (name, type_name) = (text("name")?, text("type")?);
+    check_name(&name).map_err(|error| error.to_string())?;
+    if state.len() > STATE_BYTES_MAX {
+        return Err(format!("its state has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
+    }
+    let imported =
+        ImportedState { name, type_name, state: hex(&state), declaration: text("declaration").ok(), replace: false };
+    Ok(Line::State(imported, entry["format"].is_u64()))
+}
+
+/// Returns the numbered lines that are not blank, from the start of the input.
+fn lines<'a>(file: &'a Path, mut input: &'a File) -> impl Iterator<Item = Result<(usize, Line), CommandFailure>> {
+    let rewound = input.rewind().err().map(Err);
+    (1..).zip(rewound.into_iter().chain(BufReader::new(input).lines())).filter_map(move |(number, line)| {
+        let at = |why: &dyn Display| wrong(file, format_args!("line {number}: {why}. Nothing was imported"));
+        match line.as_deref().map(|line| line.trim_start_matches('\u{feff}').trim()) {
+            Ok("") => None,
+            Ok(line) => Some(parse(line).map(|line| (number, line)).map_err(|why| at(&why))),
+            Err(error) => Some(Err(at(error))),
+        }
+    })
+}
+
+/// Opens the file so that it can be read twice.
+fn open(file: &Path) -> io::Result<File> {
+    let mut stream: Box<dyn io::Read> = match file == Path::new("-") {
+        true => Box::new(io::stdin()),
+        false if fs::metadata(file)?.is_file() => return File::open(file),
+        false => Box::new(File::open(file)?),
+    };
+    let mut copy = tempfile::tempfile()?;
+    io::copy(&mut stream, &mut copy)?;
+    Ok(copy)
+}
+
+/// Returns the names whose actors would refuse an import.
+async fn running_names(client: &AgentClient) -> Result<BTreeSet<String>, CommandFailure> {
+    if client.admin(OperatorCommand::Status).await?["states"]["awaits_import"] == true {
+        return Ok(BTreeSet::new());
+    }
+    let names = client.admin(OperatorCommand::Names).await.unwrap_or_default();
+    let running = names.as_array().into_iter().flatten().filter(|name| name["state"] == "live");
+    Ok(running.map(|name| output::cell(&name["name"])).collect())
+}
+
+/// Checks the whole file, and returns the number of its states.
+fn check(file: &Path, input: &File, running: &BTreeSet<String>, partial: bool) -> Result<u64, CommandFailure> {
+    let (mut seen, mut counted, mut needs_count) = (BTreeSet::new(), None, false);
+    for line in lines(file, input) {
+        match line? {
+            (_, Line::Count(count)) => *counted.get_or_insert(0) += count,
+            (number, Line::State(ImportedState { name, .. }, has_format)) => {
+                let at = |why: &str| wrong(file, format_args!("line {number}: {name}: {why}. Nothing was imported"));
+                if running.contains(&name) {
+                    return Err(at("an actor holds this name: stop it first, or use --replace"));
+                }
+                if !seen.insert(name.clone()) {
+                    return Err(at("an earlier line has the same name"));
+                }
+                needs_count |= has_format;
+            }
+        }
+    }
+    let found = seen.len() as u64;
+    let problem = match counted {
+        Some(counted) if counted != found => format!("it has {found} states, but its last line says {counted}"),
+        None if needs_count => format!("it is cut off after {found} states, because its last line is missing"),
+        None if found == 0 => "it is empty".to_owned(),
+        _ => return Ok(found),
+    };
+    if partial {
+        Ok(found)
+    } else {
+        Err(wrong(file, format_args!("{problem}. Nothing was imported. Use --partial to import it anyway")))
+    }
+}
+
+pub(super) async fn import(
+    client: &AgentClient,
+    file: &Path,
+    replace: bool,
+    partial: bool,
+    as_json: bool,
+) -> CommandOutcome {
+    let input = open(file).map_err(|error| wrong(file, error))?;
+    let running = if replace { BTreeSet::new() } else { running_names(client).await? };
+    let total = check(file, &input, &running, partial)?;
+    let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
+    let mut lines = lines(file, &input).peekable();
+    while lines.peek().is_some() || !in_flight.is_empty() {
+        if in_flight.len() < IN_FLIGHT_MAX
+            && bytes < IN_FLIGHT_BYTES_MAX
+            && let Some(line) = lines.next()
+        {
+            if let (number, Line::State(state, _)) = line? {
+                let (client, size) = (client.clone(), state.state.len());
+                bytes += size;
+                let command = OperatorCommand::ImportState(ImportedState { replace, ..state });
+                in_flight.spawn(async move { (number, size, client.admin(command).await) });
+            }
+        } else if let Some(done) = in_flight.join_next().await {
+            let (number, size, done) = done.map_err(CommandFailure::failed)?;
+            let done = done.map_err(|failure| {
+                let text = format!("line {number}: {}. At least {count} of {total} states were imported, and the command can be repeated", failure.text);
+                CommandFailure::new(failure.code, wrong(file, text).text)
+            })?;
+            (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(done["named"] == false));
+        }
+        if reported.elapsed() >= PROGRESS_INTERVAL {
+            output::note(format!("{count} of {total} states imported"));
+            reported = Instant::now();
+        }
+    }
+    if client.admin(OperatorCommand::Status).await?["states"]["awaits_import"] == true {
+        client.admin(OperatorCommand::EndImport).await?;
+    }
+    if unnamed > 0 {
+        output::note(format!(
+            "{unnamed} of the states have no global name yet. They get it when their actors first start"
+        ));
+    }
+    if count > 1 {
+        output::note(format!("An export is not a consistent cut. {NOT_EXACTLY_ONCE}"));
+    }
+    print_done(&json!({ "states": count }), as_json, &format!("{count} states imported"));
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Describes the built-in state store for `odeon status` and `odeon doctor`.
+
+use odeon_node::{ReplicaStatus, StoreStatus};
+
+/// Returns where the states are, and which failures they tolerate.
+pub(super) fn summary(store: &StoreStatus) -> String {
+    let hosts = store.hosts.join(", ");
+    let kept = match (store.hosts.len(), store.may_lose) {
+        (0, _) => "about to be kept".to_owned(),
+        _ if store.awaits_import => format!("on {hosts}: UNAVAILABLE until they are imported or adopted"),
+        _ if !store.available => format!("on {hosts}: UNAVAILABLE, because too few replicas are complete and writable"),
+        (1, _) => format!("on {hosts} alone: they would be lost with its disk"),
+        (_, 0) => format!("on {hosts}: no further host may be lost"),
+        (_, 1) => format!("on {hosts}: they survive the loss of any one host"),
+        (_, count) => format!("on {hosts}: they survive the loss of any {count} hosts"),
+    };
+    if store.moving_to.is_empty() { kept } else { format!("{kept}; moving to {}", store.moving_to.join(", ")) }
+}
+
+/// Returns what is wrong with a replica.
+pub(super) fn problem(replica: &ReplicaStatus) -> Option<String> {
+    let ReplicaStatus { host, behind, .. } = replica;
+    let behind = behind.unwrap_or(0);
+    Some(match &replica.fault {
+        _ if !replica.up => format!("{host} does not answer"),
+        Some(fault) => format!("{host} cannot write: {fault}"),
+        None if replica.lost_data => format!("{host} has lost data and has to be refilled"),
+        None if !replica.complete => format!("{host} is being filled, and lacks at least {behind} states"),
+        None if behind > 0 => format!("{host} is catching up, and lacks at least {behind} saves"),
+        None => return None,
+    })
+}
+
+/// Returns what an operator has to do, if the store cannot repair itself.
+pub(super) fn advice(store: &StoreStatus) -> Option<String> {
+    if store.awaits_import {
+        let host = store.hosts.first().map_or("HOST", String::as_str);
+        return Some(format!(
+            "the cluster was restored without them. Run `odeon state import FILE`, or accept the store as it is with `odeon state adopt {host}`"
+        ));
+    }
+    if store.recoverable {
+        return None;
+    }
+    let best =
+        store.replicas.iter().filter(|replica| replica.up).max_by_key(|replica| (replica.complete, replica.states));
+    let adopt = best.map_or_else(
+        || "restore a backup".to_owned(),
+        |best| {
+            format!(
+                "continue with the {} states on {} by running `odeon state adopt {}`",
+                best.states, best.host, best.host
+            )
+        },
+    );
+    Some(match store.replicas.iter().all(|replica| replica.up) {
+        true => format!("too many replicas have lost data. Put their files back, restore a backup, or {adopt}"),
+        false => format!(
+            "too few complete replicas are up. Start the hosts that are down. If they are permanently lost, {adopt}"
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replica(host: &str, complete: bool) -> ReplicaStatus {
+        let states = if complete { 9 } else { 0 };
+        ReplicaStatus {
+            host: host.into(),
+            up: true,
+            complete,
+            lost_data: !complete,
+            states,
+            ..ReplicaStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_store_without_a_quorum_names_the_replica_to_adopt() {
+        let replicas = vec![replica("h1", false), replica("h2", true), replica("h3", false)];
+        let store =
+            StoreStatus { hosts: ["h1", "h2", "h3"].map(String::from).into(), replicas, ..StoreStatus::default() };
+        assert!(summary(&store).contains("UNAVAILABLE"));
+        assert!(advice(&store).unwrap().ends_with("the 9 states on h2 by running `odeon state adopt h2`"));
+        assert_eq!(store.replicas.iter().filter_map(problem).count(), 2);
+        assert_eq!(advice(&StoreStatus { recoverable: true, ..store }), None);
+    }
+}

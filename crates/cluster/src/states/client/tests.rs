@@ -1,0 +1,96 @@
+use super::*;
+use crate::testing::{copies, node};
+
+/// A client of the replicas 1 to 3. A request's reply handle is its name.
+#[derive(Default)]
+struct Harness {
+    client: StateClient<&'static str>,
+    now: Time,
+    /// The turn and the requests of the batch that each replica has to answer.
+    batches: BTreeMap<NodeId, (u64, Vec<StateRequest>)>,
+    replies: Vec<(&'static str, Result<StateOutcome, Reason>)>,
+    missed: Vec<(NodeId, u64)>,
+}
+
+impl Harness {
+    fn handle(&mut self, events: Vec<ClientEvent<&'static str>>) {
+        for action in self.client.handle(&copies(&[1, 2, 3], &[]), self.now, events) {
+            match action {
+                ClientAction::Ask { copy, turn, requests, .. } => drop(self.batches.insert(copy, (turn, requests))),
+                ClientAction::Reply { reply, outcome } => self.replies.push((reply, outcome.map_err(|why| why.reason))),
+                ClientAction::Missed { copy, count } => self.missed.push((copy, count)),
+                ClientAction::Want => panic!("the store exists"),
+            }
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.now = self.now + time;
+        self.handle(Vec::new());
+    }
+
+    /// The replica answers its batch, with at most `loads` loads.
+    fn answer(&mut self, host: u64, mut loads: usize) {
+        let Some((turn, requests)) = self.batches.remove(&node(host)) else { return };
+        let reply = |request: &StateRequest| match request {
+            StateRequest::Save(_) => StateReply::Saved,
+            _ if loads == 0 => StateReply::Failed("the reply is full".into()),
+            _ => {
+                loads -= 1;
+                StateReply::Loaded(None)
+            }
+        };
+        let answer = Ok(StateAnswers::Replies { is_whole: true, replies: requests.iter().map(reply).collect() });
+        self.handle(vec![ClientEvent::Answered { copy: node(host), turn, answer }]);
+    }
+}
+
+fn save(name: &'static str) -> ClientEvent<&'static str> {
+    let id = SaveId { epoch: 1, number: 1 };
+    let save = StateSave { name: name.into(), id, type_name: "t".into(), at: 0, state: Some(vec![1].into()) };
+    ClientEvent::Ask { request: StateRequest::Save(save), reply: name }
+}
+
+fn load(name: &'static str) -> ClientEvent<&'static str> {
+    ClientEvent::Ask { request: StateRequest::Load { name: name.into(), epoch: 1 }, reply: name }
+}
+
+#[test]
+fn a_save_needs_a_quorum_and_fails_without_one() {
+    let mut harness = Harness::default();
+    harness.handle(vec![save("a")]);
+    harness.answer(1, 0);
+    assert!(harness.replies.is_empty());
+    harness.answer(2, 0);
+    harness.handle(vec![save("b")]);
+    harness.answer(1, 0);
+    harness.pass(WAIT);
+    assert_eq!(harness.replies, [("a", Ok(StateOutcome::Saved)), ("b", Err(Reason::NoQuorum))]);
+}
+
+#[test]
+fn loads_that_do_not_fit_into_one_reply_all_complete_and_do_not_delay_saves() {
+    let mut harness = Harness::default();
+    harness.handle((0..100).map(|_| load("large")).collect());
+    harness.handle(vec![save("small")]);
+    // This takes 10 s, which is longer than a request waits without progress.
+    for _ in 0..51 {
+        [1, 2, 3].into_iter().for_each(|host| harness.answer(host, 2));
+        harness.pass(Duration::from_millis(200));
+    }
+    assert_eq!(harness.replies[0], ("small", Ok(StateOutcome::Saved)));
+    assert_eq!(harness.replies[1..], vec![("large", Ok(StateOutcome::Loaded(None))); 100]);
+}
+
+#[test]
+fn a_replica_is_told_how_many_saves_it_missed() {
+    let mut harness = Harness::default();
+    for name in ["a", "b", "c"] {
+        harness.handle(vec![save(name)]);
+        [1, 2].into_iter().for_each(|host| harness.answer(host, 0));
+    }
+    harness.pass(LINGER);
+    assert!(!harness.client.is_busy() && harness.missed.is_empty());
+    harness.answer(3, 0);
+    assert_eq!(harness.missed, [(node(3), 3)]);
+}

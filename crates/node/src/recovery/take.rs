@@ -1,0 +1,126 @@
+//! Takes a backup while the agent runs.
+
+use super::{
+    BackupError,
+    archive::{ArchiveWriter, Section},
+};
+use crate::{
+    builds::BuildStore,
+    controller::{needed_builds, refusal},
+    convention::ConventionHandle,
+    states::{Progress, StateCut, StateKeeper},
+    task::aside,
+};
+use odeon_protocol::{Reason, control::Refusal, deployment::BuildId};
+use serde_json::{Value, json};
+use std::{path::PathBuf, sync::atomic::AtomicU64};
+
+/// What an operator asks for.
+pub(crate) struct BackupRequest {
+    pub(crate) file: PathBuf,
+    pub(crate) force: bool,
+    pub(crate) without_states: bool,
+}
+
+/// Writes the directory, the states and the builds of the deployments to one file.
+pub(crate) async fn take_backup(
+    convention: &ConventionHandle,
+    states: &StateKeeper,
+    builds: &BuildStore,
+    request: BackupRequest,
+    progress: &Progress,
+) -> Result<Value, Refusal> {
+    let BackupRequest { file, force, without_states } = request;
+    let directory = || async { convention.backup().await.map_err(|why| refusal(Reason::NoQuorum, why.to_string())) };
+    // This refuses on a host that is no voter, before any replica is paused.
+    directory().await?;
+    let path = file.clone();
+    let mut output = Output(Some(on_disk(move || ArchiveWriter::create(&path, force)).await?));
+    // The states of a store that awaits an import would be taken for complete.
+    let cut = match without_states || states.is_unused() || states.awaits_import() {
+        true => None,
+        false => Some(states.cut().await.map_err(|why| refusal(Reason::NoQuorum, format!("backup: {why}")))?),
+    };
+    // The directory is taken after the states, so that it has their names.
+    let (backup, fresh) = directory().await?;
+    let (names, hosts, mut needed) = (backup.names(), backup.hosts(), needed_builds(backup.directory.deployments()));
+    output.write(Section::Directory(Box::new(backup))).await?;
+    let is_consistent = cut.as_ref().map(StateCut::is_consistent);
+    let count = match cut {
+        Some(cut) => Some(write_states(&mut output, cut, progress).await?),
+        None => None,
+    };
+    needed.sort_unstable_by_key(|build| build.hash);
+    needed.dedup();
+    let mut missing = Vec::new();
+    for build in &needed {
+        progress.set(format!("writing build {build}"));
+        match builds.fetch(convention, *build, &AtomicU64::new(0)).await {
+            Ok(_) => write_build(&mut output, builds, *build).await?,
+            Err(_) => missing.push(build.to_string()),
+        }
+    }
+    Ok(json!({
+        "file": file,
+        "bytes": output.finish().await?,
+        "names": names,
+        "hosts": hosts,
+        "fresh": fresh,
+        "states": count,
+        "consistent": is_consistent,
+        "builds": needed.len() - missing.len(),
+        "missing_builds": missing,
+    }))
+}
+
+async fn write_states(output: &mut Output, mut cut: StateCut, progress: &Progress) -> Result<u64, Refusal> {
+    output.write(Section::BeginStates { is_consistent: cut.is_consistent() }).await?;
+    let (total, mut count) = (cut.states().map(|total| format!(" of {total}")).unwrap_or_default(), 0);
+    loop {
+        let page = cut.next_page().await.map_err(|why| refusal(Reason::Unreachable, format!("backup: {why}")))?;
+        if page.is_empty() {
+            return Ok(count);
+        }
+        count += page.len() as u64;
+        let bytes = output.write(Section::States(page)).await?;
+        progress.set(format!("{count}{total} states written, {} MB", bytes / 1_000_000));
+    }
+}
+
+async fn write_build(output: &mut Output, builds: &BuildStore, build: BuildId) -> Result<(), Refusal> {
+    let mut offset = 0;
+    while offset < build.bytes {
+        let chunk = builds.chunk(build, offset).await.filter(|chunk| !chunk.0.is_empty());
+        let chunk = chunk.ok_or_else(|| refusal(Reason::Failed, format!("backup: build {build} cannot be read")))?;
+        offset += chunk.0.len() as u64;
+        output.write(Section::Build(build, chunk)).await?;
+    }
+    Ok(())
+}
+
+/// The file, written on a thread that may block.
+struct Output(Option<ArchiveWriter>);
+
+impl Output {
+    /// Returns the size of the file so far.
+    async fn write(&mut self, section: Section) -> Result<u64, Refusal> {
+        let mut writer = self.0.take().ok_or_else(stopping)?;
+        let writer = on_disk(move || writer.write(&section).map(|()| writer)).await?;
+        Ok(self.0.insert(writer).bytes())
+    }
+
+    async fn finish(self) -> Result<u64, Refusal> {
+        let writer = self.0.ok_or_else(stopping)?;
+        on_disk(move || writer.finish()).await
+    }
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> Result<T, Refusal> {
+    aside(work).await.ok_or_else(stopping)?.map_err(|error| refusal(Reason::Protocol, error.to_string()))
+}
+
+fn stopping() -> Refusal {
+    refusal(Reason::Unreachable, "the agent is stopping")
+}

@@ -1,0 +1,100 @@
+//! Writes the states and the builds of a backup into a new data directory, or the states into an empty database.
+
+use super::{
+    BackupError, RestoreError,
+    archive::{ArchiveReader, Section},
+};
+use crate::{
+    builds::BuildStore,
+    medium::Medium,
+    states::{PostgresRestore, offline::NewReplica},
+};
+use odeon_cluster::states::StateSave;
+use odeon_protocol::ConventionId;
+use std::path::Path;
+
+/// What a backup contains besides the directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackupContents {
+    /// The number of states, or `None` if the backup was taken without them.
+    pub states: Option<u64>,
+    /// Whether the states are a consistent cut. They are not if the backup was taken without a quorum.
+    pub is_consistent: bool,
+    /// The number of executables.
+    pub builds: u64,
+}
+
+/// Reads the whole file, so that nothing is written from a damaged one.
+pub(super) fn verify(mut reader: ArchiveReader, progress: &mut dyn FnMut(u64)) -> Result<BackupContents, BackupError> {
+    let (mut contents, mut last_build) = (BackupContents::default(), None);
+    while let Some(section) = reader.next_section()? {
+        match section {
+            Section::BeginStates { is_consistent } => {
+                (contents.states, contents.is_consistent) = (Some(0), is_consistent)
+            }
+            Section::States(page) => *contents.states.get_or_insert(0) += page.len() as u64,
+            Section::Build(build, _) => contents.builds += u64::from(last_build.replace(build) != Some(build)),
+            Section::Directory(_) | Section::End => {}
+        }
+        progress(reader.position());
+    }
+    Ok(contents)
+}
+
+/// Where the states of a backup go.
+pub(super) enum StateTarget {
+    Nowhere,
+    /// A file that takes the replica's name when the data directory is complete.
+    Replica(Box<NewReplica>),
+    Database(Box<PostgresRestore>),
+}
+
+impl StateTarget {
+    pub(super) fn replica(staged: &Medium, convention: ConventionId) -> Result<Self, String> {
+        // An interrupted restore may have left the file.
+        _ = staged.remove();
+        NewReplica::create(staged, convention).map(|replica| Self::Replica(Box::new(replica)))
+    }
+
+    async fn write(&mut self, page: &[StateSave]) -> Result<(), String> {
+        match self {
+            Self::Nowhere => Ok(()),
+            Self::Replica(replica) => replica.write(page),
+            Self::Database(database) => database.write(page).await,
+        }
+    }
+
+    async fn finish(self) -> Result<(), String> {
+        match self {
+            Self::Nowhere => Ok(()),
+            Self::Replica(replica) => replica.finish(),
+            Self::Database(database) => database.finish().await,
+        }
+    }
+}
+
+pub(super) async fn unpack(
+    file: &Path,
+    mut states: StateTarget,
+    builds: &BuildStore,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(), RestoreError> {
+    let ((_, mut reader), mut upload) = (ArchiveReader::open(file)?, None);
+    while let Some(section) = reader.next_section()? {
+        match section {
+            Section::States(page) => states.write(&page).await.map_err(RestoreError::Write)?,
+            Section::Build(build, chunk) => {
+                let (number, written) = upload.take().unzip();
+                let written = written.unwrap_or(0) + chunk.0.len() as u64;
+                let number = builds.append(number, chunk).await.map_err(RestoreError::Write)?;
+                match written < build.bytes {
+                    true => upload = Some((number, written)),
+                    false => drop(builds.keep(number).await.map_err(RestoreError::Write)?),
+                }
+            }
+            Section::Directory(_) | Section::BeginStates { .. } | Section::End => {}
+        }
+        progress(reader.position());
+    }
+    states.finish().await.map_err(RestoreError::Write)
+}

@@ -1,0 +1,258 @@
+//! Operators' commands on states: list, show, import, delete and adopt.
+
+use super::{StateKeeper, observe};
+use crate::{
+    controller::refusal,
+    convention::{
+        ProposeError,
+        clock::{unix_now, wall},
+    },
+};
+use odeon_cluster::{
+    directory::{Answer, Command, Declaration, Denied, Directory},
+    states::{
+        Condition, ListedState, ReplicaCommand, ReplicaReport, SaveId, StateBytes, StateOutcome, StateRequest,
+        StateSave,
+    },
+};
+use odeon_protocol::{
+    Address, Direct, NodeId, Reason,
+    address::check_name,
+    control::{Refusal, encode},
+    limits::STATE_BYTES_MAX,
+    peer::PeerRequest,
+    state::hex,
+};
+use serde_json::{Value, json};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
+
+/// An import is repeated this often if the actor restarts meanwhile.
+const IMPORT_ATTEMPTS: u32 = 10;
+/// For a killed actor to release its name, and for an adopted replica to serve.
+const SETTLE_WAIT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// One state that an operator imports.
+pub(crate) struct Import {
+    pub(crate) name: Arc<str>,
+    pub(crate) type_name: Arc<str>,
+    pub(crate) state: StateBytes,
+    /// What the name starts, if the directory does not know the name.
+    pub(crate) declaration: Option<Arc<Declaration>>,
+    /// Whether a running actor is killed, so that it restarts with this state.
+    pub(crate) replace: bool,
+}
+
+impl StateKeeper {
+    async fn request(&self, request: StateRequest) -> Result<StateOutcome, Refusal> {
+        let (reply, outcome) = oneshot::channel();
+        self.ask(request, Box::new(|result| drop(reply.send(result))));
+        outcome.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent is stopping")))
+    }
+
+    /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
+    pub(crate) async fn list(&self, after: Option<String>, whole: bool) -> Result<Value, Refusal> {
+        self.check_backend()?;
+        let (states, next) = self.backend.page(after.map(Into::into), whole).await?;
+        let entry = |ListedState { save, bytes }: &ListedState| {
+            let mut entry = json!({
+                "name": save.name,
+                "type": save.type_name,
+                "bytes": bytes,
+                "saved": save.at,
+                "epoch": save.id.epoch,
+                "state": save.state.as_ref().map(|state| hex(&state.0)),
+            });
+            let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
+            if whole && let Some(declaration) = self.convention.directory(declaration) {
+                entry["declaration"] = declaration.into();
+            }
+            entry
+        };
+        Ok(json!({ "states": states.iter().map(entry).collect::<Vec<_>>(), "next": next }))
+    }
+
+    pub(crate) async fn show(&self, name: &str) -> Result<Value, Refusal> {
+        if !self.is_unused()
+            && let StateOutcome::Loaded(Some(state)) = self.request(StateRequest::Read { name: name.into() }).await?
+        {
+            return Ok(json!({ "state": hex(&state.0) }));
+        }
+        Err(refusal(Reason::NoSuchActor, format!("{name}: no state is kept under this name: see `odeon state list`")))
+    }
+
+    /// Returns an epoch above that of every instance so far, or `None` while some hosts run the previous release.
+    async fn reserve_epoch(
+        &self,
+        name: &Arc<str>,
+        declaration: Option<Arc<Declaration>>,
+    ) -> Result<Option<u64>, Refusal> {
+        match self
+            .convention
+            .propose(Command::Replicas(ReplicaCommand::ReserveEpoch { name: name.clone(), declaration }))
+            .await
+        {
+            Ok(Answer::Granted { epoch }) => Ok(Some(epoch)),
+            Ok(_) | Err(ProposeError::Denied(Denied::HostsBehind { .. })) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn write(
+        &self,
+        name: &Arc<str>,
+        epoch: u64,
+        type_name: Arc<str>,
+        state: Option<StateBytes>,
+    ) -> Result<(), Refusal> {
+        /// An operator's save comes after every save of an instance with the same epoch, and after those of earlier operators.
+        const OPERATORS: u64 = 1 << 62;
+        let number = OPERATORS + wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
+        let save = StateSave { name: name.clone(), id: SaveId { epoch, number }, type_name, at: unix_now(), state };
+        self.request(StateRequest::Save(save)).await.map(drop)
+    }
+
+    /// Deletes the state of a name that no actor holds. `epoch` is that of the name's record, if it has one.
+    pub(crate) async fn delete(&self, name: &Arc<str>, epoch: Option<u64>) -> Result<(), Refusal> {
+        if self.is_unused() {
+            return Ok(());
+        }
+        let epoch = epoch.unwrap_or_else(|| self.convention.directory(Directory::epoch));
+        self.write(name, epoch, "".into(), None).await
+    }
+
+    /// Stores a state for the next instance of a name.
+    pub(crate) async fn import(&self, import: Import) -> Result<Value, Refusal> {
+        let Import { name, type_name, state, declaration, replace } = import;
+        check_name(&name).map_err(|error| refusal(Reason::Protocol, error.to_string()))?;
+        if !(1..=STATE_BYTES_MAX).contains(&state.0.len()) {
+            let text = format!("{name}: its state has {} bytes, and the limit is {STATE_BYTES_MAX}", state.0.len());
+            return Err(refusal(Reason::TooBig, text));
+        }
+        let held = || {
+            let text = format!("{name}: an actor holds this name: stop it first, or use --replace");
+            refusal(Reason::Taken, text)
+        };
+        let mut record = self.convention.linear_read_name(&name).await?;
+        if let Some(has) = record.as_ref().map(|record| &record.declaration.type_name).filter(|has| **has != type_name)
+        {
+            return Err(refusal(
+                Reason::Taken,
+                format!("{name} is a {has}, but the imported state is of a {type_name}"),
+            ));
+        }
+        // While the store awaits an import, no holder can have loaded a state.
+        if record.as_ref().is_some_and(|record| record.holder.is_some()) && !replace && !self.awaits_import() {
+            return Err(held());
+        }
+        for _ in 0..IMPORT_ATTEMPTS {
+            let epoch = match (self.reserve_epoch(&name, declaration.clone()).await?, &record) {
+                (Some(epoch), _) => epoch,
+                (None, Some(record)) if record.holder.is_some() => return Err(held()),
+                (None, Some(record)) => record.epoch.max(self.convention.directory(Directory::epoch)),
+                (None, None) => self.convention.directory(Directory::epoch),
+            };
+            match self.write(&name, epoch, type_name.clone(), Some(state.clone())).await {
+                Err(why) if why.reason == Reason::Fenced && replace => continue,
+                written => written?,
+            }
+            record = self.convention.linear_read_name(&name).await?;
+            // An earlier instance cannot save any more, but it would still answer from its memory.
+            match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
+                Some(holder) => self.kill(&name, holder).await?,
+                None => return Ok(json!({ "imported": name, "named": record.is_some() })),
+            }
+            if self.convention.linear_read_name(&name).await?.is_some_and(|record| record.epoch > epoch) {
+                return Ok(json!({ "imported": name, "named": true }));
+            }
+        }
+        Err(refusal(
+            Reason::Taken,
+            format!("{name}: its actor keeps restarting during the import. Stop its senders first"),
+        ))
+    }
+
+    /// Kills the holder of a name, and waits until it has released the name.
+    async fn kill(&self, name: &Arc<str>, holder: Direct) -> Result<(), Refusal> {
+        let (began, end) = (Instant::now(), PeerRequest::End { target: Address::Direct(holder), kill: true });
+        // If its host is down, the name is released when the lease expires.
+        _ = self.convention.call(holder.node, end, SETTLE_WAIT).await;
+        while self.convention.linear_read_name(name).await?.is_some_and(|record| record.holder == Some(holder)) {
+            if began.elapsed() >= SETTLE_WAIT {
+                return Err(refusal(
+                    Reason::Deadline,
+                    format!("{name}: the state was imported, but its old actor has not stopped"),
+                ));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Lets durable actors start, if the cluster was waiting for an import.
+    pub(crate) async fn end_import(&self) -> Result<Value, Refusal> {
+        let was_waiting = self.awaits_import();
+        if was_waiting {
+            self.convention.propose(Command::Replicas(ReplicaCommand::EndImport)).await?;
+            self.until_available().await?;
+        }
+        Ok(json!({ "was_waiting": was_waiting }))
+    }
+
+    /// Accepts one host's replica as the whole store, unless the store is intact.
+    pub(crate) async fn adopt(&self, node: NodeId) -> Result<Value, Refusal> {
+        let host = self.convention.host_name(node);
+        let refuse = |why: String| Err(refusal(Reason::NoHost, why));
+        if !self.has_replicas() {
+            return refuse("the built-in state store is not in use, so there is no replica to adopt".to_owned());
+        }
+        let (view, health) = observe::health(&self.convention).await;
+        if health.has_sources {
+            if !view.has(node) {
+                return refuse(format!("{host} has no replica, and the store has lost nothing. See `odeon status`"));
+            }
+            let was_waiting = self.end_import().await?["was_waiting"] == true;
+            return Ok(json!({ "adopted": host, "changed": was_waiting }));
+        }
+        let Some(report) = observe::report_of(&self.convention, node).await else {
+            return refuse(format!("{host} does not answer, so its replica cannot be adopted. Start its agent first"));
+        };
+        if report.fault.is_some() || !view.has(node) && report.states == 0 {
+            let why = report.fault.unwrap_or_else(|| "it is not a member of the replica set".to_owned());
+            return refuse(format!("the replica of {host} cannot be adopted: {why}"));
+        }
+        let is_complete = |report: &ReplicaReport| report.fault.is_none() && report.condition == Condition::Complete;
+        let better = health.replicas.iter().find(|replica| replica.report.as_ref().is_some_and(is_complete));
+        if let Some(better) = better.filter(|_| !is_complete(&report)) {
+            let better = self.convention.host_name(better.node);
+            return refuse(format!(
+                "the replica of {host} is incomplete, and that of {better} is complete. Run `odeon state adopt {better}`. \
+                 If you really want to discard its states, stop its agent first"
+            ));
+        }
+        self.convention.propose(Command::Replicas(ReplicaCommand::Adopt { node, number: view.copies.number })).await?;
+        self.until_available().await?;
+        Ok(json!({ "adopted": host, "changed": true, "states": report.states }))
+    }
+
+    async fn until_available(&self) -> Result<(), Refusal> {
+        let began = Instant::now();
+        while !observe::status(&self.convention).await.available {
+            if began.elapsed() >= SETTLE_WAIT {
+                return Err(refusal(
+                    Reason::Deadline,
+                    "the change was made, but the store is not available yet. Run `odeon doctor`",
+                ));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

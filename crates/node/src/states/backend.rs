@@ -1,0 +1,156 @@
+//! The two places where states can be kept, behind one interface.
+
+use super::{
+    cut::ReplicaCut,
+    engine::StatePage,
+    observe,
+    postgres::{PostgresSnapshot, PostgresStore},
+};
+use crate::convention::ConventionHandle;
+use odeon_cluster::states::{ListedState, StateAnswers, StateCopies, StateRequest, StateSave, merged, sources_needed};
+use odeon_protocol::{
+    NodeId, Reason,
+    control::Refusal,
+    peer::{PeerReply, PeerRequest},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// For a replica to answer a batch or a page. Many states on a slow disk take long.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
+/// A list is retried for this long, because the replica set may be changing.
+const LIST_WAIT: Duration = Duration::from_secs(2);
+const LIST_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Where this agent saves and loads states.
+#[derive(Clone)]
+pub(super) enum StateBackend {
+    /// The built-in store.
+    Replicas(ConventionHandle),
+    Postgres(Arc<PostgresStore>),
+}
+
+/// All states at one moment.
+pub(crate) enum StateCut {
+    Replicas(ReplicaCut),
+    Postgres(Box<PostgresSnapshot>),
+}
+
+impl StateBackend {
+    /// Returns the parties that have to agree on a request. A database is a single party that never moves.
+    pub(super) fn quorum(&self) -> StateCopies {
+        match self {
+            Self::Replicas(convention) => convention.directory(|directory| directory.state_copies().clone()),
+            Self::Postgres(_) => StateCopies { number: 1, now: vec![NodeId::default()], ..StateCopies::default() },
+        }
+    }
+
+    /// Sends a batch to one of those parties.
+    pub(super) async fn ask(
+        &self,
+        party: NodeId,
+        number: u64,
+        requests: Vec<StateRequest>,
+    ) -> Result<StateAnswers, String> {
+        match self {
+            Self::Replicas(convention) => {
+                match convention.call(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await {
+                    Ok(PeerReply::States(answers)) => Ok(answers),
+                    Ok(_) => Err("it sent an unexpected reply".to_owned()),
+                    Err(error) => Err(error.to_string()),
+                }
+            }
+            Self::Postgres(database) => {
+                database.answer(&requests).await.map(|replies| StateAnswers::Replies { is_whole: true, replies })
+            }
+        }
+    }
+
+    /// Returns some states after a name, and the name after which the next page begins. `whole` includes their bytes.
+    pub(super) async fn page(
+        &self,
+        after: Option<Arc<str>>,
+        whole: bool,
+    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+        match self {
+            Self::Replicas(convention) => {
+                let began = Instant::now();
+                loop {
+                    match page_of_replicas(convention, after.clone(), whole).await {
+                        Err(_) if began.elapsed() < LIST_WAIT => sleep(LIST_RETRY_DELAY).await,
+                        page => return page,
+                    }
+                }
+            }
+            Self::Postgres(database) => {
+                let states = database.page(after.as_deref().unwrap_or_default(), whole).await;
+                let states = states.map_err(|text| Refusal { reason: Reason::Unreachable, text })?;
+                let next = states.last().map(|last| last.save.name.clone());
+                Ok((states, next))
+            }
+        }
+    }
+
+    pub(super) async fn cut(&self) -> Result<StateCut, String> {
+        match self {
+            Self::Replicas(convention) => ReplicaCut::take(convention).await.map(StateCut::Replicas),
+            Self::Postgres(database) => {
+                database.snapshot().await.map(|snapshot| StateCut::Postgres(Box::new(snapshot)))
+            }
+        }
+    }
+}
+
+/// Merges the pages of the first replicas that answer, so that a dead host costs no time.
+async fn page_of_replicas(
+    convention: &ConventionHandle,
+    after: Option<Arc<str>>,
+    whole: bool,
+) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+    let copies = convention.directory(|directory| directory.state_copies().clone());
+    let (number, needed) = (copies.number, sources_needed(copies.now.len()));
+    let ask = |node| {
+        let (convention, request) =
+            (convention.clone(), PeerRequest::StatePage { number, after: after.clone(), is_list: !whole });
+        async move {
+            observe::report_of(&convention, node).await.filter(|report| observe::is_source(report, number))?;
+            match convention.call(node, request, REPLICA_TIMEOUT).await {
+                Ok(PeerReply::StatePage(page)) => page,
+                _ => None,
+            }
+        }
+    };
+    let pages = observe::gather(&copies.now, ask, |pages: &BTreeMap<NodeId, StatePage>| pages.len() >= needed).await;
+    if pages.len() < needed {
+        let text = "no majority of the hosts that keep states answers. `odeon backup FILE` saves what the others have"
+            .to_owned();
+        return Err(Refusal { reason: Reason::NoQuorum, text });
+    }
+    Ok(merged(pages.into_values().collect()))
+}
+
+impl StateCut {
+    /// Returns whether the cut has every committed save of one moment.
+    pub(crate) const fn is_consistent(&self) -> bool {
+        match self {
+            Self::Replicas(cut) => cut.is_consistent,
+            Self::Postgres(_) => true,
+        }
+    }
+
+    /// Returns the approximate number of states, if it is known.
+    pub(crate) const fn states(&self) -> Option<u64> {
+        match self {
+            Self::Replicas(cut) => Some(cut.states),
+            Self::Postgres(_) => None,
+        }
+    }
+
+    /// Returns the next states in the order of their names, and an empty page at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Vec<StateSave>, String> {
+        match self {
+            Self::Replicas(cut) => cut.next_page().await,
+            Self::Postgres(snapshot) => snapshot.next_page().await,
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The failures of the engine, by what has to be done about them.
+
+use odeon_protocol::ConventionId;
+use std::io;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum EngineError {
+    /// The disk refused. The data is intact, and a retry may succeed.
+    #[error("{0}")]
+    Unwritable(String),
+    /// The data is wrong, and has to come from other replicas.
+    #[error("the file is damaged: {0}")]
+    Damaged(String),
+    #[error("the file has format {0}, which only a later release reads. Start that release again")]
+    LaterFormat(u32),
+    #[error("the file belongs to convention {0}")]
+    OtherConvention(ConventionId),
+}
+
+impl From<io::Error> for EngineError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Self::Damaged(error.to_string()),
+            _ => Self::Unwritable(error.to_string()),
+        }
+    }
+}
+
+impl From<redb::Error> for EngineError {
+    fn from(error: redb::Error) -> Self {
+        match error {
+            redb::Error::Io(error) => error.into(),
+            redb::Error::Corrupted(why) => Self::Damaged(why),
+            other => Self::Unwritable(other.to_string()),
+        }
+    }
+}
+
+impl From<postcard::Error> for EngineError {
+    fn from(error: postcard::Error) -> Self {
+        Self::Damaged(format!("a record cannot be decoded ({error})"))
+    }
+}
+
+macro_rules! from_redb {
+    ($($error:ident),*) => {$(
+        impl From<redb::$error> for EngineError {
+            fn from(error: redb::$error) -> Self {
+                redb::Error::from(error).into()
+            }
+        }
+    )*};
+}
+
+from_redb!(CommitError, CompactionError, DatabaseError, StorageError, TableError, TransactionError);

@@ -1,0 +1,187 @@
+//! Reads: the changes in memory, layered over the file.
+
+use super::{
+    EngineError, Outcome,
+    file::FileContents,
+    record::{Body, Entry, Head, checksum},
+};
+use odeon_cluster::states::{StateBytes, StateRecord, StateSave};
+use odeon_protocol::limits::STATE_PAGE_BYTES;
+use std::{
+    collections::BTreeMap,
+    mem,
+    ops::{Bound, ControlFlow},
+    sync::Arc,
+};
+
+/// The most names in one page.
+const PAGE_NAMES: usize = 4096;
+/// The size of a record in a page without its name and state, roughly.
+const RECORD_BYTES: usize = 100;
+
+pub(super) type Layer = BTreeMap<Arc<str>, Entry>;
+
+/// Records in the order of their names.
+pub(crate) type StatePage = Vec<(Arc<str>, StateRecord)>;
+
+/// All committed states at one moment.
+#[derive(Clone)]
+pub(crate) struct Snapshot {
+    /// The frames of the active log file.
+    active: Arc<Layer>,
+    /// The frames that a checkpoint is writing.
+    frozen: Option<Arc<Layer>>,
+    base: Option<Arc<FileContents>>,
+    /// Counts the clones, because they keep the file from being compacted.
+    clones: Arc<()>,
+}
+
+impl Snapshot {
+    pub(super) fn new(base: FileContents) -> Self {
+        Self { active: Arc::default(), frozen: None, base: Some(Arc::new(base)), clones: Arc::default() }
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.clones) > 1
+    }
+
+    pub(super) const fn frozen(&self) -> Option<&Arc<Layer>> {
+        self.frozen.as_ref()
+    }
+
+    pub(super) fn set_base(&mut self, base: Option<FileContents>) {
+        self.base = base.map(Arc::new);
+    }
+
+    /// Hands the active layer to a checkpoint. There must be no frozen layer.
+    pub(super) fn freeze(&mut self) -> &Layer {
+        self.frozen.insert(mem::take(&mut self.active))
+    }
+
+    /// Adds the later deletions to the frozen layer, so that the retry of a checkpoint needs less space.
+    pub(super) fn freeze_deletions(&mut self) {
+        if let Some(frozen) = &mut self.frozen {
+            let deletions = self.active.iter().filter(|(_, entry)| entry.is_deletion());
+            Arc::make_mut(frozen).extend(deletions.map(|(name, entry)| (name.clone(), entry.clone())));
+        }
+    }
+
+    /// Drops the frozen layer, which the file now contains.
+    pub(super) fn thaw(&mut self, base: FileContents) {
+        (self.frozen, self.base) = (None, Some(Arc::new(base)));
+    }
+
+    pub(super) fn apply(&mut self, entries: impl IntoIterator<Item = (Arc<str>, Entry)>) {
+        let active = Arc::make_mut(&mut self.active);
+        for (name, Entry { head, large }) in entries {
+            let entry = active.entry(name).or_default();
+            let keeps_state = head.as_ref().is_some_and(Head::is_large);
+            *entry = Entry { large: large.or_else(|| entry.large.take().filter(|_| keeps_state)), head };
+        }
+    }
+
+    /// Applies a frame from the log. A promise is skipped if the state that it refers to is gone, which damage can cause.
+    pub(super) fn replay(&mut self, entries: Vec<(Arc<str>, Entry)>) -> Outcome {
+        for (name, entry) in entries {
+            let refers_to = entry.head.as_ref().filter(|head| head.is_large() && entry.large.is_none());
+            if refers_to.is_none() || self.head(&name)?.map(|head| head.id) == refers_to.map(|head| head.id) {
+                self.apply([(name, entry)]);
+            }
+        }
+        Ok(())
+    }
+
+    fn base(&self) -> Outcome<&FileContents> {
+        self.base.as_deref().ok_or_else(|| EngineError::Unwritable("the file could not be reopened".to_owned()))
+    }
+
+    fn entries(&self, name: &str) -> impl Iterator<Item = &Entry> {
+        self.active.get(name).into_iter().chain(self.frozen.as_ref().and_then(|frozen| frozen.get(name)))
+    }
+
+    pub(super) fn head(&self, name: &str) -> Outcome<Option<Head>> {
+        match self.entries(name).next() {
+            Some(entry) => Ok(entry.head.clone()),
+            None => self.base()?.head(name),
+        }
+    }
+
+    /// Returns the state that a head describes.
+    pub(super) fn state(&self, name: &str, head: &Head) -> Outcome<Option<StateBytes>> {
+        let expected = match &head.body {
+            Body::Unsaved | Body::Deleted => return Ok(None),
+            Body::Inline(state) => return Ok(Some(state.clone())),
+            Body::Large { checksum, .. } => *checksum,
+        };
+        if let Some(state) = self.entries(name).find_map(|entry| entry.large.clone()) {
+            return Ok(Some(state));
+        }
+        match self.base()?.large_state(name)? {
+            Some(state) if checksum(name, &state.0) == expected => Ok(Some(state)),
+            _ => Err(EngineError::Damaged(format!("the state of {name:?} has a wrong checksum"))),
+        }
+    }
+
+    /// Visits the names after `after` in order, until the visitor breaks.
+    pub(super) fn scan(
+        &self,
+        after: Option<&str>,
+        mut visit: impl FnMut(&Arc<str>, &Head) -> Outcome<ControlFlow<()>>,
+    ) -> Outcome {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let empty = Layer::new();
+        let frozen = self.frozen.as_deref().unwrap_or(&empty);
+        let mut layers = [&*self.active, frozen].map(|layer| layer.range::<str, _>(range).peekable());
+        let mut rows = self.base()?.heads(range.0)?;
+        let mut row = rows.next().transpose()?;
+        loop {
+            let in_memory = layers.iter_mut().filter_map(|layer| layer.peek().map(|(name, _)| *name)).min();
+            let Some(name) = in_memory.into_iter().chain(row.as_ref().map(|(name, _)| name)).min().cloned() else {
+                return Ok(());
+            };
+            let [newer, older] = layers.each_mut().map(|layer| layer.next_if(|(other, _)| **other == name));
+            let stored = row.take_if(|(other, _)| *other == name);
+            if stored.is_some() {
+                row = rows.next().transpose()?;
+            }
+            let head = match newer.or(older) {
+                Some((_, entry)) => entry.head.as_ref(),
+                None => stored.as_ref().map(|(_, head)| head),
+            };
+            if let Some(head) = head
+                && visit(&name, head)?.is_break()
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the next records, including tombstones and promises. A list leaves the states out.
+    pub(crate) fn page(&self, after: Option<&str>, is_list: bool) -> Outcome<StatePage> {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        self.scan(after, |name, head| {
+            let state = if is_list { None } else { self.state(name, head)? };
+            bytes += RECORD_BYTES + name.len() + state.as_ref().map_or(0, |state| state.0.len());
+            let record = StateRecord {
+                promised: head.promised,
+                save: save_of(name, head, state),
+                bytes: head.bytes().unwrap_or(0),
+            };
+            page.push((name.clone(), record));
+            let is_full = page.len() >= PAGE_NAMES || bytes >= STATE_PAGE_BYTES;
+            Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(page)
+    }
+}
+
+pub(super) fn save_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> Option<StateSave> {
+    let Head { id, at, type_name, body, .. } = head;
+    (*body != Body::Unsaved).then(|| StateSave {
+        name: name.clone(),
+        id: *id,
+        type_name: type_name.clone(),
+        at: *at,
+        state,
+    })
+}

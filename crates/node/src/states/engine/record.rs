@@ -1,0 +1,99 @@
+//! What the engine stores for one name.
+
+use super::{EngineError, Outcome};
+use odeon_cluster::states::{CopyRecord, SaveId, StateBytes, StateSave};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Larger states are stored apart from their heads, so that listing and comparing the heads stays cheap.
+const INLINE_BYTES_MAX: usize = 256;
+
+/// Everything about a name except a large state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Head {
+    /// Lower epochs are refused.
+    pub(super) promised: u64,
+    pub(super) id: SaveId,
+    /// Seconds since 1970.
+    pub(super) at: u64,
+    pub(super) type_name: Arc<str>,
+    pub(super) body: Body,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Body {
+    /// There is only a promise.
+    #[default]
+    Unsaved,
+    /// A tombstone.
+    Deleted,
+    Inline(StateBytes),
+    Large {
+        bytes: u64,
+        checksum: u64,
+    },
+}
+
+/// A change to one name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// `None` if the name was purged.
+    pub(super) head: Option<Head>,
+    /// A large state. It is `None` if only the promise has changed.
+    pub(super) large: Option<StateBytes>,
+}
+
+impl Entry {
+    pub(super) fn of_save(save: &StateSave, promised: u64) -> Self {
+        let large = save.state.clone().filter(|state| state.0.len() > INLINE_BYTES_MAX);
+        let body = match (&save.state, &large) {
+            (None, _) => Body::Deleted,
+            (Some(state), None) => Body::Inline(state.clone()),
+            (_, Some(state)) => Body::Large { bytes: state.0.len() as u64, checksum: checksum(&save.name, &state.0) },
+        };
+        Self { head: Some(Head { promised, id: save.id, at: save.at, type_name: save.type_name.clone(), body }), large }
+    }
+
+    /// Returns whether the entry can only free space.
+    pub(super) fn is_deletion(&self) -> bool {
+        self.head.as_ref().is_none_or(|head| head.body == Body::Deleted)
+    }
+}
+
+impl Head {
+    pub(super) const fn record(&self) -> CopyRecord {
+        CopyRecord { promised: self.promised, saved: self.id }
+    }
+
+    /// Returns the size of the state, or `None` if there is none.
+    pub(super) const fn bytes(&self) -> Option<u64> {
+        match &self.body {
+            Body::Unsaved | Body::Deleted => None,
+            Body::Inline(state) => Some(state.0.len() as u64),
+            Body::Large { bytes, .. } => Some(*bytes),
+        }
+    }
+
+    pub(super) const fn is_large(&self) -> bool {
+        matches!(self.body, Body::Large { .. })
+    }
+
+    /// Encodes the head with a checksum, because redb checks its pages only when it opens the file.
+    pub(super) fn encode(&self, name: &str) -> Outcome<Vec<u8>> {
+        let mut bytes = postcard::to_stdvec(self)?;
+        bytes.extend(checksum(name, &bytes).to_le_bytes());
+        Ok(bytes)
+    }
+
+    pub(super) fn decode(name: &str, bytes: &[u8]) -> Outcome<Self> {
+        match bytes.split_last_chunk() {
+            Some((head, sum)) if checksum(name, head).to_le_bytes() == *sum => Ok(postcard::from_bytes(head)?),
+            _ => Err(EngineError::Damaged(format!("the record of {name:?} has a wrong checksum"))),
+        }
+    }
+}
+
+pub(super) fn checksum(name: &str, bytes: &[u8]) -> u64 {
+    let hash = blake3::Hasher::new().update(name.as_bytes()).update(bytes).finalize();
+    hash.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes)
+}

@@ -1,0 +1,49 @@
+//! The progress of long operations, which the command line polls while it waits for their result.
+
+use odeon_protocol::{Reason, control::Refusal};
+use parking_lot::Mutex;
+use std::{collections::BTreeMap, sync::Arc};
+
+const OPERATIONS_MAX: usize = 64;
+
+/// The operations that are running, each with one line about its progress.
+#[derive(Clone, Default)]
+pub(crate) struct Operations(Arc<Mutex<BTreeMap<String, String>>>);
+
+/// One running operation. It ends when this is dropped.
+pub(crate) struct Progress {
+    operations: Operations,
+    name: String,
+}
+
+impl Operations {
+    /// Registers an operation, unless the same one is running.
+    pub(crate) fn begin(&self, name: String) -> Result<Progress, Refusal> {
+        let mut running = self.0.lock();
+        if let Some(progress) = running.get(&name) {
+            let text = format!("`{name}` is already running in the agent, and will finish by itself: {progress}");
+            return Err(Refusal { reason: Reason::Taken, text });
+        }
+        if running.len() >= OPERATIONS_MAX {
+            return Err(Refusal { reason: Reason::Full, text: format!("{OPERATIONS_MAX} operations are running") });
+        }
+        running.insert(name.clone(), "starting".to_owned());
+        Ok(Progress { operations: self.clone(), name })
+    }
+
+    pub(crate) fn list(&self) -> BTreeMap<String, String> {
+        self.0.lock().clone()
+    }
+}
+
+impl Progress {
+    pub(crate) fn set(&self, text: String) {
+        self.operations.0.lock().insert(self.name.clone(), text);
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.operations.0.lock().remove(&self.name);
+    }
+}
