@@ -113,6 +113,7 @@ require_namespaces() {
   [ "$(id -u)" = 0 ] && unshare --net --mount true 2>/dev/null || skip "network namespaces need root"
   require ip iproute2
   require nft nftables
+  require /usr/sbin/mkfs.ext4 e2fsprogs
 }
 
 require_docker() {

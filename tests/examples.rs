@@ -85,10 +85,10 @@ fn flights_of_a_topic_are_counted_once() {
     broker.wait().unwrap();
 }
 
-/// The host that is killed is the site's. In a short crawl it comes back.
+/// The host that is killed is the site's.
 fn crawl(pages: usize, slow: Duration, kills: bool) {
     let (site, out) = (TestSite::tree(pages, slow), tempfile::tempdir().expect("a folder"));
-    let worker = format!("{} {}/0 --timeout 8 --out {}", executable("crawl").display(), site.url, out.path().display());
+    let worker = format!("{} {}/0 --out {}", executable("crawl").display(), site.url, out.path().display());
     let (began, mut convention) =
         (Instant::now(), Convention::start(3, &["--worker", &worker, "--capability", "archive=true"]));
     if kills {
@@ -101,12 +101,7 @@ fn crawl(pages: usize, slow: Duration, kills: bool) {
             .iter()
             .find(|name| name["type"] == "crawl.site")
             .expect("the site")["host"];
-        let lost = convention.agents.iter_mut().find(|agent| *holder == agent.name).expect("its host");
-        lost.kill();
-        // The crawl began on the first host alone, whose copy of the states may still be the only whole one.
-        if slow < Duration::from_secs(1) {
-            lost.again(&["--worker", &worker, "--capability", "archive=true"]);
-        }
+        convention.agents.iter_mut().filter(|agent| *holder == agent.name).for_each(Agent::kill);
     }
     let rows = wait_within(PATIENCE * 3, "pages.csv", || read_to_string(out.path().join("pages.csv")).ok());
     let again = site.requests().values().sum::<usize>() - pages - 1;

@@ -1,32 +1,11 @@
 //! Data that earlier releases wrote opens in this one, whole: see `data/README.md`.
 
-use crate::harness::{Agent, executable, free_address, wait_for};
+use crate::harness::{Agent, copy_of_data, executable, free_address, wait_for};
 use std::{fs, path::Path, process::Command};
 
-const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data");
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder");
-    for entry in fs::read_dir(from).expect("it is there").flatten() {
-        let (path, to) = (entry.path(), to.join(entry.file_name()));
-        match path.is_dir() {
-            true => copy(&path, &to),
-            false => assert!(fs::copy(&path, to).is_ok(), "{}", path.display()),
-        }
-    }
-}
-
 #[test]
-fn an_agent_of_any_format_version_goes_on() {
-    let versions = fs::read_dir(DATA).expect("it is there").flatten().filter(|entry| entry.path().is_dir());
-    let mut opened = 0;
-    for version in versions {
-        let place = tempfile::tempdir().expect("a folder");
-        copy(&version.path(), place.path());
-        goes_on(place.path());
-        opened += 1;
-    }
-    assert!(opened >= 1);
+fn a_data_directory_of_format_1_opens() {
+    goes_on(copy_of_data("1").path());
 }
 
 fn goes_on(place: &Path) {

@@ -24,3 +24,4 @@ mod poll_service;
 mod postgres;
 mod recovery;
 mod states;
+mod store;

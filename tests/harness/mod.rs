@@ -35,6 +35,14 @@ pub(crate) fn executable(name: &str) -> PathBuf {
     path
 }
 
+/// Copies a folder of `tests/data` to a temporary one.
+pub(crate) fn copy_of_data(version: &str) -> TempDir {
+    let (from, to) =
+        (format!("{}/data/{version}/.", env!("CARGO_MANIFEST_DIR")), tempfile::tempdir().expect("a folder"));
+    assert!(Command::new("cp").args(["-R", &from]).arg(to.path()).status().expect("cp runs").success());
+    to
+}
+
 /// Waits until `condition` gives something.
 ///
 /// # Panics

@@ -24,11 +24,11 @@ const NOTICED: Duration = Duration::from_secs(120);
 
 /// A small disk with a host's data on it, until this is dropped.
 #[derive(Debug)]
-struct Disk(TempDir);
+pub(crate) struct Disk(TempDir);
 
 impl Disk {
     /// Before the host's agent is started. Its log is elsewhere: it is to tell of a full disk.
-    fn of(data: &Path) -> Self {
+    pub(crate) fn of(data: &Path) -> Self {
         let disk = Self(tempfile::tempdir().expect("a place"));
         let root = disk.root();
         fs::create_dir(&root).expect("a directory");
@@ -38,19 +38,19 @@ impl Disk {
         disk
     }
 
-    fn root(&self) -> PathBuf {
+    pub(crate) fn root(&self) -> PathBuf {
         self.0.path().join("disk")
     }
 
     /// Leaves no room.
-    fn fill(&self) {
+    pub(crate) fn fill(&self) {
         let mut ballast = File::create(self.root().join("ballast")).expect("a file");
         let full = io::copy(&mut io::repeat(0), &mut ballast).expect_err("it has an end");
         assert_eq!(full.kind(), io::ErrorKind::StorageFull);
     }
 
     /// Takes away what filled it.
-    fn clear(&self) {
+    pub(crate) fn clear(&self) {
         fs::remove_file(self.root().join("ballast")).expect("it is there");
     }
 }

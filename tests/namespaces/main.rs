@@ -24,6 +24,7 @@ mod memory;
 mod million;
 mod network;
 mod slow;
+mod state_disks;
 mod walls;
 mod world;
 

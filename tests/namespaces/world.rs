@@ -56,6 +56,13 @@ impl World {
         self
     }
 
+    /// Starts an agent on the first host, which forms a convention by itself.
+    pub(crate) fn start_first(mut self) -> Self {
+        self.agents = vec![self.spawn(0, &["--bootstrap"])];
+        self.agents[0].ready();
+        self
+    }
+
     /// Has an agent join through the third host, as a member, from the namespace of that name; does not wait for it. It
     /// listens on every interface, as agents do unless they are told an address.
     pub(crate) fn join(&mut self, name: &str) {

@@ -1,6 +1,7 @@
 //! States in Postgres. `.ci/run postgres` installs the server and runs these tests, except for those in `slow`, which
 //! `.ci/long postgres` runs.
 
+mod backups;
 mod clients;
 mod connecting;
 mod pooler;
@@ -78,7 +79,12 @@ fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables(
         });
     };
     let adopt = || assert_eq!(agent.odeon(&["state", "adopt", &server.url()]).code, 0);
-    is_borne(&|| server.crash(), "1 actor of type probe.board.lazy not saved", &|| server.start());
+    let restart = || {
+        assert!(agent.odeon(&["status"]).out.contains("UNAVAILABLE"));
+        server.start();
+    };
+    is_borne(&|| server.crash(), "1 actor of type probe.board.lazy not saved", &restart);
+    assert_eq!(agent.json(&["status"])["states"]["available"], true);
     let read_only = |is: bool| server.set(&format!("default_transaction_read_only = {is}"));
     is_borne(&|| read_only(true), "the server is read-only", &|| read_only(false));
     is_borne(&|| server.sql("UPDATE odeon_store SET mark = 0"), "was restored to an older point", &adopt);

@@ -1,0 +1,39 @@
+//! Backups of a cluster that uses Postgres, and the tables of an earlier release.
+
+use super::server::Postgres;
+use crate::{
+    harness::{Convention, copy_of_data},
+    store::{backups::restore, format_2, load, raise, text, value, worker},
+};
+
+fn with_state(url: &str) -> Vec<&str> {
+    [&worker()[..], &["--state", url]].concat()
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn a_restore_fills_an_empty_database_and_never_overwrites_states() {
+    let server = Postgres::new();
+    server.sql("CREATE DATABASE postgres2");
+    let (used, empty) = (server.url(), format!("{}2", server.url()));
+    let mut convention = Convention::one(&with_state(&used));
+    let (agent, backup) = (&convention.agents[0], convention.agents[0].data.with_extension("backup"));
+    let large = load::fill(agent, 3);
+    raise(agent, "a", 100);
+    assert_eq!(agent.json(&["backup", text(&backup)])["states"], large + 1);
+    raise(agent, "a", 1);
+
+    assert!(restore(&mut convention, &backup, &["--state", &used], &with_state(&used)).contains("stay as they are"));
+    assert_eq!(value(&convention.agents[1], "a"), 101);
+    assert!(restore(&mut convention, &backup, &["--state", &empty], &with_state(&empty)).contains("were written to"));
+    assert_eq!(value(&convention.agents[2], "a"), 100);
+    load::assert_filled(&convention.agents[2], large);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn the_tables_of_format_2_open() {
+    let (server, data) = (Postgres::new(), copy_of_data("2"));
+    server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
+    format_2::assert_complete(&format_2::start(&data.path().join("postgres-h1"), &with_state(&server.url())));
+}

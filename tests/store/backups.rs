@@ -1,0 +1,110 @@
+//! Backups, exports and imports of states.
+
+use super::*;
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+
+/// Kills every host, restores a backup on a new one, and starts that. Returns the output of `odeon restore`.
+#[track_caller]
+pub(crate) fn restore(convention: &mut Convention, backup: &Path, flags: &[&str], agent_args: &[&str]) -> String {
+    convention.agents.iter_mut().for_each(Agent::kill);
+    let (name, ip, data) = convention.next_place();
+    // The old hosts are known to be dead, so the restore need not wait for them to answer.
+    let restored =
+        odeon(&[&["restore", text(backup), "--data", text(&data), "--name", &name, "--force"], flags].concat());
+    assert_eq!(restored.code, 0, "{restored:?}");
+    let mut agent = Agent::spawn_at(&name, &crate::harness::free_address(&ip), &data, agent_args);
+    agent.ready();
+    convention.agents.push(agent);
+    restored.out
+}
+
+fn beside(agent: &Agent, extension: &str) -> PathBuf {
+    agent.data.with_extension(extension)
+}
+
+#[test]
+fn a_backup_restores_the_states_also_if_it_was_taken_without_a_quorum() {
+    let mut convention = three_with_a_counter();
+    let backup = beside(&convention.agents[0], "backup");
+    convention.agents[1..].iter_mut().for_each(Agent::kill);
+    let taken = convention.agents[0].odeon(&["backup", text(&backup)]);
+    assert_eq!(taken.code, 0, "{taken:?}");
+    restore(&mut convention, &backup, &[], &worker());
+    assert_eq!(value(&convention.agents[3], "a"), 100);
+    assert!(taken.err.contains("without a quorum"), "{taken:?}");
+}
+
+#[test]
+fn after_a_restore_without_states_actors_wait_for_the_import() {
+    let mut convention = Convention::one(&worker());
+    let first = &convention.agents[0];
+    let (backup, export) = (beside(first, "backup"), beside(first, "jsonl"));
+    raise(first, "a", 100);
+    first.json(&["backup", text(&backup), "--without-states"]);
+    raise(first, "later", 5);
+    first.json(&["state", "export", text(&export)]);
+
+    assert!(restore(&mut convention, &backup, &[], &worker()).contains("NOT restored"));
+    let restored = &convention.agents[1];
+    let refused = restored.odeon(&["ask", &counter("a"), "Look"]);
+    assert!(refused.code != 0 && refused.err.contains("odeon state import"), "{refused:?}");
+    assert!(restored.odeon(&["doctor"]).out.contains("restored without them"));
+    assert_eq!(restored.json(&["state", "import", text(&export)])["states"], 2);
+    assert!(restored.json(&["names"]).to_string().contains(&counter("later")), "an imported state gets its name");
+    assert_eq!([value(restored, "a"), value(restored, "later")], [100, 5]);
+
+    restore(&mut convention, &backup, &[], &worker());
+    assert_eq!(convention.agents[2].json(&["state", "adopt", "h3"])["changed"], true);
+    assert_eq!(value(&convention.agents[2], "a"), 0);
+}
+
+#[test]
+fn a_replica_beside_a_restored_directory_is_used() {
+    let mut convention = Convention::one(&worker());
+    let backup = beside(&convention.agents[0], "backup");
+    raise(&convention.agents[0], "a", 100);
+    convention.agents[0].json(&["backup", text(&backup)]);
+    raise(&convention.agents[0], "a", 1);
+    assert!(convention.agents[0].stop());
+    let data = convention.next_place().2;
+    fs::create_dir(&data).expect("a folder");
+    fs::copy(convention.agents[0].data.join("states.redb"), data.join("states.redb")).expect("it is there");
+    let refused = odeon(&["restore", text(&backup), "--data", text(&data), "--name", "h2", "--force"]);
+    assert!(refused.code == 1 && refused.err.contains("holds states.redb already"), "{refused:?}");
+    restore(&mut convention, &backup, &["--without-states"], &worker());
+    assert_eq!(value(&convention.agents[1], "a"), 101);
+}
+
+#[test]
+fn a_failed_export_keeps_the_previous_one_and_a_cut_export_is_not_imported() {
+    let mut convention = three_with_a_counter();
+    let (export, cut) = (beside(&convention.agents[0], "jsonl"), beside(&convention.agents[0], "cut"));
+    raise(&convention.agents[0], "b", 1);
+    convention.agents[0].json(&["state", "export", text(&export)]);
+    let previous = fs::read_to_string(&export).expect("it is there");
+    convention.agents[0].json(&["backup", text(&cut)]);
+    assert!(convention.agents[0].odeon(&["state", "export", text(&cut)]).err.contains("it is a backup"));
+    convention.agents[1..].iter_mut().for_each(Agent::kill);
+    let agent = &convention.agents[0];
+    assert_eq!(agent.odeon(&["state", "export", text(&export)]).code, 6);
+    assert_eq!(fs::read_to_string(&export).expect("it is there"), previous);
+    assert_eq!(fs::metadata(&export).expect("it is there").permissions().mode() & 0o777, 0o600);
+    for lines in 0..=2 {
+        fs::write(&cut, previous.split_inclusive('\n').take(lines).collect::<String>()).expect("it is written");
+        let refused = agent.odeon(&["state", "import", text(&cut), "--replace"]);
+        assert!(refused.code == 1 && refused.err.contains("Nothing was imported"), "{lines} lines: {refused:?}");
+    }
+}
+
+#[test]
+fn an_import_replaces_the_states_of_running_actors() {
+    let convention = three_with_a_counter();
+    let (agent, export) = (&convention.agents[0], beside(&convention.agents[0], "jsonl"));
+    agent.json(&["state", "export", text(&export)]);
+    for _ in 0..2 {
+        assert_eq!(raise(agent, "a", 5), 105);
+        assert_eq!(agent.json(&["state", "import", text(&export), "--replace"])["states"], 1);
+    }
+    agent.json(&["state", "forget", &counter("a")]);
+    assert_eq!(value(agent, "a"), 0, "an imported state can be deleted");
+}
