@@ -83,7 +83,9 @@ fn health_of(node: NodeId, view: &ReplicaView, reports: &BTreeMap<NodeId, Replic
     let is_outvoted = others().any(|other| {
         let agrees = |third: &&ReplicaReport| third.digest == other.digest && third.quiet_ms >= QUIET_MS;
         let differs = other.digest.zip(report.digest).is_some_and(|(other, own)| other != own);
-        differs && others().filter(agrees).count() >= majority(view.copies.now.len())
+        // A pair has no majority that could say which one is right, so both count as behind until they have merged.
+        let is_quiet_pair = view.copies.now.len() == 2 && report.quiet_ms.min(other.quiet_ms) >= QUIET_MS;
+        differs && (is_quiet_pair || others().filter(agrees).count() >= majority(view.copies.now.len()))
     });
     let behind = match report.behind == 0 && is_complete && !is_outvoted {
         true => 0,
@@ -141,6 +143,15 @@ mod tests {
     fn saves_in_flight_do_not_count_as_lag() {
         let busy = |digest| ReplicaReport { digest: Some(digest), quiet_ms: 1, ..healthy_report() };
         assert_eq!(health(&[1, 2, 3], &[], &[(1, busy(1)), (2, busy(1)), (3, busy(2))]).may_lose, 1);
+    }
+
+    #[test]
+    fn a_pair_that_differs_is_behind_once_it_is_quiet() {
+        let may_lose = |quiet_ms| {
+            let second = ReplicaReport { digest: Some(99), quiet_ms, ..healthy_report() };
+            health(&[1, 2], &[], &[(1, healthy_report()), (2, second)]).may_lose
+        };
+        assert_eq!([1, QUIET_MS].map(may_lose), [1, 0]);
     }
 
     #[test]
