@@ -6,7 +6,7 @@ mod store;
 
 use bytes::BytesMut;
 use odeon_protocol::{
-    Boot, ConventionId, Direct, ExitCause, NodeId, PROTOCOL_VERSION, Reason, Serial, WorkerId,
+    Boot, ConventionId, Direct, NodeId, PROTOCOL_VERSION, Reason, Serial, WorkerId,
     control::{self, FromAgent, OnStop, Placed, Refusal, Spec, Start, ToAgent, TypeInfo, Welcome, WireCodec},
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
 };
@@ -473,8 +473,14 @@ impl State {
                     let child = Direct { node: NODE, boot: BOOT, serial }.into();
                     self.say(process, &FromAgent::ChildExited { parent, child, cause: cause.clone() });
                 }
-                self.ended(serial, &cause);
+                // Messages may still be on their way to the actor. The real router returns them if later ones have overtaken them.
+                // This agent makes one round trip instead, so that they come back before the successor starts.
+                if let Some(name) = self.name_of(serial) {
+                    self.names.get_mut(&name).unwrap().stopping = true;
+                    self.say(from, &FromAgent::List { request: serial.0 });
+                }
             }
+            ToAgent::Listed { request, .. } => self.ended(Serial(request)),
             ToAgent::End { target, kill, .. } => {
                 let place = match &target {
                     odeon_protocol::Address::Named { name, .. } => self.names.get(&**name).and_then(|name| name.at),
@@ -502,7 +508,7 @@ impl State {
         self.names.iter().find(|(_, name)| bears(name)).map(|(name, _)| name.clone())
     }
 
-    fn ended(&mut self, serial: Serial, _cause: &ExitCause) {
+    fn ended(&mut self, serial: Serial) {
         let Some(key) = self.name_of(serial) else { return };
         let name = self.names.get_mut(&key).unwrap();
         (name.at, name.stopping) = (None, false);
