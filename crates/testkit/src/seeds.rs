@@ -71,14 +71,13 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 92,
+        Fault::AnswerBeforeSave => 126,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
         Fault::FenceBeforeSave => 36,
-        Fault::LeaveWithoutHandover => 9,
-        Fault::NoCatchUp => 25,
+        Fault::LeaveWithoutHandover => 12,
+        Fault::NoCatchUp => 29,
         Fault::NoFence => 6,
-        Fault::OldDiskIsTrusted => 77,
         Fault::ResendToNewerBoot => 164,
         _ => 0,
     }

@@ -38,3 +38,9 @@ fn each_planted_fault_of_states_is_found() {
         println!("{fault:?}: found by seed {seed}: {}", found.fault);
     }
 }
+
+#[test]
+fn an_old_disk_that_is_trusted_is_found() {
+    let (seed, found) = seeds::first_to_find(planted::Fault::OldDiskIsTrusted, states::run);
+    println!("OldDiskIsTrusted: found by seed {seed}: {}", found.fault);
+}
