@@ -1,5 +1,7 @@
 //! Actors for cross-process benchmarks: a driver in one worker and an echo actor in another.
 
+pub(crate) mod durable;
+
 use odeon::prelude::*;
 use std::time::Instant;
 

@@ -50,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) capabilities: Vec<(Option<u8>, String)>,
     /// Whether to print the agents' logs.
     pub(crate) shows_logs: bool,
+    /// Whether the agents ignore `ODEON_STATE` and `ODEON_CONFIG`, either of which could select a database.
+    pub(crate) forces_built_in_store: bool,
 }
 
 /// One running agent.
@@ -101,6 +103,9 @@ impl LocalHost {
         match join {
             None => drop(command.arg("--bootstrap")),
             Some((peer, token)) => drop(command.args(["--join", peer]).env("ODEON_TOKEN", token)),
+        }
+        if plan.forces_built_in_store {
+            command.env_remove("ODEON_STATE").env_remove("ODEON_CONFIG");
         }
         command.envs(plan.environment.iter().map(|(key, value)| (key, value)));
         command.env_remove("ODEON_AGENT").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).kill_on_drop(true);

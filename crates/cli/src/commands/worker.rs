@@ -1,7 +1,10 @@
-//! The built-in workers: poll and probe for the demo, and two for cross-process benchmarks.
+//! The built-in workers: poll and probe for the demo, and three for cross-process benchmarks.
 
 use crate::{
-    bench_actors::{Asker, Driver, Echo, Named},
+    bench_actors::{
+        Asker, Driver, Echo, Named,
+        durable::{Counter, DurableDriver, IdleCounter},
+    },
     failure::{CommandFailure, CommandOutcome},
 };
 use odeon::Worker;
@@ -16,10 +19,11 @@ pub(crate) fn built_in(name: &str) -> Result<Worker, CommandFailure> {
     match name {
         "poll" => Ok(poll::worker()),
         "probe" => Ok(probe::worker()),
-        "bench-driver" => Ok(odeon::worker![Driver, Asker]),
+        "bench-driver" => Ok(odeon::worker![Driver, Asker, DurableDriver]),
         "bench-echo" => Ok(odeon::worker![Echo, Named]),
+        "bench-durable" => Ok(odeon::worker![Counter, IdleCounter]),
         other => Err(CommandFailure::usage(format!(
-            "worker: there is no built-in worker {other:?}. Choose poll, probe, bench-driver or bench-echo"
+            "worker: there is no built-in worker {other:?}. Choose poll, probe, bench-driver, bench-echo or bench-durable"
         ))),
     }
 }

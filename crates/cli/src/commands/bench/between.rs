@@ -1,24 +1,30 @@
-//! Cross-process benchmarks, in which a driver sends to an echo actor in another process or on another host.
+//! Cross-process benchmarks, in which a driver sends to actors in another process or on another host.
 
 use super::{Figure, RUNS, by_http};
 use crate::{
     args::CreateArgs,
     client::AgentClient,
+    commands::store,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     local_hosts::{LocalHosts, Plan},
     output,
 };
+use odeon_node::StoreStatus;
+use odeon_protocol::operator::OperatorCommand;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long to wait for the hosts to learn each other's actor types.
 const KNOWN_WAIT: Duration = Duration::from_secs(20);
+/// How long to wait for three voters with complete replicas.
+const REPLICAS_WAIT: Duration = Duration::from_secs(30);
 /// Added to the length of a run to give its timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 const WARM_UP: Duration = Duration::from_millis(300);
+const POLL: Duration = Duration::from_millis(50);
 
-/// Where the driver and the echo run.
+/// Where the driver and the receivers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
     /// Two workers of one host.
@@ -27,6 +33,8 @@ pub(super) enum Layout {
     Hosts,
     /// In the agents of two hosts.
     Embedded,
+    /// Workers of three voters. The driver runs on the first, and the durable actors on the other two.
+    Durable,
 }
 
 /// What is measured.
@@ -48,6 +56,12 @@ pub(super) enum MeasuredKind {
     AskNew,
     /// Asks by HTTP, several at once.
     AskByHttp,
+    /// Asks that change the state of a running durable actor, one at a time.
+    Change,
+    /// Asks that reactivate a durable actor, one at a time.
+    Wake,
+    /// Asks that start a new durable actor, 500 at once.
+    StartNew,
 }
 
 impl Layout {
@@ -68,8 +82,32 @@ impl Layout {
                 embedded: vec![(1, "bench-driver".to_owned()), (2, "bench-echo".to_owned())],
                 ..Plan::default()
             },
+            Self::Durable => Plan {
+                hosts: 3,
+                workers_of: vec![
+                    (1, worker("bench-driver")),
+                    (2, worker("bench-durable")),
+                    (3, worker("bench-durable")),
+                ],
+                forces_built_in_store: true,
+                ..Plan::default()
+            },
         };
         Ok(plan)
+    }
+
+    /// Returns the driver's actor type, and a measurement that shows whether the driver can reach its receivers.
+    const fn driver_and_trial(self) -> (&'static str, MeasuredKind) {
+        match self {
+            Self::Host | Self::Hosts | Self::Embedded => ("bench.driver", MeasuredKind::Ask),
+            Self::Durable => ("bench.driver.durable", MeasuredKind::Change),
+        }
+    }
+
+    /// Returns the length of a measured run.
+    fn run_length(self, seconds: u64) -> Duration {
+        let length = Duration::from_secs(seconds);
+        if self == Self::Durable { length / 3 } else { length }
     }
 
     const fn host_of_echo(self) -> &'static str {
@@ -88,14 +126,17 @@ impl MeasuredKind {
             Self::AskMany => "AskMany",
             Self::AskNew => "AskNew",
             Self::AskByHttp => "Ping",
+            Self::Change => "Change",
+            Self::Wake => "Wake",
+            Self::StartNew => "StartNew",
         }
     }
 
     /// Metrics and their units.
     const fn metrics(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Tell | Self::TellText(_) | Self::TellCrowd | Self::AskMany => &[("rate", "1/s")],
-            Self::Ask | Self::AskNew => &[("p50", "µs"), ("p99", "µs")],
+            Self::Tell | Self::TellText(_) | Self::TellCrowd | Self::AskMany | Self::StartNew => &[("rate", "1/s")],
+            Self::Ask | Self::AskNew | Self::Change | Self::Wake => &[("p50", "µs"), ("p99", "µs")],
             Self::AskBeside { .. } => &[("p50", "µs"), ("p99", "µs"), ("p99_inside", "µs")],
             Self::AskByHttp => &[("rate", "1/s"), ("p50", "µs"), ("p99", "µs")],
         }
@@ -110,8 +151,14 @@ pub(super) async fn measure(
     figures: &mut Vec<Figure>,
 ) -> CommandOutcome {
     let root = tempfile::Builder::new().prefix("odeon-bench-").tempdir().map_err(CommandFailure::failed)?;
-    let hosts = LocalHosts::start(&layout.plan()?, root.path()).await?;
+    let mut hosts = LocalHosts::start(&layout.plan()?, root.path()).await?;
     let measured = measure_on(&hosts, layout, paths, seconds, figures).await;
+    if layout == Layout::Durable {
+        // A graceful stop would first try to move thousands of durable actors to the other hosts.
+        for host in &mut hosts.all {
+            host.kill().await;
+        }
+    }
     hosts.stop().await;
     measured.map_err(|failure| {
         let logs = root.keep();
@@ -128,11 +175,15 @@ async fn measure_on(
 ) -> CommandOutcome {
     let client = hosts.all[0].client().await?;
     let driver = driver(&client, layout).await?;
+    if layout == Layout::Durable {
+        // The store gets its replicas only after the driver's trial run has started a durable actor.
+        wait_for_replicas(&client, hosts.all.len()).await?;
+    }
     for (name, kind) in paths {
         eprintln!("measuring {name}");
         let mut runs = Vec::new();
         for number in 0..=RUNS {
-            let length = if number == 0 { WARM_UP } else { Duration::from_secs(seconds) };
+            let length = if number == 0 { WARM_UP } else { layout.run_length(seconds) };
             runs.push(match kind {
                 MeasuredKind::AskByHttp => by_http::run(&client, hosts.all[0].http, length).await?,
                 _ => run(&client, &driver, layout, *kind, length).await?,
@@ -145,6 +196,27 @@ async fn measure_on(
         }));
     }
     Ok(())
+}
+
+/// Waits until the cluster tolerates the loss of a host, and the built-in store has `count` complete replicas.
+async fn wait_for_replicas(client: &AgentClient, count: usize) -> CommandOutcome {
+    let deadline = Instant::now() + REPLICAS_WAIT;
+    loop {
+        let status = client.admin(OperatorCommand::Status).await?;
+        let states: StoreStatus = serde_json::from_value(status["states"].clone()).unwrap_or_default();
+        let has_all = states.hosts.len() == count && states.moving_to.is_empty();
+        let is_complete = states.available && states.replicas.iter().all(|replica| replica.complete);
+        if has_all && is_complete && status["failover"] == true {
+            return Ok(());
+        }
+        if Instant::now() > deadline {
+            let summary = store::summary(&states);
+            let text =
+                format!("bench: timed out waiting for {count} voters with complete replicas (states: {summary})");
+            return Err(CommandFailure::new(ExitStatus::TimedOut, text));
+        }
+        sleep(POLL).await;
+    }
 }
 
 /// Returns the arguments that create an anonymous actor of this type.
@@ -162,7 +234,8 @@ pub(super) fn nameless(type_name: &str) -> CreateArgs {
 /// Creates the driver, and returns its address once a trial run succeeds. This can take a while, because hosts learn each other's types by
 /// gossip.
 async fn driver(client: &AgentClient, layout: Layout) -> Result<String, CommandFailure> {
-    let args = nameless("bench.driver");
+    let (type_name, trial) = layout.driver_and_trial();
+    let args = nameless(type_name);
     let deadline = Instant::now() + KNOWN_WAIT;
     let mut driver = None;
     loop {
@@ -174,7 +247,7 @@ async fn driver(client: &AgentClient, layout: Layout) -> Result<String, CommandF
                 }
                 Err(failure) => failure,
             },
-            Some(driver) => match run(client, driver, layout, MeasuredKind::Ask, Duration::from_millis(10)).await {
+            Some(driver) => match run(client, driver, layout, trial, Duration::from_millis(10)).await {
                 Ok(_) => return Ok(driver.clone()),
                 Err(failure) => failure,
             },
@@ -185,7 +258,7 @@ async fn driver(client: &AgentClient, layout: Layout) -> Result<String, CommandF
                 format!("bench: the hosts did not discover each other in time: {}", failure.text),
             ));
         }
-        sleep(Duration::from_millis(50)).await;
+        sleep(POLL).await;
     }
 }
 
@@ -203,6 +276,8 @@ async fn run(
         MeasuredKind::AskBeside { holders, computes } => {
             (fields["holders"], fields["computes"]) = (holders.into(), computes.into());
         }
+        // The cluster chooses the hosts of durable actors.
+        MeasuredKind::Change | MeasuredKind::Wake | MeasuredKind::StartNew => fields = json!({ "ms": ms }),
         _ => {}
     }
     let answer = client.ask(driver, kind.message(), &fields.to_string(), length + PATIENCE).await?;

@@ -25,7 +25,7 @@ enum FigureTarget {
 }
 
 /// For release builds on two cores.
-const TARGETS: [(&str, &str, FigureTarget); 24] = [
+const TARGETS: [(&str, &str, FigureTarget); 25] = [
     ("local.tell", "rate", FigureTarget::AtLeast(20e6)),
     ("local.fanin", "rate", FigureTarget::AtLeast(18e6)),
     ("local.ask", "p50", FigureTarget::AtMost(0.25)),
@@ -44,6 +44,7 @@ const TARGETS: [(&str, &str, FigureTarget); 24] = [
     ("hosts.ask", "p50", FigureTarget::AtMost(120.0)),
     ("hosts.ask1000", "rate", FigureTarget::AtLeast(0.45e6)),
     ("embedded.ask", "p50", FigureTarget::AtMost(60.0)),
+    ("durable.wake", "p50", FigureTarget::AtMost(500.0)),
     // A figure without its own target uses the target of a path that does more work.
     ("local.ring", "rate", FigureTarget::AtLeast(1e9 / 115.0)),
     ("local.crowd", "rate", FigureTarget::AtLeast(1e9 / 115.0)),

@@ -5,10 +5,14 @@
 //! - `host.*`: one agent with two worker processes. The driver runs in one and the echo actor in the other.
 //! - `hosts.*`: two agents on separate loopback addresses, with TLS and one worker each.
 //! - `embedded.*`: the same, but the actors run inside the agents' processes.
+//! - `durable.*`: three voters, each with a replica of the built-in store. The driver runs on one, and the durable actors on the other two.
 //!
 //! `tell1k`, `tell64k` and `tell1m` send strings of those sizes. `crowd` tells ten thousand actors in turn, `new` asks global names that do
 //! not exist yet, and `http` asks through the agent's gateway. `sleeping` asks while 16 handlers block their threads by sleeping,
 //! `computing` asks while one handler is CPU-bound, and `unheld` is the baseline without such handlers.
+//!
+//! `durable.change` changes the state of a running actor, `durable.wake` reads from actors that were deactivated for being idle, and
+//! `durable.new` starts new actors with 500 asks in flight. Their runs last a third of `--seconds`.
 //!
 //! Every result is the median of several runs after one warm-up run. No process that the command starts outlives it.
 
@@ -63,7 +67,7 @@ const fn between(name: &'static str, layout: Layout, kind: MeasuredKind) -> Path
 }
 
 /// All paths, in the order in which they are measured and shown.
-const PATHS: [Path; 31] = [
+const PATHS: [Path; 34] = [
     inside("local.tell", bench::tell, 1),
     inside("local.fanin", bench::fan_in, 1),
     inside("local.crowd", bench::crowd, 1),
@@ -95,6 +99,10 @@ const PATHS: [Path; 31] = [
     between("embedded.tell", Layout::Embedded, MeasuredKind::Tell),
     between("embedded.ask", Layout::Embedded, MeasuredKind::Ask),
     between("embedded.ask1000", Layout::Embedded, MeasuredKind::AskMany),
+    between("durable.change", Layout::Durable, MeasuredKind::Change),
+    between("durable.wake", Layout::Durable, MeasuredKind::Wake),
+    // This path is the last one, because its actors keep running.
+    between("durable.new", Layout::Durable, MeasuredKind::StartNew),
 ];
 
 /// Measures the wanted paths, or all, and prints the figures.
@@ -141,7 +149,7 @@ async fn measure(paths: &[Path], seconds: u64, measured: &mut Vec<Figure>) -> Co
             measured.extend(inside::measure(name, processes, seconds).await?);
         }
     }
-    for layout in [Layout::Host, Layout::Hosts, Layout::Embedded] {
+    for layout in [Layout::Host, Layout::Hosts, Layout::Embedded, Layout::Durable] {
         let of_layout = |path: &Path| match *path {
             Path::Between { name, layout: own, kind } if own == layout => Some((name, kind)),
             _ => None,
@@ -166,6 +174,7 @@ mod tests {
         };
         assert_eq!(names(&["hosts.ask"]).expect("known"), ["hosts.ask"]);
         assert!(names(&["host"]).expect("known").iter().all(|name| name.starts_with("host.")));
+        assert_eq!(names(&["durable"]).expect("known"), ["durable.change", "durable.wake", "durable.new"]);
         assert_eq!(names(&[]).expect("all").len(), PATHS.len());
         assert!(names(&["nothing"]).expect_err("unknown").text.contains("local.tell"));
     }
