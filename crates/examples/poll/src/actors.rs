@@ -55,8 +55,8 @@ impl Question {
     fn analytics(&self, _: Analytics) -> Option<Tally> {
         Some(self.tally.clone())
     }
-    fn save(&mut self, _: SaveDue, ctx: &mut Context<Self>) {
-        self.entry.save(&self.tally, ctx);
+    fn save(&self, _: SaveDue, ctx: &mut Context<Self>) {
+        self.entry.save(&self.tally, ctx); // with `&mut self`, Odeon would serialize the unchanged tally
     }
     async fn stopping(&mut self, ctx: &mut Context<Self>) {
         self.entry.close(&self.tally, ctx).await;

@@ -11,7 +11,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -93,6 +93,11 @@ impl Client {
     /// # Errors
     /// Fails if the response was not accepted, or if the outcome is unknown.
     pub async fn respond(&mut self, response: &Response) -> Result<(), Failure> {
+        self.post(response).await
+    }
+
+    /// Like [`Self::respond`], for any value with the fields of a [`Response`].
+    pub(crate) async fn post(&mut self, response: &(impl Serialize + Sync)) -> Result<(), Failure> {
         let body = serde_json::to_vec(response).map_err(|e| Failure::NotAccepted(e.to_string()))?;
         let mut request = Request::post(Uri::from_static("/response")).body(Full::new(Bytes::from(body)));
         if let Ok(request) = &mut request {
@@ -110,6 +115,19 @@ impl Client {
     /// # Errors
     /// Fails if the service rejects the request, or returns no analytics within the retry period.
     pub async fn analytics(&mut self, question: &str) -> Result<Option<Analytics>, Failure> {
+        self.get(question).await
+    }
+
+    /// Returns the number of responses to a question, or 0 if it is unknown. It requests the full analytics, but builds no maps.
+    pub(crate) async fn total(&mut self, question: &str) -> Result<u64, Failure> {
+        #[derive(Deserialize)]
+        struct Total {
+            total: u64,
+        }
+        Ok(self.get::<Total>(question).await?.map_or(0, |poll| poll.total))
+    }
+
+    async fn get<T: DeserializeOwned>(&mut self, question: &str) -> Result<Option<T>, Failure> {
         let request = Request::get(format!("/analytics/{}", percent_encoded(question))).body(Full::default());
         match self.send(request.map_err(|e| Failure::NotAccepted(e.to_string()))?, true).await? {
             (StatusCode::OK, body) => serde_json::from_slice(&body)

@@ -114,7 +114,7 @@ mod tests {
             assert_eq!(expected.values().map(|poll| poll.total).sum::<u64>(), 5_664);
             for (question, tally) in tallies {
                 let Tally { total, answers, by } = tally;
-                let counted = Analytics { question: question.clone(), total, answers, by };
+                let counted = Analytics { question: question.clone(), total, answers, by: by.to_nested() };
                 assert!(difference(&expected[&question], Ok(Some(counted.clone())), "").is_none(), "{question}");
                 let once_more = Analytics { total: total + 1, ..counted };
                 assert!(difference(&expected[&question], Ok(Some(once_more)), "").is_some());

@@ -4,7 +4,7 @@
 //! `{"error": {kind, message, may_have_run, field?}}`. A request that failed with `may_have_run: false` is safe to retry.
 
 use crate::actors::{Analytics, Response, Translator};
-use crate::client;
+use crate::tally::Tally;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -44,11 +44,19 @@ async fn respond(State(entry): State<ActorRef<Translator>>, body: Bytes) -> Resu
 async fn analytics(
     State(entry): State<ActorRef<Translator>>,
     Path(question): Path<String>,
-) -> Result<Json<client::Analytics>, Problem> {
+) -> Result<Json<Results>, Problem> {
     let question = question.trim().to_owned();
     let tally = entry.ask(Analytics { question: question.clone() }).timeout(WAIT).await?;
     let tally = tally.ok_or_else(|| Problem::unknown(&question))?;
-    Ok(Json(client::Analytics { question, total: tally.total, answers: tally.answers, by: tally.by }))
+    Ok(Json(Results { question, tally }))
+}
+
+/// The response to `GET /analytics/{question}`. A client parses it as [`crate::client::Analytics`].
+#[derive(Debug, Serialize)]
+struct Results {
+    question: String,
+    #[serde(flatten)]
+    tally: Tally,
 }
 
 /// The error response to a failed request.
@@ -109,12 +117,13 @@ impl IntoResponse for Problem {
 fn checked(body: &[u8]) -> Result<Response, Problem> {
     let read: Response = serde_json::from_slice(body).map_err(|error| wrong_shape(body, &error))?;
     // Typed input often has stray whitespace, which must not create a separate question or answer.
-    let trimmed = |text: String| if text.trim().len() == text.len() { text } else { text.trim().to_owned() };
-    let response = Response {
-        question: trimmed(read.question),
-        answer: trimmed(read.answer),
-        respondent: read.respondent.into_iter().map(|(key, value)| (trimmed(key), trimmed(value))).collect(),
-    };
+    let is_padded = |text: &str| text.trim().len() < text.len();
+    let trimmed = |text: String| if is_padded(&text) { text.trim().to_owned() } else { text };
+    let mut response = Response { question: trimmed(read.question), answer: trimmed(read.answer), ..read };
+    if response.respondent.iter().any(|(key, value)| is_padded(key) || is_padded(value)) {
+        response.respondent =
+            response.respondent.into_iter().map(|(key, value)| (trimmed(key), trimmed(value))).collect();
+    }
     check_text("question", &response.question, QUESTION_BYTES)?;
     check_text("answer", &response.answer, TEXT_BYTES)?;
     if response.respondent.len() > DEMOGRAPHICS {

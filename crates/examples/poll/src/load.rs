@@ -8,6 +8,7 @@ use crate::client::{Client, Failure};
 use crate::replay::{self, Report};
 use crate::survey;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -108,7 +109,7 @@ pub async fn load(
 ) -> Result<Measured, Failure> {
     let polls = Arc::new(Polls::new(options.polls)?);
     let before = polls.total(urls).await?;
-    let opening = (0..polls.count()).map(|n| polls.response(n)).collect::<Vec<_>>();
+    let opening = (0..polls.count()).map(|n| polls.response(n).to_response()).collect::<Vec<_>>();
     let opened = replay::replay(urls, opening, replay::Options::default(), |_| ()).await;
     if let Some(failure) = opened.first_failure {
         return Err(Failure::NotAccepted(failure));
@@ -158,18 +159,32 @@ impl Polls {
     }
 
     /// Returns the n-th response. Responses are assigned to the polls round-robin.
-    fn response(&self, n: usize) -> Response {
-        let title = &self.titles[n % self.titles.len()];
-        Response { question: title.clone(), ..self.answers[n / self.titles.len() % self.answers.len()].clone() }
+    fn response(&self, n: usize) -> BorrowedResponse<'_> {
+        let Response { answer, respondent, .. } = &self.answers[n / self.titles.len() % self.answers.len()];
+        BorrowedResponse { question: &self.titles[n % self.titles.len()], answer, respondent }
     }
 
     async fn total(&self, urls: &[String]) -> Result<u64, Failure> {
         let mut client = Client::new(urls, 0);
         let mut total = 0;
         for title in &self.titles {
-            total += client.analytics(title).await?.map_or(0, |poll| poll.total);
+            total += client.total(title).await?;
         }
         Ok(total)
+    }
+}
+
+/// A [`Response`] that can be posted without cloning its strings.
+#[derive(Serialize)]
+struct BorrowedResponse<'a> {
+    question: &'a str,
+    answer: &'a str,
+    respondent: &'a BTreeMap<String, String>,
+}
+
+impl BorrowedResponse<'_> {
+    fn to_response(&self) -> Response {
+        Response { question: self.question.into(), answer: self.answer.into(), respondent: self.respondent.clone() }
     }
 }
 
@@ -260,7 +275,9 @@ impl Schedule {
         self.due.add_permits(usize::try_from(due - *released).unwrap_or(0));
         *released = due;
         let next = self.at(due).saturating_duration_since(Instant::now());
-        (due < self.count).then(|| next.max(PACE))
+        // A request takes more than a microsecond to send, so the backlog lasts at least this long. Waking earlier would waste CPU time.
+        let backlog = Duration::from_micros(self.due.available_permits() as u64);
+        (due < self.count).then(|| next.max(PACE).max(backlog))
     }
 
     /// Returns when the n-th request is due.
@@ -283,7 +300,7 @@ async fn post(mut client: Client, polls: Arc<Polls>, due: Arc<Schedule>, progres
     let mut part = Part::default();
     while let Some((n, at)) = due.next().await {
         part.posts.sent += 1;
-        match client.respond(&polls.response(n)).await {
+        match client.post(&polls.response(n)).await {
             Ok(()) => {
                 part.posts.accepted += 1;
                 part.post_latencies.since(at);
@@ -301,7 +318,7 @@ async fn get(mut client: Client, polls: Arc<Polls>, due: Arc<Schedule>) -> Part 
     let mut part = Part::default();
     while let Some((n, at)) = due.next().await {
         // A prime stride visits all polls, in a different order than the posts do.
-        match client.analytics(&polls.titles[n * 7919 % polls.count()]).await {
+        match client.total(&polls.titles[n * 7919 % polls.count()]).await {
             Ok(_) => part.get_latencies.since(at),
             Err(failure) => part.posts.failed(&failure),
         }
@@ -312,8 +329,8 @@ async fn get(mut client: Client, polls: Arc<Polls>, due: Arc<Schedule>) -> Part 
 /// Measures freshness: posts to a dedicated question, and polls until the response appears in its analytics.
 async fn watch(mut poster: Client, mut looker: Client, question: String, due: Arc<Schedule>) -> Part {
     let mut part = Part::default();
-    let mut total = match looker.analytics(&question).await {
-        Ok(poll) => poll.map_or(0, |poll| poll.total),
+    let mut total = match looker.total(&question).await {
+        Ok(total) => total,
         Err(failure) => {
             part.posts.failed(&failure);
             return part;
@@ -345,7 +362,7 @@ async fn watch(mut poster: Client, mut looker: Client, question: String, due: Ar
 async fn looks(looker: &mut Client, question: &str, wanted: u64) -> Result<u64, Failure> {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
-        let total = looker.analytics(question).await?.map_or(0, |poll| poll.total);
+        let total = looker.total(question).await?;
         if total >= wanted {
             return Ok(total);
         }
@@ -403,5 +420,12 @@ mod tests {
         let polls = Polls::new(3).unwrap();
         let titles: Vec<_> = (0..4).map(|n| polls.response(n).question).collect();
         assert_eq!(titles, ["load 0", "load 1", "load 2", "load 0"]);
+    }
+
+    #[test]
+    fn a_borrowed_response_has_the_json_of_a_response() {
+        let polls = Polls::new(3).unwrap();
+        let borrowed = polls.response(7);
+        assert_eq!(serde_json::to_string(&borrowed).unwrap(), serde_json::to_string(&borrowed.to_response()).unwrap());
     }
 }

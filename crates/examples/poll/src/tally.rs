@@ -3,6 +3,12 @@
 //! The strings are untrusted input, so the number of distinct values is limited. Values beyond the limit are counted as [`OTHER`]. Every
 //! response is counted in `total`, exactly once in `answers`, and once for each of its demographics.
 
+mod breakdown;
+#[cfg(test)]
+mod compatibility;
+
+pub use breakdown::{Breakdown, Nested};
+
 use crate::actors::Response;
 use std::collections::BTreeMap;
 
@@ -16,6 +22,8 @@ pub const DEMOGRAPHICS: usize = 32;
 pub const TEXTS_BYTES: usize = 512 << 10;
 /// The label under which everything beyond these limits is counted.
 pub const OTHER: &str = "other";
+/// The estimated size of a serialized entry, without its string.
+const ENTRY_BYTES: usize = 4;
 
 /// How often each answer was given.
 pub type Answers = BTreeMap<String, u64>;
@@ -29,58 +37,43 @@ pub struct Tally {
     /// Responses by answer.
     pub answers: Answers,
     /// Responses by demographic, its value, and answer.
-    pub by: BTreeMap<String, BTreeMap<String, Answers>>,
+    pub by: Breakdown,
 }
 
 impl Tally {
     /// Counts one response.
     pub fn add(&mut self, response: Response) {
         self.total += 1;
-        // Summing the string sizes is the slowest step, and is only needed if the response has a new string.
-        let is_full = !self.knows(&response) && self.texts_bytes() >= TEXTS_BYTES;
+        let is_full = self.texts_bytes() >= TEXTS_BYTES;
         let limit = |limit: usize| if is_full { 0 } else { limit };
-        let answer = count(&mut self.answers, &response.answer, limit(ANSWERS), |given| *given += 1);
+        let answer = count(&mut self.answers, &response.answer, limit(ANSWERS));
+        // The number of answers is already limited above.
+        let limits = [DEMOGRAPHICS, VALUES, usize::MAX].map(limit);
         for (demographic, value) in &response.respondent {
-            count(&mut self.by, demographic, limit(DEMOGRAPHICS), |values| {
-                count(values, value, limit(VALUES), |answers| {
-                    // The number of answers is already limited above.
-                    count(answers, answer, limit(usize::MAX), |given| *given += 1);
-                });
-            });
+            self.by.add([demographic, value, answer], limits);
         }
-    }
-
-    /// Returns true if the tally already has an entry for every string in the response.
-    fn knows(&self, response: &Response) -> bool {
-        let has_answer = |answers: &Answers| answers.contains_key(&response.answer);
-        let answers_of = |(demographic, value)| self.by.get::<String>(demographic)?.get::<String>(value);
-        has_answer(&self.answers) && response.respondent.iter().all(|given| answers_of(given).is_some_and(has_answer))
     }
 
     /// Estimates the size of the strings and their counts.
     fn texts_bytes(&self) -> usize {
-        const COUNT: usize = 4;
-        let of = |answers: &Answers| answers.keys().map(|answer| answer.len() + COUNT).sum::<usize>();
-        let values = self.by.values().flatten().map(|(value, answers)| value.len() + COUNT + of(answers));
-        of(&self.answers) + values.sum::<usize>()
+        self.answers.keys().map(|answer| answer.len() + ENTRY_BYTES).sum::<usize>() + self.by.bytes()
     }
 }
 
-/// Counts under `label`, or under [`OTHER`] if the map is full, and returns the label used. [`OTHER`] does not count towards the limit.
-fn count<'a, T: Default>(
-    map: &mut BTreeMap<String, T>,
-    label: &'a str,
-    limit: usize,
-    add: impl FnOnce(&mut T),
-) -> &'a str {
-    if let Some(counted) = map.get_mut(label) {
-        add(counted);
-        return label;
+/// Counts under `answer`, or under [`OTHER`] if the map is full, and returns the label used.
+fn count<'a>(answers: &mut Answers, answer: &'a str, limit: usize) -> &'a str {
+    if let Some(count) = answers.get_mut(answer) {
+        *count += 1;
+        return answer;
     }
-    let has_room = map.len() < limit || map.len() == limit && map.contains_key(OTHER);
-    let label = if has_room { label } else { OTHER };
-    add(map.entry(label.to_owned()).or_default());
+    let label = if has_room(answers.len(), answers.contains_key(OTHER), limit) { answer } else { OTHER };
+    *answers.entry(label.to_owned()).or_default() += 1;
     label
+}
+
+/// Returns true if a new label can be added to `labels` existing ones. [`OTHER`] does not count towards the limit.
+fn has_room(labels: usize, has_other: bool, limit: usize) -> bool {
+    labels - usize::from(has_other) < limit
 }
 
 #[cfg(test)]
@@ -106,9 +99,9 @@ mod tests {
         tally.add(response("rice", &[("age", "30-39")]));
         assert_eq!(tally.total, 3);
         assert_eq!(tally.answers, Answers::from([("soup".into(), 2), ("rice".into(), 1)]));
-        assert_eq!(tally.by["age"]["30-39"], Answers::from([("soup".into(), 1), ("rice".into(), 1)]));
-        assert_eq!(tally.by["age"]["40-49"], Answers::from([("soup".into(), 1)]));
-        assert_eq!(tally.by["town"]["Ulm"], Answers::from([("soup".into(), 1)]));
+        assert_eq!(tally.by.to_nested()["age"]["30-39"], Answers::from([("soup".into(), 1), ("rice".into(), 1)]));
+        assert_eq!(tally.by.to_nested()["age"]["40-49"], Answers::from([("soup".into(), 1)]));
+        assert_eq!(tally.by.to_nested()["town"]["Ulm"], Answers::from([("soup".into(), 1)]));
     }
 
     #[test]
@@ -119,7 +112,7 @@ mod tests {
         assert_eq!(tally.answers.len(), ANSWERS + 1);
         assert_eq!(tally.answers[OTHER], 50);
         assert_eq!(tally.answers["a0"], 2, "what is kept apart stays so");
-        assert_eq!(tally.by["age"]["30-39"][OTHER], 50, "the breakdown names answers as the total does");
+        assert_eq!(tally.by.to_nested()["age"]["30-39"][OTHER], 50, "the breakdown names answers as the total does");
         assert_eq!(tally.answers.values().sum::<u64>(), tally.total);
     }
 
@@ -127,17 +120,17 @@ mod tests {
     fn values_beyond_the_limit_are_other() {
         let mut tally = Tally::default();
         (0..VALUES + 7).for_each(|n| tally.add(response("soup", &[("town", &format!("t{n}")), ("age", "30-39")])));
-        assert_eq!(tally.by["town"].len(), VALUES + 1);
-        assert_eq!(tally.by["town"][OTHER], Answers::from([("soup".into(), 7)]));
-        assert_eq!(tally.by["age"].len(), 1, "the limit is each demographic's own");
+        assert_eq!(tally.by.to_nested()["town"].len(), VALUES + 1);
+        assert_eq!(tally.by.to_nested()["town"][OTHER], Answers::from([("soup".into(), 7)]));
+        assert_eq!(tally.by.to_nested()["age"].len(), 1, "the limit is each demographic's own");
     }
 
     #[test]
     fn demographics_beyond_the_limit_are_other() {
         let mut tally = Tally::default();
         (0..DEMOGRAPHICS + 3).for_each(|n| tally.add(response("soup", &[(&format!("d{n}"), "x")])));
-        assert_eq!(tally.by.len(), DEMOGRAPHICS + 1);
-        assert_eq!(tally.by[OTHER]["x"]["soup"], 3);
+        assert_eq!(tally.by.to_nested().len(), DEMOGRAPHICS + 1);
+        assert_eq!(tally.by.to_nested()[OTHER]["x"]["soup"], 3);
     }
 
     #[test]
@@ -152,7 +145,7 @@ mod tests {
         let bytes = serde_json::to_vec(&tally).unwrap().len();
         assert!((TEXTS_BYTES..2 * TEXTS_BYTES).contains(&bytes), "{bytes}");
         assert_eq!(tally.answers.values().sum::<u64>(), tally.total);
-        let of_one = tally.by[&text(3)].values().flat_map(BTreeMap::values).sum::<u64>();
+        let of_one = tally.by.to_nested()[&text(3)].values().flat_map(BTreeMap::values).sum::<u64>();
         assert_eq!(of_one, tally.total, "each response is in the breakdown");
     }
 

@@ -9,7 +9,7 @@ use crate::tally::Tally;
 use odeon::prelude::*;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The delay between a change and its save.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
@@ -27,7 +27,8 @@ pub struct Entry {
     question: String,
     /// The total of the last tally that was committed.
     saved: Arc<AtomicU64>,
-    save_is_due: bool,
+    /// Atomic so that the question can handle [`SaveDue`] with `&self`, which tells Odeon that the durable state is unchanged.
+    save_is_due: AtomicBool,
     /// False if the archive is disabled. The entry then neither loads nor saves.
     has_archive: bool,
 }
@@ -35,7 +36,12 @@ pub struct Entry {
 impl Entry {
     /// Creates the entry for a question.
     pub fn new(question: String) -> Self {
-        Self { question, saved: Arc::default(), save_is_due: false, has_archive: settings::has_archive() }
+        Self {
+            question,
+            saved: Arc::default(),
+            save_is_due: AtomicBool::new(false),
+            has_archive: settings::has_archive(),
+        }
     }
 
     /// Loads the archived tally if the question has no responses yet. Such a tally comes from a previous cluster, or from a release that
@@ -62,16 +68,15 @@ impl Entry {
     }
 
     /// Schedules a [`SaveDue`], unless one is already scheduled.
-    pub fn save_soon(&mut self, ctx: &mut Context<Question>) {
-        if self.has_archive && !self.save_is_due {
-            self.save_is_due = true;
+    pub fn save_soon(&self, ctx: &mut Context<Question>) {
+        if self.has_archive && !self.save_is_due.swap(true, Ordering::Relaxed) {
             ctx.after(SAVE_AFTER, SaveDue);
         }
     }
 
     /// Saves the tally if it has changed since the last save, and schedules a check that the save succeeded.
-    pub fn save(&mut self, tally: &Tally, ctx: &mut Context<Question>) {
-        self.save_is_due = false;
+    pub fn save(&self, tally: &Tally, ctx: &mut Context<Question>) {
+        self.save_is_due.store(false, Ordering::Relaxed);
         if self.lasts(tally) {
             return;
         }
