@@ -19,6 +19,9 @@ const HEADER_BYTES: usize = 16 + 8 + 4;
 /// A file grows by its own size, within these limits.
 const GROWTH_BYTES_MIN: u64 = 128 << 10;
 const GROWTH_BYTES_MAX: u64 = 4 << 20;
+/// The size of one write of zeros. Linux may cache a write as a single unit of up to 2 MiB, and every later commit to that unit then
+/// takes time in proportion to its size.
+const ZEROS_BYTES: usize = 32 << 10;
 /// Kept free for deletions, so that an operator can make room on a full disk.
 const RESERVE_BYTES: u64 = 64 << 10;
 
@@ -104,7 +107,10 @@ impl LogFile {
 
     fn grow(&mut self, bytes: u64) -> io::Result<()> {
         self.file.set_len(self.allocated + bytes)?;
-        self.file.write(self.allocated, &vec![0; bytes as usize])?;
+        let zeros = vec![0; ZEROS_BYTES];
+        for offset in (self.allocated..self.allocated + bytes).step_by(ZEROS_BYTES) {
+            self.file.write(offset, &zeros[..ZEROS_BYTES.min((self.allocated + bytes - offset) as usize)])?;
+        }
         self.allocated += bytes;
         Ok(())
     }
