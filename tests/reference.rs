@@ -114,7 +114,7 @@ fn assert_documented(subject: &str, in_source: &Names, on_page: &Names, minimum:
 #[test]
 fn every_agent_setting_is_documented() {
     let page = read("docs/configuration.md");
-    let arguments = source("crates/cli/src/args.rs");
+    let arguments = source("crates/cli/src/args/agent.rs");
     // Each piece ends with a field's attributes, and the next piece begins with that field's name.
     let pieces: Vec<_> = body(&arguments, "struct AgentArgs").split("pub(crate) ").collect();
     let visible = pieces.windows(2).filter(|pair| !pair[0].contains("hide = true"));

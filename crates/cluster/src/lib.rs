@@ -13,6 +13,7 @@
 //! | [`host`], [`placement`] | the view of other hosts, and the choice of a host for an actor |
 //! | [`troupe`] | routing messages to the members of a troupe (pool), and resizing it |
 //! | [`states`] | replicating the states of durable actors |
+//! | [`tiers`] | deactivating and archiving durable actors |
 //! | [`voters`] | choosing the voters and standbys of the directory |
 //! | [`lease`] | how long a host may run named actors |
 //! | [`gossip`] | failure detection |
@@ -48,6 +49,8 @@ pub mod rollout;
 pub mod states;
 #[cfg(all(test, feature = "agent"))]
 mod testing;
+#[cfg(feature = "agent")]
+pub mod tiers;
 pub mod troupe;
 #[cfg(feature = "agent")]
 pub mod voters;

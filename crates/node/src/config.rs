@@ -1,5 +1,6 @@
 //! The agent's configuration. It is plain data that is validated once, at startup.
 
+use odeon_cluster::tiers::TierLimits;
 use odeon_protocol::{
     control::Value,
     level::FEATURE_LEVEL,
@@ -71,6 +72,8 @@ pub struct AgentConfig {
     /// How long a surplus member of a troupe (pool) may be idle before it is retired. A shorter time frees memory sooner, and a longer time
     /// avoids restarting members under bursty load.
     pub troupe_idle: Duration,
+    /// When deactivated and dormant actors are archived.
+    pub tiers: TierLimits,
     /// The IP address for workers' listeners that declare none. The default is `127.0.0.1`. Hosts that share a development machine each use
     /// their own loopback address.
     pub worker_host: Option<Ipv4Addr>,
@@ -180,6 +183,7 @@ impl AgentConfig {
             state: None,
             witness: false,
             troupe_idle: Duration::from_secs(30),
+            tiers: TierLimits::default(),
             worker_host: None,
             feature_level: FEATURE_LEVEL,
         }

@@ -249,6 +249,12 @@ metrics! {
     counter names_granted,
     /// Planned moves of global names away from this host that have finished.
     counter names_moved,
+    /// Durable actors of this host that are deactivated and keep their grant.
+    gauge actors_deactivated,
+    /// Deactivated actors that were reactivated without a new grant.
+    counter actors_reactivated,
+    /// Durable actors whose records this host has asked the name directory to remove, so that only their states remain.
+    counter actors_archived,
     /// Successful saves of this host's durable actors.
     counter states_saved,
     /// Saves that failed. A later save includes their changes.

@@ -35,7 +35,7 @@ use odeon_protocol::{
     control::{Placed, Refusal, Spec, Value},
     frame::Codec,
     operator::OperatorCommand,
-    state::{StateBytes, StateSave},
+    state::{SaveId, StateBytes, StateSave},
 };
 use std::{path::Path, sync::Arc, task::Waker};
 
@@ -199,6 +199,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Persists a state and completes the receipt.
     fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+
+    /// Reports that an actor was deactivated. Only a backend that has given the actor spare epochs is called.
+    fn deactivated(&self, _serial: Serial) {}
+
+    /// Requests the state of a deactivated actor. The answer goes to [`reloaded`](crate::core::run::reloaded).
+    fn reactivate(&self, _serial: Serial, _id: SaveId) {}
 
     /// Persists states in `folder` from now on. The default implementation fails, because an agent decides where states are stored.
     fn keep_states_in(&self, folder: &Path) -> Result {

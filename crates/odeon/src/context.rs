@@ -106,7 +106,7 @@ impl<A: Actor> Context<A> {
     /// Every later instance of the name has a higher epoch, so you can use it as a fencing token for writes to external systems.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        self.cell.head().identity.as_ref().map_or(0, |identity| identity.epoch)
+        self.cell.head().instance_epoch()
     }
 
     /// Returns the address of the actor that sent the current message, or `None` if the sender is not an actor.

@@ -61,7 +61,7 @@ impl SimulatedWorker {
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
         process.link.exchange_shapes(true);
-        process.link.declare_types(worker.types());
+        process.link.declare_types(worker.types(), true);
         process.link.say(&ToAgent::Listening);
         Ok(process)
     }

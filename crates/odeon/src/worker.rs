@@ -285,7 +285,7 @@ impl Worker {
             system.add_listener(&name, TcpListener::from(descriptor));
         }
         let link = greeted.link.clone();
-        link.declare_types(self.types());
+        link.declare_types(self.types(), greeted.admitted.deactivates);
         if greeted.admitted.is_staged {
             system.inner.service.send_replace(ServicePhase::Staged);
         }

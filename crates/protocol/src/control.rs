@@ -24,7 +24,7 @@ use crate::{
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
     reason::{ExitCause, Reason},
     shape::NamedShape,
-    state::{StateBytes, StateSave, UnsavedStates},
+    state::{SaveId, StateBytes, StateSave, UnsavedStates},
     time::Time,
 };
 use serde::{Deserialize, Serialize};
@@ -194,6 +194,22 @@ pub enum ToAgent {
         /// The first that the worker cannot read: type, field, and why.
         unfit: Option<String>,
     },
+    /// The worker's types that set `idle`. It is sent once, at launch.
+    ///
+    /// This and the following messages need [`DEACTIVATES`](crate::frame::flags::DEACTIVATES).
+    IdleTypes(Vec<String>),
+    /// An idle actor has been saved and unloaded. Its address and its grant stay valid.
+    Deactivated {
+        /// The actor.
+        serial: Serial,
+    },
+    /// A deactivated actor has a message and needs its state. Answered by [`FromAgent::Reloaded`].
+    Reactivate {
+        /// The actor.
+        serial: Serial,
+        /// Its last save.
+        id: SaveId,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -354,6 +370,21 @@ pub enum FromAgent {
     Serve,
     /// Another version now serves instead of this worker. The worker's actors keep running.
     Retire,
+    /// Start an actor that may be deactivated. This and the following messages need
+    /// [`DEACTIVATES`](crate::frame::flags::DEACTIVATES).
+    StartWithEpochs {
+        /// The actor.
+        start: Start,
+        /// How many epochs after `start.epoch` are reserved for its later instances.
+        spare_epochs: u8,
+    },
+    /// The answer to [`ToAgent::Reactivate`].
+    Reloaded {
+        /// The actor.
+        serial: Serial,
+        /// The state, or `None` if exactly that save was not found. The actor then has to stop, and its name gets a new grant.
+        state: Option<StateBytes>,
+    },
 }
 
 /// A lifecycle signal to one actor, the body of a frame of kind `Signal`.
@@ -366,6 +397,8 @@ pub enum Signal {
     Kill,
     /// Make way for the name's next instance: stop after the running handler, and leave what is queued to that one.
     Next,
+    /// Stop if deactivated, and otherwise continue.
+    Release,
 }
 
 /// What a process is.

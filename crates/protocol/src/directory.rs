@@ -13,7 +13,7 @@ use crate::{
     address::Direct,
     deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
-    level::{FIRST_LEVEL, REPLICAS_LEVEL, ROLLOUTS_LEVEL, STATES_LEVEL},
+    level::{FIRST_LEVEL, REPLICAS_LEVEL, ROLLOUTS_LEVEL, STATES_LEVEL, TIERS_LEVEL},
     replica::{ReplicaCommand, ReplicaRecord},
     rollout::{DeploymentHistory, RolloutStep},
     state::{StateCopies, StateDatabase},
@@ -202,6 +202,18 @@ pub enum Command {
         /// The change.
         step: RolloutStep,
     },
+    /// Claims a name like [`Command::Claim`]. The grant reserves [`EPOCHS_PER_GRANT`](crate::limits::EPOCHS_PER_GRANT) epochs, so
+    /// that its holder can reactivate the actor without another command.
+    ClaimEpochs(Claim),
+    /// Removes the record of a durable actor that is not running and whose state is in the store.
+    ///
+    /// If the name alone does not determine how to start the actor, the record stays and becomes dormant.
+    Archive {
+        /// The global name.
+        name: Arc<str>,
+        /// The epoch of its last grant.
+        epoch: u64,
+    },
     /// Keeps a line for people in the directory, in place of the one before.
     #[cfg(feature = "next-level")]
     Note {
@@ -238,6 +250,7 @@ impl Command {
             | Self::HandOver { .. } => STATES_LEVEL,
             Self::Replicas(_) => REPLICAS_LEVEL,
             Self::Rollout { .. } => ROLLOUTS_LEVEL,
+            Self::ClaimEpochs(_) | Self::Archive { .. } => TIERS_LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::level::FEATURE_LEVEL,
         }
@@ -258,6 +271,7 @@ impl Command {
             | Self::StartFailed { name, epoch }
             | Self::Released { name, epoch, .. }
             | Self::HandOver { name, epoch, .. }
+            | Self::Archive { name, epoch }
             | Self::GivenUp { name, epoch } => Some((name, *epoch)),
             _ => None,
         }
@@ -566,6 +580,8 @@ pub enum Change {
     EpochRaised(u64),
     /// The history of this deployment has changed or is gone.
     History(String, Option<Arc<DeploymentHistory>>),
+    /// The first actor was archived. From now on, a name without a record may still have an actor.
+    ArchiveOpened,
     /// The line for people is another one.
     #[cfg(feature = "next-level")]
     Noted(String),

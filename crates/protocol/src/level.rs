@@ -20,13 +20,15 @@ pub const FIRST_LEVEL: u16 = 1;
 ///
 /// With the Cargo feature `next-level` it is a build of the level after this one, for tests of both side by side.
 pub const FEATURE_LEVEL: u16 = LEVEL + if cfg!(feature = "next-level") { 1 } else { 0 };
-const LEVEL: u16 = ROLLOUTS_LEVEL;
+const LEVEL: u16 = TIERS_LEVEL;
 /// Since then the directory says which hosts keep the states of durable actors.
 pub const STATES_LEVEL: u16 = 2;
 /// The level that added [`crate::replica`].
 pub const REPLICAS_LEVEL: u16 = 3;
 /// The level that added [`crate::rollout`].
 pub const ROLLOUTS_LEVEL: u16 = 4;
+/// The level that added deactivated and archived actors, and rebalancing.
+pub const TIERS_LEVEL: u16 = 5;
 
 /// What a joining host says beside its name and address: the `details` of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

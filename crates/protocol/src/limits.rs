@@ -188,8 +188,14 @@ pub const TROUPE_MEMBERS_MAX: usize = 4096;
 pub const HOSTS_MAX: usize = 4096;
 /// The maximum number of valid join tokens per cluster.
 pub const TOKENS_MAX: usize = 4096;
-/// The maximum number of global names per cluster.
+/// The maximum number of global names in the name directory. Archived actors do not count.
 pub const NAMES_MAX: usize = 1 << 20;
+/// The number of epochs that one grant reserves for an actor that can be deactivated. Each instance uses one.
+///
+/// It has to stay small, because a recovery assumes that a cluster uses at most 4,096 epochs per millisecond.
+pub const EPOCHS_PER_GRANT: u8 = 64;
+/// The maximum number of archived actors in a list of the global names.
+pub const ARCHIVED_LISTED_MAX: usize = 100_000;
 /// The number of requests whose results the directory remembers in order to recognize retries.
 pub const REQUESTS_KEPT: usize = 64 << 10;
 /// The number of departed or evicted members that the directory remembers.

@@ -191,6 +191,8 @@ pub enum PeerReply {
     Build(Option<StateBytes>),
     /// A replica's answer.
     Replica(ReplicaReply),
+    /// The name has no record, but the cluster has archived actors, so the state store may know it.
+    NameMayBeArchived,
 }
 
 /// An operator's command for a host, which any other host can forward.
@@ -216,6 +218,10 @@ pub enum HostOrder {
     DeploymentReport,
     /// List how the current version of this deployment has failed there. It needs [`ROLLOUTS_LEVEL`](crate::level::ROLLOUTS_LEVEL).
     Failures(String),
+    /// List the serials of the deactivated actors. This and the following orders need [`TIERS_LEVEL`](crate::level::TIERS_LEVEL).
+    ListDeactivated,
+    /// Release this name if its actor is deactivated, and answer afterwards.
+    ReleaseDeactivated(Arc<str>),
 }
 
 /// A name to be started on the asked host.

@@ -51,6 +51,10 @@ pub enum Fault {
     OldDiskIsTrusted,
     /// The plan of a deployment does not look for renamed fields.
     NoRenameCheck,
+    /// A grant does not reserve the epochs that its reactivations use.
+    EpochsNotReserved,
+    /// A reactivation accepts any save that the local replica has.
+    ReloadsAnySave,
 }
 
 /// Those of the path of a message.
@@ -75,6 +79,9 @@ pub const OF_LEASES: [Fault; 6] = [
 
 /// Those of durable actors.
 pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLastSave];
+
+/// Those of deactivated actors.
+pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySave];
 
 /// Those of saved states.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];

@@ -71,12 +71,13 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 159,
+        Fault::AnswerBeforeSave => 160,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
+        Fault::EpochsNotReserved => 5,
         Fault::FenceBeforeSave => 53,
-        Fault::LeaveWithoutHandover => 12,
-        Fault::NoCatchUp => 29,
+        Fault::LeaveWithoutHandover => 34,
+        Fault::NoCatchUp => 44,
         Fault::NoFence => 6,
         Fault::ResendToNewerBoot => 164,
         _ => 0,

@@ -9,7 +9,7 @@ use crate::{
     output,
 };
 use odeon_node::StoreStatus;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{limits::ARCHIVED_LISTED_MAX, operator::OperatorCommand};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -189,7 +189,18 @@ pub(crate) async fn hosts(client: &AgentClient, all: bool, as_json: bool) -> Com
 
 /// `odeon names`
 pub(crate) async fn names(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    show(client, &NAMES, as_json).await
+    let names = client.admin(NAMES.command.clone()).await?;
+    if as_json {
+        output::json(&names);
+    } else {
+        output::list(&names, NAMES.columns, NAMES.empty);
+    }
+    if names.as_array().into_iter().flatten().filter(|name| name["archived"] == true).count() >= ARCHIVED_LISTED_MAX {
+        output::note(format!(
+            "only the first {ARCHIVED_LISTED_MAX} archived actors are listed. `odeon state list` lists all states"
+        ));
+    }
+    Ok(())
 }
 
 /// `odeon actors`

@@ -1,6 +1,10 @@
 //! Builds an [`AgentConfig`] from flags, environment variables and the configuration file.
 
-use crate::{args::AgentArgs, failure::CommandFailure, from_environment};
+use crate::{
+    args::{AgentArgs, duration},
+    failure::CommandFailure,
+    from_environment,
+};
 use odeon::client::state_directory;
 use odeon_node::{
     capability,
@@ -40,6 +44,10 @@ struct File {
     #[serde(alias = "worker-listen")]
     worker_listen: Texts,
     state: Option<String>,
+    #[serde(alias = "archive-after")]
+    archive_after: Option<String>,
+    #[serde(alias = "dormant-max")]
+    dormant_max: Option<usize>,
     witness: Option<bool>,
     #[serde(alias = "leave-on-stop")]
     leave_on_stop: Option<bool>,
@@ -147,6 +155,11 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     }
     let state = args.state.or(file.state).map(|url| url.parse()).transpose();
     config.state = state.map_err(|why| CommandFailure::usage(format!("agent: --state: {why}")))?;
+    if let Some(text) = args.archive_after.or(file.archive_after) {
+        config.tiers.archive_after =
+            duration(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
+    }
+    config.tiers.dormant_max = args.dormant_max.or(file.dormant_max).unwrap_or(config.tiers.dormant_max);
     config.advertise = args.advertise.or(file.advertise);
     config.socket = args.socket.or(file.socket).map(at_home);
     config.bootstrap = args.bootstrap.or(file.bootstrap).unwrap_or(false);
@@ -198,6 +211,8 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
         ("worker", now.workers == new.workers),
         ("worker_listen", now.worker_listen == new.worker_listen),
         ("state", now.state == new.state),
+        ("archive_after", now.tiers.archive_after == new.tiers.archive_after),
+        ("dormant_max", now.tiers.dormant_max == new.tiers.dormant_max),
         ("witness", now.witness == new.witness),
     ];
     same.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect()

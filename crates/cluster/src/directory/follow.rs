@@ -78,6 +78,7 @@ impl Directory {
             Change::History(name, None) => drop(self.state.histories.remove(name)),
             Change::StatesMoved(copies) => self.state.states.clone_from(copies),
             Change::Replicas(record) => self.state.replicas.clone_from(record),
+            Change::ArchiveOpened => self.state.has_archive = true,
             Change::EpochRaised(epoch) => self.state.epoch = self.state.epoch.max(*epoch),
             #[cfg(feature = "next-level")]
             Change::Noted(text) => self.state.note.clone_from(text),

@@ -16,6 +16,7 @@
 //!
 //! A clone shares its names with the original until they change. Cloning therefore takes constant time, even with a million names.
 
+mod archive;
 mod deployments;
 mod follow;
 mod history;
@@ -91,6 +92,9 @@ struct DirectoryState {
     replicas: ReplicaRecord,
     #[serde(deserialize_with = "read_added")]
     histories: BTreeMap<String, Arc<DeploymentHistory>>,
+    /// Whether any actor has ever been archived.
+    #[serde(deserialize_with = "read_added")]
+    has_archive: bool,
     #[cfg(feature = "next-level")]
     #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
     note: String,
@@ -168,6 +172,8 @@ impl Directory {
             Command::CreateToken { token, secret, now } => self.create_token(token, secret, *now),
             Command::RevokeToken { token } => self.revoke_token(*token),
             Command::Claim(claim) => self.claim(claim),
+            Command::ClaimEpochs(claim) => self.claim_epochs(claim),
+            Command::Archive { name, epoch } => Ok(self.archive(name, *epoch)),
             Command::Started { name, epoch } => Ok(self.started(name, *epoch)),
             Command::StartFailed { name, epoch } => Ok(self.start_failed(name, *epoch)),
             Command::Released { name, epoch, dormant } => Ok(self.released(name, *epoch, *dormant)),
@@ -198,7 +204,7 @@ impl Directory {
             Command::CreateToken { token, secret, .. } if changed => {
                 private.tokens.insert(token.id, secret.clone());
             }
-            Command::Claim(claim) => private.requests.remember(claim.request, answer),
+            Command::Claim(claim) | Command::ClaimEpochs(claim) => private.requests.remember(claim.request, answer),
             _ => {}
         }
     }
@@ -209,7 +215,7 @@ impl Directory {
         self.state.version
     }
 
-    /// The last grant's epoch.
+    /// Returns the highest epoch that has been granted or reserved.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.state.epoch

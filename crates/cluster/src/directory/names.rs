@@ -8,7 +8,7 @@
 //!      │  Released        ├── dormant ◀─────┼─┘
 //!      ├──────────────────┼─────────────────┤
 //!      │                  └── unplaced ◀────┘ LeaseLost, HostDead, BootStarted, Leave; GivenUp
-//!      └── Forget: a dormant or unplaced name
+//!      └── Forget: a dormant or unplaced name; Archive: a dormant or deactivated actor
 //! ```
 //!
 //! If a start fails and an actor has run under the name before, the name becomes dormant. The next message then retries the start.
@@ -19,7 +19,9 @@ use super::{
 use odeon_protocol::{
     NodeId,
     address::check_name,
-    limits::{ARGS_BYTES_MAX, HOST_NAME_BYTES_MAX, NAMES_MAX, REQUIREMENT_BYTES_MAX, TYPE_NAME_BYTES_MAX},
+    limits::{
+        ARGS_BYTES_MAX, EPOCHS_PER_GRANT, HOST_NAME_BYTES_MAX, NAMES_MAX, REQUIREMENT_BYTES_MAX, TYPE_NAME_BYTES_MAX,
+    },
     planted::{self, Fault},
 };
 use std::sync::Arc;
@@ -81,6 +83,17 @@ impl Directory {
             }
             NameState::Dormant | NameState::Unplaced | NameState::GivenUp => changed(Some(record)),
         })
+    }
+
+    /// Decides a claim whose grant also reserves the following epochs.
+    pub(super) fn claim_epochs(&self, claim: &Claim) -> Result<Decision, Denied> {
+        let mut decision = self.claim(claim)?;
+        if let (Answer::Granted { epoch }, false) = (&decision.answer, decision.changes.is_empty())
+            && !planted::is(Fault::EpochsNotReserved)
+        {
+            decision.changes.push(Change::EpochRaised(epoch + u64::from(EPOCHS_PER_GRANT) - 1));
+        }
+        Ok(decision)
     }
 
     /// Whether the claimant's agent may hold names at all.

@@ -98,13 +98,20 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         let (record, epoch) = (self.host.record(name), self.host.epoch());
         // The copy may be behind, and a signal must not be dropped if the actor has started in the meantime.
         let would_drop = self.is_signal_for_dormant(name, record.as_ref());
+        let (is_current, has_archive) = (self.names.heard.is_in(epoch), self.host.has_archive());
         let Some(work) = self.work(name) else { return };
         work.step = NameStep::Reading;
+        let has_other_type = |spec: &Spec| name.split_once('/').is_some_and(|(prefix, _)| *prefix != *spec.type_name);
         let is_enough = match &record {
-            Some(record) => !stale || record.holder.is_none(),
-            None => !stale && work.intent >= Intent::Start,
+            Some(record) => is_current && (!stale || record.holder.is_none()),
+            None if work.intent == Intent::Reach => false,
+            // Only the store knows whether an archived actor of another type has this name.
+            None if has_archive && work.spec.as_ref().is_some_and(has_other_type) => false,
+            // The claim finds a holder that the local view lacks.
+            None if work.here && !work.revives => true,
+            None => !stale && (is_current || work.intent == Intent::Start),
         };
-        if is_enough && !would_drop && self.names.heard.is_in(epoch) {
+        if is_enough && !would_drop {
             return self.decide(name, record);
         }
         self.act(NameAction::Read { name: name.clone() });

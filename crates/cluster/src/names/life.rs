@@ -83,12 +83,12 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.step_or_new(name, NameStep::Stopping);
     }
 
-    pub(super) fn stopped(&mut self, name: &Arc<str>, epoch: u64, dormant: bool) {
+    pub(super) fn stopped(&mut self, name: &Arc<str>, epoch: u64, report: Command) {
         self.names.held.remove(name);
         self.names.forget_failures(name);
         self.act(NameAction::Unresolved { name: name.clone(), epoch });
         self.step_or_new(name, NameStep::Releasing);
-        self.tell(Command::Released { name: name.clone(), epoch, dormant }, Then::Released);
+        self.tell(report, Then::Released);
     }
 
     /// Claims the name under a new epoch, because the actor was lost with its worker or must restart after a failure.
@@ -253,9 +253,10 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
 const fn turn_of(command: &Command) -> (u64, bool) {
     match command {
         Command::Started { epoch, .. } => (*epoch, false),
-        Command::StartFailed { epoch, .. } | Command::Released { epoch, .. } | Command::GivenUp { epoch, .. } => {
-            (*epoch, true)
-        }
+        Command::StartFailed { epoch, .. }
+        | Command::Released { epoch, .. }
+        | Command::GivenUp { epoch, .. }
+        | Command::Archive { epoch, .. } => (*epoch, true),
         _ => (0, false),
     }
 }

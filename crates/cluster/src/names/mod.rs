@@ -95,6 +95,8 @@ pub enum NameEvent<R> {
     Stopping { name: Arc<str>, serial: Serial, epoch: u64 },
     /// An actor has stopped. `dormant` is set if the next message should start it again.
     Stopped { name: Arc<str>, epoch: u64, dormant: bool },
+    /// A deactivated actor has stopped so that it can be archived.
+    Archived { name: Arc<str>, epoch: u64 },
     /// An actor is gone and must be restarted from its declaration.
     Again { bid: Bid, after: RestartCause },
     /// An actor was stopped because this host no longer meets its requirements.
@@ -119,7 +121,7 @@ pub enum NameEvent<R> {
 #[derive(Debug)]
 #[expect(missing_docs, reason = "fields are what their types say, or the variant does")]
 pub enum NameAction<R> {
-    /// Ask the leader for a name's record: [`NameEvent::Read`].
+    /// Ask the leader for a name's record: [`NameEvent::Read`]. An archived actor is reported as dormant, with the epoch 0.
     Read { name: Arc<str> },
     /// Choose a host that is not in `not`: [`NameEvent::HostChosen`].
     ChooseHost { search: u64, bid: Bid, spec: Spec, not: BTreeSet<NodeId> },
@@ -173,6 +175,8 @@ pub struct WorkerPlace {
     pub worker: WorkerId,
     /// The actor's serial.
     pub serial: Serial,
+    /// How many epochs the grant reserves for reactivations.
+    pub spare_epochs: u8,
 }
 
 /// The next step after a report to the name directory.
@@ -222,6 +226,8 @@ pub trait NameContext {
     fn holder(&self, name: &str) -> Option<Direct>;
     /// Returns the latest epoch in the local view.
     fn epoch(&self) -> u64;
+    /// Returns whether any actor has ever been archived, according to the local view.
+    fn has_archive(&self) -> bool;
     /// Returns whether the first frame that waits for the name is a stop or kill signal.
     fn signal_waits(&self, name: &str) -> bool;
     /// Returns the placement of a local actor, or `None` once it has stopped.
@@ -391,6 +397,12 @@ impl<R> Names<R> {
         self.work.contains_key(name)
     }
 
+    /// Returns the number of names whose reports to the name directory have not been committed.
+    #[must_use]
+    pub fn pending_reports(&self) -> usize {
+        self.telling.len() + self.unreported.len()
+    }
+
     /// Returns whether no name is held and no operation or report is pending.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
@@ -437,7 +449,12 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             NameEvent::Started { name, serial, epoch } => self.started(&name, serial, epoch),
             NameEvent::StartFailed { name, epoch, why } => self.start_failed(&name, epoch, why),
             NameEvent::Stopping { name, serial, epoch } => self.stopping(&name, serial, epoch),
-            NameEvent::Stopped { name, epoch, dormant } => self.stopped(&name, epoch, dormant),
+            NameEvent::Stopped { name, epoch, dormant } => {
+                self.stopped(&name, epoch, Command::Released { name: name.clone(), epoch, dormant });
+            }
+            NameEvent::Archived { name, epoch } => {
+                self.stopped(&name, epoch, Command::Archive { name: name.clone(), epoch });
+            }
             NameEvent::Again { bid, after } => self.again(bid, after),
             NameEvent::Unfit { bid } => self.unfit(bid),
             NameEvent::Leaves { bid, to } => self.leaves(bid, to),

@@ -94,6 +94,9 @@ impl NameContext for Site {
     fn epoch(&self) -> u64 {
         self.copy.epoch()
     }
+    fn has_archive(&self) -> bool {
+        self.copy.has_archive()
+    }
     fn signal_waits(&self, _: &str) -> bool {
         false
     }
@@ -274,7 +277,7 @@ impl World {
                     epoch_seen: bid.follows,
                 };
                 let answer = Ok(self.directory.apply(&Command::Claim(claim)).answer);
-                Some(NameEvent::Claimed { bid, seat: WorkerPlace { worker: WORKER, serial }, answer })
+                Some(NameEvent::Claimed { bid, seat: WorkerPlace { worker: WORKER, serial, spare_epochs: 0 }, answer })
             }
             NameAction::Start { bid, seat, epoch } => {
                 let (name, starts) = (bid.name.clone(), self.below(5) > 0);
@@ -384,7 +387,7 @@ fn names_free_one_is_claimed_started_and_answered() {
     let chosen = NameEvent::HostChosen { search: *search, bid: bid.clone(), chosen: Ok((site.node, spec.clone())) };
     let claims = handle(site, chosen);
     let [NameAction::Claim(bid)] = &claims[..] else { panic!("{claims:?}") };
-    let seat = WorkerPlace { worker: WORKER, serial: Serial(7) };
+    let seat = WorkerPlace { worker: WORKER, serial: Serial(7), spare_epochs: 0 };
     let answer = Ok(Answer::Granted { epoch: 4 });
     let starts = handle(site, NameEvent::Claimed { bid: bid.clone(), seat, answer });
     let [NameAction::Start { bid, epoch: 4, .. }] = &starts[..] else { panic!("{starts:?}") };

@@ -102,6 +102,8 @@ pub enum StateOutcome {
     Saved,
     /// The last state that was kept, if there is one.
     Loaded(Option<StateBytes>),
+    /// The latest save that a read has found. It may be a tombstone.
+    Read(Option<StateSave>),
 }
 
 /// One agent's client of the state replicas. See the module documentation.
@@ -382,7 +384,7 @@ impl<R> ClientTurn<'_, R> {
                 return;
             }
             if let StateRequest::Read { .. } = &asked.request {
-                asked.outcome = StateOutcome::Loaded(asked.latest.take().and_then(|save| save.state));
+                asked.outcome = StateOutcome::Read(asked.latest.take());
             }
             let (reply, outcome) = (asked.reply.take(), asked.outcome.clone());
             self.reply(reply, Ok(outcome));

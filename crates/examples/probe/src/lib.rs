@@ -37,6 +37,7 @@ mod players;
 mod relay;
 mod saved;
 mod sequence;
+pub mod sleeper;
 mod steward;
 pub mod updater;
 mod watch;

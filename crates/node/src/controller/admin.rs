@@ -3,6 +3,7 @@
 use super::{
     CALL_WAIT, Controller,
     drain::{drain_host, move_name, order_host},
+    name_list::name_list,
     refusal,
 };
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     deployments::{operator::Operator, report},
     doctor,
     recovery::{BackupRequest, take_backup},
-    states::{StateKeeper, StoreStatus},
+    states::{KnownName, StateKeeper, StoreStatus},
     task::boxed,
     workers::UnitOrder,
 };
@@ -65,7 +66,7 @@ impl Controller {
         match command {
             OperatorCommand::Status => self.status(reply),
             OperatorCommand::Hosts => reply(Ok(self.host_list())),
-            OperatorCommand::Names => reply(Ok(self.name_list())),
+            OperatorCommand::Names => self.with_states(reply, |states| name_list(convention, states)),
             OperatorCommand::Actors => self.actor_list(reply),
             OperatorCommand::Troupes => reply(Ok(self.troupe_list().into())),
             OperatorCommand::Workers => reply(Ok(self.worker_list())),
@@ -97,7 +98,9 @@ impl Controller {
                 self.answer(reply, drain_host(convention, host, timeout_ms, force))
             }
             OperatorCommand::Undrain { host } => self.answer(reply, order_host(convention, host, HostOrder::Undrain)),
-            OperatorCommand::Move { target, host } => self.answer(reply, move_name(convention, target, host)),
+            OperatorCommand::Move { target, host } => {
+                self.with_states(reply, |states| move_name(convention, states, target, host))
+            }
             OperatorCommand::Upload { upload, bytes } => self.answer(reply, operator().upload(upload, bytes)),
             OperatorCommand::Deploy(request) => self.answer(reply, operator().deploy(*request, None)),
             OperatorCommand::RollbackTo { version, request } => {
@@ -230,20 +233,6 @@ impl Controller {
 
     fn own_load(&self) -> (u64, usize) {
         (self.workers.values().map(|worker| worker.actors).sum(), self.workers.len())
-    }
-
-    fn name_list(&self) -> Value {
-        let records: Vec<_> = self.parts.convention.directory(|directory| directory.names().cloned().collect());
-        let entries = records.into_iter().map(|record| {
-            json!({
-                "name": record.name,
-                "type": record.declaration.type_name,
-                "host": self.host_name(record.host),
-                "epoch": record.epoch,
-                "state": record.state.word(),
-            })
-        });
-        entries.collect()
     }
 
     /// Lists the actors of all hosts that respond.
@@ -413,24 +402,27 @@ impl Controller {
             return reply(Ok(json!({ "stopping": target.to_string() })));
         };
         let (name, asked) = (name.clone(), name.clone());
-        let convention = self.parts.convention.clone();
-        let read = async move { convention.linear_read_name(&name).await };
+        let states = self.parts.states.clone();
+        let read = async move {
+            match forget {
+                true => Ok(states.record_without_idle_holder(&name).await?.map(Box::new).map(KnownName::Recorded)),
+                false => states.look_up(&name).await,
+            }
+        };
         self.begin(read, move |controller, record| match record {
-            Ok(Some(record)) if forget => controller.forget_name(&record, reply),
-            Ok(Some(record)) => {
+            Ok(Some(KnownName::Recorded(record))) if forget => controller.forget_name(&record, reply),
+            Ok(Some(known)) => {
                 // Stopping a dormant actor has no effect.
-                if record.holder.is_some() {
+                if matches!(known, KnownName::Recorded(record) if record.holder.is_some()) {
                     controller.end(&target, false);
                 }
                 reply(Ok(json!({ "stopping": target.to_string() })));
             }
-            Ok(None) if forget => controller.with_states(reply, |states| async move {
-                // A state can outlive its name, for example after a recovery. One that cannot be read must still be deleted.
-                let is_unknown = states.show(&asked).await.is_err_and(|error| error.reason == Reason::NoSuchActor);
-                states.delete(&asked, None).await.map(|()| json!({ "free": true, "unknown": is_unknown }))
-            }),
+            Ok(None) if forget => {
+                controller.with_states(reply, |states| async move { states.delete_unrecorded(&asked).await });
+            }
             Ok(None) => reply(Err(refusal(Reason::NoSuchActor, format!("{target}: no actor holds this global name")))),
-            Err(error) => reply(Err(error.into())),
+            Err(why) => reply(Err(why)),
         });
     }
 
@@ -442,7 +434,7 @@ impl Controller {
         }
         // Delete the state first, so that a new actor under the freed name does not start with it.
         let (states, deleted) = (self.parts.states.clone(), name.clone());
-        self.begin(async move { states.delete(&deleted, Some(epoch)).await }, move |controller, done| {
+        self.begin(async move { states.delete(&deleted, epoch).await }, move |controller, done| {
             if let Err(why) = done {
                 return match why.reason {
                     // The actor was started in the meantime.

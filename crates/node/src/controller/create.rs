@@ -180,14 +180,14 @@ impl Controller {
             unfit: None,
             restarts: Vec::new(),
         };
-        self.start(serial, record);
+        self.start(serial, record, 0);
         let place = self.place(serial);
         let placed = Placed { address: Address::Direct(place), created: true, host: self.parts.config.name.clone() };
         Ok(Placement { placed, place, epoch: 0 })
     }
 
-    /// Tells the worker to start the actor.
-    pub(super) fn start(&mut self, serial: Serial, record: ActorRecord) {
+    /// Tells the worker to start the actor. It may be deactivated if its grant has `spare_epochs`.
+    pub(super) fn start(&mut self, serial: Serial, record: ActorRecord, spare_epochs: u8) {
         let mut start = Start {
             serial,
             type_name: record.type_name.clone(),
@@ -202,7 +202,12 @@ impl Controller {
         if self.workers.get(&record.worker).is_some_and(|worker| !worker.keeps_states) {
             strip_shape(&mut start.args);
         }
-        self.parts.router.control(record.worker, &FromAgent::Start(start));
+        let order = if spare_epochs == 0 {
+            FromAgent::Start(start)
+        } else {
+            FromAgent::StartWithEpochs { start, spare_epochs }
+        };
+        self.parts.router.control(record.worker, &order);
         self.tell_rollout(record.worker, |version| RolloutEvent::ActorStarting {
             serial,
             version,

@@ -1,14 +1,17 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
 use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish, refusal, removal::refuse_unsaved};
-use crate::convention::{ConventionHandle, now};
-use odeon_cluster::evacuation::MovePlan;
+use crate::{
+    convention::{ConventionHandle, now},
+    states::{KnownName, StateKeeper},
+};
+use odeon_cluster::{evacuation::MovePlan, names::by_key};
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
     control::Refusal,
     level::STATES_LEVEL,
     limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STATE_BYTES_MAX, STOP_GRACE},
-    peer::{Adoption, HostOrder, PeerReply, PeerRequest},
+    peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
     state::UnsavedStates,
 };
 use serde::Deserialize;
@@ -33,6 +36,10 @@ impl Controller {
             HostOrder::Move { name, to } => return self.move_held(name, to, Instant::now(), reply),
             HostOrder::DeploymentReport => return reply(Ok(self.deployment_report())),
             HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
+            HostOrder::ListDeactivated => {
+                return reply(Ok(self.deactivated.serials().map(|serial| json!(self.place(serial))).collect()));
+            }
+            HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::DrainReport => {}
             HostOrder::Drain { within_ms } => {
                 info!("draining this host");
@@ -57,7 +64,11 @@ impl Controller {
         let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.evacuation.moves.pending());
         let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
         for serial in &named {
-            let Some(record) = self.records.get(serial).filter(|_| !self.evacuation.moves.has(*serial)) else {
+            let Some(record) = self
+                .records
+                .get(serial)
+                .filter(|_| !self.evacuation.moves.has(*serial) && !self.deactivated.contains(*serial))
+            else {
                 continue;
             };
             let (name, is_movable) = (record.name.clone(), record.is_movable(&self.workers));
@@ -161,7 +172,12 @@ pub(crate) async fn send(convention: &ConventionHandle, node: NodeId, order: Hos
     }
 }
 
-pub(super) async fn move_name(convention: ConventionHandle, target: String, host: String) -> Result<Value, Refusal> {
+pub(super) async fn move_name(
+    convention: ConventionHandle,
+    states: StateKeeper,
+    target: String,
+    host: String,
+) -> Result<Value, Refusal> {
     let Ok(Address::Named { name, .. }) = target.parse() else {
         return Err(refusal(Reason::Unsupported, format!("{target}: only an actor with a global name can move")));
     };
@@ -171,7 +187,14 @@ pub(super) async fn move_name(convention: ConventionHandle, target: String, host
     for _ in 0..4 {
         let unknown =
             || refusal(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
-        let record = convention.linear_read_name(name).await?.ok_or_else(unknown)?;
+        let record = match states.look_up(name).await?.ok_or_else(unknown)? {
+            KnownName::Recorded(record) => *record,
+            KnownName::Archived => {
+                let spec = Box::new(by_key(name).ok_or_else(unknown)?);
+                convention.call(to, PeerRequest::Place { spec, intent: Intent::Start }, CALL_WAIT).await?;
+                continue;
+            }
+        };
         match (record.holder, &record.declaration.on) {
             (Some(holder), _) if holder.node == to => {
                 return Ok(json!({ "name": name, "host": host, "epoch": record.epoch, "anew": anew }));

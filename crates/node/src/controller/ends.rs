@@ -5,6 +5,7 @@ use crate::{convention::now, router};
 use odeon_cluster::{
     names::{NameEvent, RestartCause, allows},
     rollout::RolloutEvent,
+    tiers::Release,
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial, WorkerId,
@@ -66,7 +67,15 @@ impl Controller {
         }
         match record.name.clone() {
             Some(name) => {
-                self.named_ended(&name, (serial, record), cause, ending);
+                match self.end_deactivation(process, serial) {
+                    // Whatever has stopped a deactivated actor, only a message starts it again.
+                    Some(release) => {
+                        self.parts.router.release(serial);
+                        self.parts.metrics.actors_archived.add(u64::from(release == Release::Archive));
+                        self.on_name(record.released(&name, release));
+                    }
+                    None => self.named_ended(&name, (serial, record), cause, ending),
+                }
                 self.rest_if_quiet();
             }
             // Restart a failed anonymous actor in place. This does not apply to troupe members, because a troupe creates a new member when
@@ -78,7 +87,7 @@ impl Controller {
                 && allows(record.policy.restart, &mut record.restarts, now())
                 && !self.stopping =>
             {
-                self.start(serial, ActorRecord { stops: StopCause::No, ..record });
+                self.start(serial, ActorRecord { stops: StopCause::No, ..record }, 0);
             }
             None => {
                 if let Some(troupe) = record.troupe() {
@@ -160,7 +169,9 @@ impl Controller {
             if !gone(record.parent, self) {
                 self.child_exited(record.parent, record.address(place), cause.clone());
             }
+            let was_deactivated = self.end_deactivation(process, serial).is_some();
             match (&record.name, record.troupe()) {
+                (Some(name), _) if was_deactivated => self.on_name(record.released(name, Release::Dormant)),
                 (Some(name), _) if record.stops == StopCause::ByItself && record.unfit.is_none() => {
                     self.on_name(record.stopped(name));
                 }
@@ -187,7 +198,7 @@ impl Controller {
         }
     }
 
-    fn record_of(&self, process: WorkerId, serial: Serial) -> Option<&ActorRecord> {
+    pub(super) fn record_of(&self, process: WorkerId, serial: Serial) -> Option<&ActorRecord> {
         self.records.get(&serial).filter(|record| record.worker == process)
     }
 }

@@ -23,6 +23,7 @@ mod hosts;
 mod letters;
 mod losses;
 mod moves;
+mod name_list;
 mod names;
 #[cfg(feature = "next-level")]
 mod note;
@@ -34,6 +35,7 @@ mod removal;
 mod shapes;
 mod shutdown;
 mod states;
+mod tiers;
 mod troupes;
 mod types;
 mod unfit;
@@ -61,6 +63,7 @@ use odeon_cluster::{
     evacuation::Evacuation,
     names::NameEvent,
     placement::RecentPlacements,
+    tiers::Deactivated,
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time, WorkerId,
@@ -131,6 +134,7 @@ pub(crate) struct Controller {
     shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
+    deactivated: Deactivated,
     deployments: deployments::Deployments,
     evacuation: Evacuation,
     move_traffic: moves::MoveTraffic,
@@ -236,6 +240,7 @@ impl Controller {
         let watched = watch::Watched::new(&parts.convention);
         let own = capabilities::Own::new(parts.config.capabilities.clone());
         let deployments = deployments::Deployments::start(&parts, &events);
+        parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
         let mut controller = Self {
             parts,
             events,
@@ -252,6 +257,7 @@ impl Controller {
             shapes: shapes::KeptShapes::default(),
             records: Records::default(),
             names: names::HostNames::default(),
+            deactivated: Deactivated::default(),
             evacuation: Evacuation::default(),
             move_traffic: moves::MoveTraffic::default(),
             deployments,
@@ -405,6 +411,9 @@ impl Controller {
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
+            ToAgent::IdleTypes(types) => _ = self.workers.get_mut(&process).map(|worker| worker.idle_types = types),
+            ToAgent::Deactivated { serial } => self.on_deactivated(process, serial),
+            ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
             ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)

@@ -134,6 +134,8 @@ impl Controller {
         let knows_next = self.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
         let signal = if knows_next { Signal::Next } else { Signal::Stop };
         let to = match plan.to.filter(|to| *to == self.me()) {
+            // A deactivated actor becomes dormant, so it needs no host. If it has just been reactivated, it restarts here.
+            _ if self.deactivated.contains(serial) => self.me(),
             // A move to another version on this host waits until that version's worker is running.
             Some(here) => self.runs_type(&record.type_name).then_some(here)?,
             None => self.next_host(serial, plan.to, hosts).ok()?,

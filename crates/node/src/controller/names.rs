@@ -4,10 +4,12 @@ use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosi
 use crate::{
     convention::{self, CallError, ProposeError},
     router::{NamePlace, Why},
+    states::KnownName,
 };
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Declaration, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
+    tiers::archived_record,
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
@@ -35,6 +37,10 @@ impl HostNames {
 
     pub(super) fn is_busy(&self, name: &str) -> bool {
         self.machine.is_busy(name)
+    }
+
+    pub(super) fn pending_reports(&self) -> usize {
+        self.machine.pending_reports()
     }
 
     pub(super) fn is_at_rest(&self) -> bool {
@@ -90,10 +96,29 @@ impl Controller {
         if let Some(record) = names::NameContext::record(self, name) {
             return self.parts.router.control(process, &found(Ok(Some(self.found(&record)))));
         }
-        let (convention, asked) = (self.parts.convention.clone(), name.clone());
-        self.begin(async move { convention.linear_read_name(&asked).await }, move |controller, read| {
-            let result = read.map(|record| record.map(|record| controller.found(&record))).map_err(Refusal::from);
+        self.read_name(name.clone(), move |controller, read| {
+            let result = read.map(|record| record.map(|record| controller.found(&record)));
             controller.parts.router.control(process, &FromAgent::Found { request, result });
+        });
+    }
+
+    /// Reads a name linearizably. An archived actor gets a dormant record that is derived from its name.
+    fn read_name(
+        &self,
+        name: Arc<str>,
+        then: impl FnOnce(&mut Self, Result<Option<NameRecord>, Refusal>) + Send + 'static,
+    ) {
+        let (states, asked) = (self.parts.states.clone(), name.clone());
+        self.begin(async move { states.look_up(&asked).await }, move |controller, known| {
+            let record = known.map(|known| match known? {
+                KnownName::Recorded(record) => Some(*record),
+                KnownName::Archived => {
+                    let spec = names::by_key(&name)?;
+                    let policy = controller.policy_of(&spec);
+                    Some(NameRecord { host: controller.me(), ..archived_record(name, spec, policy) })
+                }
+            });
+            then(controller, record);
         });
     }
 
@@ -112,9 +137,8 @@ impl Controller {
     fn act_on_name(&mut self, action: NameAction<CreationReply>) {
         match action {
             NameAction::Read { name } => {
-                let (convention, asked) = (self.parts.convention.clone(), name.clone());
-                self.begin(async move { convention.linear_read_name(&asked).await }, move |controller, read| {
-                    controller.on_name(NameEvent::Read { name, record: read.map_err(Refusal::from) });
+                self.read_name(name.clone(), move |controller, record| {
+                    controller.on_name(NameEvent::Read { name, record })
                 });
             }
             NameAction::ChooseHost { search, bid, spec, not } => {
@@ -183,10 +207,12 @@ impl Controller {
         let is_troupe = bid.declaration.policy.troupe.is_some();
         let serial = if is_troupe { Some(self.troupes.next_id()) } else { self.next_serial(worker) };
         let Some(serial) = serial else {
-            let (seat, why) = (WorkerPlace { worker, serial: Serial(0) }, "the worker has just exited");
+            let (seat, why) =
+                (WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 }, "the worker has just exited");
             return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(refusal(Reason::WorkerLost, why)) });
         };
-        let (seat, convention) = (WorkerPlace { worker, serial }, self.parts.convention.clone());
+        let spare_epochs = self.spare_epochs(&bid.declaration, worker);
+        let (seat, convention) = (WorkerPlace { worker, serial, spare_epochs }, self.parts.convention.clone());
         let generation = convention.lease().borrow().generation;
         let claim = Claim {
             request: convention.next_request(),
@@ -202,13 +228,19 @@ impl Controller {
             return self.propose(Command::Claim(claim), |_, _| {});
         }
         self.parts.router.hold(serial);
-        self.propose(Command::Claim(claim), move |controller, answer| {
+        let command = if spare_epochs == 0 { Command::Claim(claim) } else { Command::ClaimEpochs(claim) };
+        self.propose(command, move |controller, answer| {
             // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
             let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.me());
             let is_void = lease.generation != generation || lease.lost;
             let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
             controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
-            controller.on_name(NameEvent::Claimed { bid, seat, answer: answer.map_err(Refusal::from) });
+            let answer = answer.map_err(|error| match error {
+                // An older host has just joined. A fenced claim is repeated shortly, and then reserves no epochs.
+                ProposeError::Denied(Denied::HostsBehind { .. }) => refusal(Reason::Fenced, error.to_string()),
+                error => error.into(),
+            });
+            controller.on_name(NameEvent::Claimed { bid, seat, answer });
             // If the name was granted, the process has been told to start the actor, so later messages arrive after that order.
             controller.parts.router.release(serial);
             if controller.records.get(&serial).is_none_or(|record| record.worker != worker) {
@@ -235,7 +267,7 @@ impl Controller {
         };
         match record.policy.troupe {
             Some(_) => self.start_named_troupe(&bid.name, seat.serial, record),
-            None => self.start(seat.serial, record),
+            None => self.start(seat.serial, record, seat.spare_epochs),
         }
     }
 }
@@ -280,6 +312,10 @@ impl names::NameContext for Controller {
 
     fn is_over(&self, place: Direct) -> bool {
         self.is_dead(place.node, place.boot)
+    }
+
+    fn has_archive(&self) -> bool {
+        self.parts.convention.directory(Directory::has_archive)
     }
 
     fn signal_waits(&self, name: &str) -> bool {

@@ -29,7 +29,7 @@ impl Controller {
             metrics.states_loaded.add(u64::from(matches!(outcome, Ok(StateOutcome::Loaded(Some(_))))));
             loaded(match outcome {
                 Ok(StateOutcome::Loaded(state)) => Ok(state),
-                Ok(StateOutcome::Saved) => Ok(None),
+                Ok(StateOutcome::Saved | StateOutcome::Read(_)) => Ok(None),
                 Err(why) => Err(why),
             });
         };

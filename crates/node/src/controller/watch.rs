@@ -469,6 +469,7 @@ impl Controller {
         *self.parts.metrics.unsaved.lock() = self.unsaved();
         self.reconcile_troupes();
         self.reconcile_drain();
+        self.archive_due();
         self.reconcile_deployments();
         self.look_for_listeners();
         self.look_for_hosts();

@@ -6,7 +6,12 @@ use crate::convention::{
         missing::MissingLink,
         status::{HostState, HostStatus, Status},
     },
-    log::{backup::NoBackup, copies::Changed, lease::Lease, proposals},
+    log::{
+        backup::NoBackup,
+        copies::Changed,
+        lease::Lease,
+        proposals::{self, NameLookup},
+    },
     membership::tokens,
     peers::{
         links::{LinkStatus, Unsent},
@@ -185,7 +190,23 @@ impl ConventionHandle {
     /// # Errors
     /// Returns `ProposeError::NoQuorum` if no quorum responds in time.
     pub async fn linear_read_name(&self, name: &str) -> Result<Option<NameRecord>, ProposeError> {
+        Ok(match self.look_up_name(name).await? {
+            NameLookup::Found(record) => Some(*record),
+            NameLookup::Free | NameLookup::MayBeArchived => None,
+        })
+    }
+
+    /// Like [`Self::linear_read_name`], but also reports whether a name without a record may be archived.
+    pub(crate) async fn look_up_name(&self, name: &str) -> Result<NameLookup, ProposeError> {
         proposals::read_name(&self.shared, name).await
+    }
+
+    /// Returns whether commands of this feature level can be logged, according to the local view.
+    pub(crate) fn supports(&self, level: u16) -> bool {
+        self.directory(Directory::level) >= level || {
+            let voters = self.voters();
+            self.directory(|directory| directory.all_understand(level, &voters).is_ok())
+        }
     }
 
     /// Subscribes to the version of the local view of the name directory.

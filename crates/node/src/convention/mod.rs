@@ -43,6 +43,7 @@ pub use health::status::{HostRole, HostState, HostStatus, Status};
 pub use log::backup::NoBackup;
 pub(crate) use log::copies::{Changed, NameSet};
 pub use log::lease::Lease;
+pub(crate) use log::proposals::NameLookup;
 pub(crate) use membership::admission::authority;
 #[cfg(feature = "simulation")]
 pub(crate) use peers::links::{DOWN_MAX, replaced};

@@ -57,6 +57,17 @@ impl StateKeeper {
         outcome.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent is stopping")))
     }
 
+    /// Returns the latest save of a name, which may be a tombstone. It fences no instance.
+    pub(super) async fn read(&self, name: Arc<str>) -> Result<Option<StateSave>, Refusal> {
+        if self.is_unused() {
+            return Ok(None);
+        }
+        match self.request(StateRequest::Read { name }).await? {
+            StateOutcome::Read(save) => Ok(save),
+            StateOutcome::Saved | StateOutcome::Loaded(_) => Ok(None),
+        }
+    }
+
     /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
     pub(crate) async fn list(&self, after: Option<String>, whole: bool) -> Result<Value, Refusal> {
         self.check_backend()?;
@@ -86,9 +97,7 @@ impl StateKeeper {
     }
 
     pub(crate) async fn show(&self, name: &str) -> Result<Value, Refusal> {
-        if !self.is_unused()
-            && let StateOutcome::Loaded(Some(state)) = self.request(StateRequest::Read { name: name.into() }).await?
-        {
+        if let Some(state) = self.read(name.into()).await?.and_then(|save| save.state) {
             return Ok(json!({ "state": hex(&state.0) }));
         }
         Err(refusal(Reason::NoSuchActor, format!("{name}: no state is stored under this name. See `odeon state list`")))
@@ -125,12 +134,38 @@ impl StateKeeper {
         self.request(StateRequest::Save(save)).await.map(drop)
     }
 
-    /// Deletes the state of a name that no actor holds. `epoch` is that of the name's record, if it has one.
-    pub(crate) async fn delete(&self, name: &Arc<str>, epoch: Option<u64>) -> Result<(), Refusal> {
+    /// Deletes the state of a name that had no record just now. It is archived, or has lost its record in a recovery.
+    pub(crate) async fn delete_unrecorded(&self, name: &Arc<str>) -> Result<Value, Refusal> {
+        let epoch = match self.read(name.clone()).await {
+            Ok(Some(StateSave { id, state: Some(_), .. })) => id.epoch,
+            Ok(_) => return Ok(json!({ "free": true, "unknown": true })),
+            // A state that cannot be read must still be deleted.
+            Err(_) => self.convention.directory(Directory::epoch),
+        };
+        // Without a record now, every instance up to that epoch has ended. A later instance fences the deletion.
+        if self.convention.linear_read_name(name).await?.is_some() {
+            return Ok(json!({ "free": false }));
+        }
+        match self.delete(name, epoch).await {
+            Err(why) if why.reason == Reason::Fenced => {
+                // A start that failed after its promise may have left a higher epoch behind.
+                let reserved = self.reserve_epoch(name, None).await?;
+                let Some(epoch) = reserved else { return Err(why) };
+                if self.convention.linear_read_name(name).await?.is_some() {
+                    return Ok(json!({ "free": false }));
+                }
+                self.delete(name, epoch).await?;
+            }
+            deleted => deleted?,
+        }
+        Ok(json!({ "free": true, "unknown": false }))
+    }
+
+    /// Deletes the state of a name that no actor holds. `epoch` is at least that of its last instance.
+    pub(crate) async fn delete(&self, name: &Arc<str>, epoch: u64) -> Result<(), Refusal> {
         if self.is_unused() {
             return Ok(());
         }
-        let epoch = epoch.unwrap_or_else(|| self.convention.directory(Directory::epoch));
         self.write(name, epoch, "".into(), None).await
     }
 
@@ -146,7 +181,7 @@ impl StateKeeper {
             let text = format!("{name}: an actor holds this name. Stop it first, or use --replace");
             refusal(Reason::Taken, text)
         };
-        let mut record = self.convention.linear_read_name(&name).await?;
+        let mut record = self.record_without_idle_holder(&name).await?;
         if let Some(has) = record.as_ref().map(|record| &record.declaration.type_name).filter(|has| **has != type_name)
         {
             return Err(refusal(

@@ -10,12 +10,14 @@
 //! |---|---|
 //! | `client`, `backend` | saves and loads |
 //! | `replica`, `engine` | this host's replica and its files |
+//! | `reload`, `archive` | reactivating, finding and archiving actors that are not running |
 //! | `postgres` | the other store |
 //! | `leader`, `handover` | where the replicas are, and moving them off a host that leaves |
 //! | `observe` | the replicas' reports |
 //! | `admin`, `cut`, `offline`, `progress` | operators' commands, backups and restores |
 
 mod admin;
+mod archive;
 mod backend;
 mod client;
 mod cut;
@@ -26,9 +28,11 @@ mod observe;
 pub(crate) mod offline;
 mod postgres;
 mod progress;
+mod reload;
 mod replica;
 
 pub(crate) use admin::Import;
+pub(crate) use archive::KnownName;
 pub(crate) use backend::StateCut;
 pub(crate) use client::StateReplyTo;
 pub use observe::{ReplicaStatus, StoreStatus};

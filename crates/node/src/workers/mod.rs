@@ -407,7 +407,11 @@ async fn refuse(socket: &mut Socket, why: &str) {
 fn control_frame(message: &FromAgent) -> Frame {
     const NONE: &[Extension<'_>] = &[];
     Frame::new(
-        Header { class: Class::Urgent, flags: flags::WIDE | flags::KEEPS_STATES, ..Header::new(Kind::Control) },
+        Header {
+            class: Class::Urgent,
+            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES,
+            ..Header::new(Kind::Control)
+        },
         NONE,
         &encode(message),
     )

@@ -182,16 +182,20 @@ fn make<A: Actor>(
     birth: Birth,
 ) -> Result<Arc<dyn AnyCell>> {
     let _here = current::enter_system(system);
-    let args = match codec {
-        WireCodec::Postcard => shape::args::read(args)?,
-        WireCodec::Json => wire::read(Codec::Json, args)?,
+    Ok(Cell::<A>::new(system.clone(), kind, read_args::<A>(codec, args)?, birth))
+}
+
+/// Deserializes an actor's arguments. The current system must be set.
+pub(super) fn read_args<A: Actor>(codec: WireCodec, args: &[u8]) -> Result<A::Args> {
+    match codec {
+        WireCodec::Postcard => shape::args::read(args),
+        WireCodec::Json => wire::read(Codec::Json, args),
         WireCodec::Key => {
             let key =
                 std::str::from_utf8(args).map_err(|_| Error::StartFailed("the key is not valid UTF-8".to_owned()))?;
-            wire::caught(|| A::args_from_key(key))?
+            wire::caught(|| A::args_from_key(key))
         }
-    };
-    Ok(Cell::<A>::new(system.clone(), kind, args, birth))
+    }
 }
 
 /// One message that an actor type handles.

@@ -15,7 +15,7 @@ use odeon_protocol::{
     limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
     shape::strip_shape,
-    state::{StateBytes, StateSave},
+    state::{SaveId, StateBytes, StateSave},
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -245,6 +245,14 @@ impl Backend for LinkBackend {
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.0.save_state(save, receipt);
+    }
+
+    fn deactivated(&self, serial: Serial) {
+        self.0.say(&ToAgent::Deactivated { serial });
+    }
+
+    fn reactivate(&self, serial: Serial, id: SaveId) {
+        self.0.say(&ToAgent::Reactivate { serial, id });
     }
 
     fn started(&self, cell: &Arc<dyn AnyCell>) {

@@ -10,6 +10,7 @@ use crate::{
         ActorType, AnyCell, MessageOrigin,
         cell::{self, Birth, Extra, HeldName},
         handoff,
+        run::{self, RELEASE, Reactivation},
         saves::SaveReceipt,
     },
     error::Error,
@@ -150,7 +151,8 @@ impl Link {
                 receipt.into_iter().for_each(|receipt| receipt.answer(result.clone()));
             }
             FromAgent::Shape { fingerprint, shape } => self.shape_found(fingerprint, shape.as_deref()),
-            FromAgent::Start(start) => self.start(start),
+            FromAgent::Start(start) => self.start(start, 0),
+            FromAgent::StartWithEpochs { start, spare_epochs } => self.start(start, spare_epochs),
             FromAgent::Resolved { name, place, epoch } => {
                 let woken = self.names.write().resolved(&name, place, epoch);
                 woken.into_iter().for_each(Waker::wake);
@@ -205,6 +207,11 @@ impl Link {
                 let unfit = samples.iter().find_map(|sample| system.kind(&sample.type_name)?.unfit(sample));
                 self.say(&ToAgent::Compared { request, unfit });
             }
+            FromAgent::Reloaded { serial, state } => {
+                if let Some(cell) = system.registry.get(serial) {
+                    run::reloaded(&cell, state);
+                }
+            }
             FromAgent::Serve => _ = system.service.send_replace(ServicePhase::Serving),
             FromAgent::Retire => _ = system.service.send_replace(ServicePhase::Retired),
             other => tracing::debug!(?other, "ignoring an unexpected control message from the agent"),
@@ -239,11 +246,12 @@ impl Link {
         let Some(cell) = self.system().and_then(|system| system.registry.get(frame.header.to.serial)) else { return };
         match signal {
             Signal::Next => handoff::order(&cell),
+            Signal::Release => cell::signal(&cell, RELEASE),
             other => cell::end(&cell, other == Signal::Kill),
         }
     }
 
-    fn start(self: &Arc<Self>, start: control::Start) {
+    fn start(self: &Arc<Self>, start: control::Start, spare_epochs: u8) {
         let Some(system) = self.system() else { return };
         if !system.is_mine(system.place(start.serial)) {
             // The agent has started a new block of serials for the actors that it places in this process.
@@ -254,7 +262,7 @@ impl Link {
             woken.into_iter().for_each(Waker::wake);
         }
         let (serial, name, epoch) = (start.serial, start.global_name.clone(), start.epoch);
-        let Err(error) = start_placed(&system, start) else { return };
+        let Err(error) = start_placed(&system, start, spare_epochs) else { return };
         if let Some(name) = &name {
             let mut names = self.names.write();
             names.ending(name, serial);
@@ -359,7 +367,7 @@ fn ways_to_lost(
     [Via::Agent].into_iter().chain(left.map(Via::Place)).collect()
 }
 
-fn start_placed(system: &Arc<SystemInner>, start: control::Start) -> Result<(), Error> {
+fn start_placed(system: &Arc<SystemInner>, start: control::Start, spare_epochs: u8) -> Result<(), Error> {
     let kind = system.kind(&start.type_name).ok_or_else(|| {
         Error::new(Reason::NoSuchType, format!("this worker does not have the actor type {}", start.type_name))
     })?;
@@ -372,6 +380,7 @@ fn start_placed(system: &Arc<SystemInner>, start: control::Start) -> Result<(), 
         policy: Some(Box::new(start.policy)),
         troupe: start.troupe,
         remote_parent: start.parent.some().filter(|_| !here),
+        reactivation: (spare_epochs > 0).then(|| Box::new(Reactivation::new(start.codec, &start.args, spare_epochs))),
         ..Extra::default()
     };
     let birth = Birth {
@@ -393,7 +402,7 @@ fn info(cell: &Arc<dyn AnyCell>) -> ActorInfo {
         serial: head.serial,
         type_name: head.kind.name.to_owned(),
         global_name: head.identity.as_ref().map(|identity| identity.name.to_string()),
-        epoch: head.identity.as_ref().map_or(0, |identity| identity.epoch),
+        epoch: head.instance_epoch(),
         parent: local.or(remote).unwrap_or(Direct::NONE),
         mailbox: head.load().0 as u64,
         handled: head.handled.load(Ordering::Relaxed),

@@ -21,6 +21,8 @@ pub(crate) struct Admitted {
     pub(crate) is_wide: bool,
     /// Whether the agent supports durable actors, schemas and moves.
     pub(crate) keeps_states: bool,
+    /// See [`flags::DEACTIVATES`].
+    pub(crate) deactivates: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
 }
@@ -58,7 +60,8 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
     let exchange = async {
         let hello = control_frame(&ToAgent::Hello(hello));
         let shares = if offer.is_some() { flags::SHARES_MEMORY } else { 0 };
-        let hello = hello.with_header(Header { flags: flags::KEEPS_STATES | shares, ..hello.header });
+        let hello =
+            hello.with_header(Header { flags: flags::KEEPS_STATES | flags::DEACTIVATES | shares, ..hello.header });
         let passed: Vec<_> = offer.iter().map(AsFd::as_fd).collect();
         socket.send_first(hello.bytes(), &passed).await?;
         socket.receive_first().await
@@ -87,7 +90,8 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
     match control::decode::<FromAgent>(&frame.body()).map_err(|error| wrong(error.to_string()))? {
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
-            Ok(Admitted { welcome, listeners, is_wide, keeps_states, is_staged: frame.header.has(flags::STAGED) })
+            let (deactivates, is_staged) = (frame.header.has(flags::DEACTIVATES), frame.header.has(flags::STAGED));
+            Ok(Admitted { welcome, listeners, is_wide, keeps_states, deactivates, is_staged })
         }
         FromAgent::Welcome(welcome) => Err(wrong(format!(
             "the number of listeners announced ({}) differs from the number passed ({})",

@@ -119,15 +119,21 @@ impl Link {
     }
 
     /// Sends the agent the schemas of all messages and replies of a worker's actor types, and the list of types that can be moved.
-    pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>) {
-        let (mut durable, mut stateless) = (Vec::new(), Vec::new());
+    ///
+    /// `deactivates` is set if the agent supports deactivated actors.
+    pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>, deactivates: bool) {
+        let (mut durable, mut stateless, mut idle) = (Vec::new(), Vec::new(), Vec::new());
         for kind in types {
             kind.handlers().for_each(|entry| self.declare(entry.tell));
             durable.extend(kind.durable().map(|_| kind.name.to_owned()));
+            idle.extend(kind.durable().and_then(|policy| policy.idle).map(|_| kind.name.to_owned()));
             stateless.extend(kind.options.stateless.then(|| kind.name.to_owned()));
         }
         if self.shapes.are_exchanged() {
             self.say(&ToAgent::Movable { durable, stateless });
+        }
+        if deactivates && !idle.is_empty() {
+            self.say(&ToAgent::IdleTypes(idle));
         }
     }
 

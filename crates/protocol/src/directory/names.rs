@@ -32,6 +32,16 @@ impl Declaration {
         (&self.type_name, &self.args, self.codec, &self.policy, &self.on)
             == (&other.type_name, &other.args, other.codec, &other.policy, &other.on)
     }
+
+    /// Returns whether the actor was started by its key, so that its name alone determines how to start it again.
+    #[must_use]
+    pub fn follows_from(&self, name: &str) -> bool {
+        let is_own = |(type_name, key): (&str, &str)| *type_name == *self.type_name && key.as_bytes() == self.args;
+        self.codec == WireCodec::Key
+            && self.on.is_none()
+            && self.parent.is_none()
+            && name.split_once('/').is_some_and(is_own)
+    }
 }
 
 /// A global name, as the directory knows it.

@@ -119,6 +119,8 @@ pub mod flags {
     /// On a greeting: its descriptor is shared memory for the link's frames. On the agent's reply: the memory is accepted, and the last
     /// descriptor is the socket on which either side signals that there is room again.
     pub const SHARES_MEMORY: u16 = 1 << 10;
+    /// On a greeting and on the agent's reply: the sender supports deactivated actors, and moves that an actor may decline.
+    pub const DEACTIVATES: u16 = 1 << 11;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

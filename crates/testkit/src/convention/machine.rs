@@ -158,6 +158,12 @@ impl SimulatedHost {
         (config.listen, config.bootstrap, config.http) = (Bind::asked(self.address), bootstrap, None);
         config.advertise = Some(self.address.to_string());
         config.workers = vec![WorkerCommand { path: "sim".into(), args: Vec::new() }];
+        // The hosts differ, so that every run has actors in all tiers.
+        match self.number % 3 {
+            1 => config.tiers.dormant_max = 1,
+            2 => config.tiers.archive_after = Duration::from_millis(700),
+            _ => {}
+        }
         let simulated = SimulatedMachine {
             network: network.clone(),
             disk: self.disk.clone(),

@@ -185,6 +185,14 @@ pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::durable_actors)
 }
 
+/// Durable actors on three hosts are deactivated, reactivated and archived, while a replica falls behind and then anything breaks.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn tiers(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::tiers)
+}
+
 /// Durable actors on three hosts get new versions; in some phase of the last rollout a worker, an agent or the leader is killed.
 ///
 /// # Errors

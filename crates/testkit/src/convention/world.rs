@@ -9,6 +9,7 @@ mod ends;
 mod operators;
 mod outages;
 mod settling;
+mod tiers;
 mod voters;
 
 use super::{

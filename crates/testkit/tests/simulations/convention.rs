@@ -203,6 +203,25 @@ fn each_planted_fault_of_durable_actors_is_found() {
 }
 
 #[test]
+fn no_tier_loses_a_state_or_repeats_an_epoch() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::tiers, |found| found.story.len(), first);
+    let (answered, grants) = reports.iter().fold((0, 0), |sum, run| (sum.0 + run.answered, sum.1 + run.grants));
+    println!("{} seeds: {answered} asks answered under {grants} grants", reports.len());
+    assert!(reports.iter().all(|run| run.answered >= 42));
+}
+
+#[test]
+fn each_planted_fault_of_tiers_is_found() {
+    for fault in planted::OF_TIERS {
+        let (seed, found) = seeds::first_to_find(fault, convention::tiers);
+        println!("{fault:?}: found by seed {seed}: {}", found.what);
+        assert!(found.what.contains("saver"), "{}", found.what);
+    }
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);

@@ -205,7 +205,7 @@ impl Controller {
     /// Updates the actor counts. Workers report theirs periodically, but the number of records is always current.
     pub(in crate::controller) fn count_actors(&mut self) {
         for (id, worker) in &mut self.workers {
-            worker.actors = worker.reported.max(self.records.on_worker(*id));
+            worker.actors = worker.reported.max(self.records.on_worker(*id)).saturating_sub(worker.deactivated);
         }
     }
 

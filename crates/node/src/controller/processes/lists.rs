@@ -55,7 +55,8 @@ impl Controller {
         let shown = self.unit_of(process).map_or(process, WorkerId);
         if let Some(listing) = self.lists.get_mut(&request) {
             listing.missing.retain(|worker| *worker != process);
-            listing.found.extend(actors.into_iter().map(|actor| (shown, actor)));
+            let active = actors.into_iter().filter(|actor| !self.deactivated.contains(actor.serial));
+            listing.found.extend(active.map(|actor| (shown, actor)));
         }
         self.finish_listing(request, false);
     }

@@ -95,6 +95,10 @@ pub(super) struct WorkerProcess {
     /// The types that are durable. `stateless` lists those that have no state.
     pub(super) durable: Vec<String>,
     pub(super) stateless: Vec<String>,
+    /// The durable types that set `idle`.
+    pub(super) idle_types: Vec<String>,
+    /// The number of its deactivated actors. They are not included in `actors`.
+    pub(super) deactivated: u64,
     pub(super) unsaved: Vec<UnsavedStates>,
     pub(super) capabilities: Vec<(String, Value)>,
     pub(super) actors: u64,
@@ -148,6 +152,8 @@ impl WorkerProcess {
             types: hello.types.clone(),
             durable: Vec::new(),
             stateless: Vec::new(),
+            idle_types: Vec::new(),
+            deactivated: 0,
             unsaved: Vec::new(),
             capabilities: hello.capabilities.clone(),
             actors: 0,

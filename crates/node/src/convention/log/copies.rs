@@ -162,6 +162,7 @@ fn changed_by(steps: &[Arc<Delta>]) -> Option<Changed> {
             | Change::StatesMoved(_)
             | Change::Replicas(_)
             | Change::History(..)
+            | Change::ArchiveOpened
             | Change::EpochRaised(_) => {}
             _ => return None,
         }

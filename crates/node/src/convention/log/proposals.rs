@@ -7,8 +7,8 @@
 //! - **P-4.** A leader appends only after a quorum has just confirmed it. Otherwise an entry of a partitioned leader could be applied after
 //!   the partition heals, long after its proposer received an error. For names, the confirmation from the last heartbeat is enough, because
 //!   thousands are granted per second and late grants are handled.
-//! - **P-5.** All commands in a batch have the same feature level. Commands above the name directory's level are appended only after the
-//!   directory has raised its level. They are never sent to a leader that could not decode them.
+//! - **P-5.** Commands above the name directory's feature level form batches of their own, and are appended only after the directory
+//!   has raised its level. They are never sent to a leader that could not decode them.
 
 use crate::convention::{
     clock::now,
@@ -23,7 +23,7 @@ use crate::convention::{
 };
 use crate::task::boxed;
 use odeon_cluster::{
-    directory::{Answer, Command, Denied, NameRecord},
+    directory::{Answer, Command, Denied, Directory, NameRecord},
     lease::TIMING,
 };
 use odeon_protocol::{
@@ -133,7 +133,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<P
             }
             gathered.extend(taken.drain(..));
         }
-        let mut batch = next_batch(&mut gathered);
+        let mut batch = next_batch(&mut gathered, shared.copies.read(Directory::level));
         let Some(until) = batch.iter().map(|proposal| proposal.until).max() else { continue };
         let commands = Arc::new(batch.iter().map(|proposal| proposal.command.clone()).collect());
         match decide(&shared, commands, until).await {
@@ -148,12 +148,13 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<P
 }
 
 /// Takes as many proposals as fit into one message.
-fn next_batch(gathered: &mut VecDeque<Proposal>) -> Vec<Proposal> {
+fn next_batch(gathered: &mut VecDeque<Proposal>, directory_level: u16) -> Vec<Proposal> {
+    let needs = |proposal: &Proposal| proposal.command.level().max(directory_level);
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(proposal) = gathered.pop_front() {
         bytes += bytes_of(&proposal.command);
-        let first = batch.first().map(|first: &Proposal| first.command.level());
-        if first.is_some_and(|level| bytes > LOG_BYTES || level != proposal.command.level()) {
+        let first = batch.first().map(needs);
+        if first.is_some_and(|level| bytes > LOG_BYTES || level != needs(&proposal)) {
             gathered.push_front(proposal);
             break;
         }
@@ -264,7 +265,7 @@ async fn log(
 
 /// Returns whether the command is a claim or reports the outcome of one.
 fn is_of_a_name(command: &Command) -> bool {
-    matches!(command, Command::Claim(_)) || command.reports_on().is_some()
+    matches!(command, Command::Claim(_) | Command::ClaimEpochs(_)) || command.reports_on().is_some()
 }
 
 async fn write(
@@ -305,15 +306,27 @@ async fn forward(
     }
 }
 
+/// The leader's information about a name.
+pub(crate) enum NameLookup {
+    Found(Box<NameRecord>),
+    /// It has no record and no actor.
+    Free,
+    /// It has no record, but the state store may have an archived actor with this name.
+    MayBeArchived,
+}
+
 /// Reads a name from the leader.
-pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Option<NameRecord>, ProposeError> {
+pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<NameLookup, ProposeError> {
     let (until, mut unanswered) = (Instant::now() + PROPOSE_WAIT, Unanswered::default());
     loop {
         if let Some(leader) = shared.leadership.leader() {
             let within = ATTEMPT.min(until.saturating_duration_since(Instant::now()));
             let request = PeerRequest::ReadName(name.into());
             match relay::ask_while_it_leads(shared, leader, request, unanswered, within).await {
-                Ok(ConventionReply::Peer(PeerReply::Name(record))) => return Ok(record.map(|record| *record)),
+                Ok(ConventionReply::Peer(PeerReply::Name(record))) => {
+                    return Ok(record.map_or(NameLookup::Free, NameLookup::Found));
+                }
+                Ok(ConventionReply::Peer(PeerReply::NameMayBeArchived)) => return Ok(NameLookup::MayBeArchived),
                 Ok(ConventionReply::Peer(PeerReply::NotLeader(hint))) => shared.leadership.hint(hint),
                 _ => {
                     unanswered = unanswered.and(leader);

@@ -335,8 +335,11 @@ async fn answer_peer(
 }
 
 fn read_name(shared: &ConventionCore, name: &str) -> PeerReply {
-    let read = |directory: &Directory| directory.name(name).cloned().map(Box::new);
-    PeerReply::Name(shared.group.as_ref().and_then(|group| read(&group.machine.read().directory)))
+    let read = |directory: &Directory| match directory.name(name) {
+        None if directory.has_archive() => PeerReply::NameMayBeArchived,
+        record => PeerReply::Name(record.cloned().map(Box::new)),
+    };
+    shared.group.as_ref().map_or(PeerReply::Name(None), |group| read(&group.machine.read().directory))
 }
 
 fn refused(reason: Reason, text: &str) -> PeerReply {
@@ -424,9 +427,9 @@ fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
 fn may_propose(from: NodeId, command: &Command) -> bool {
     match command {
         Command::BootStarted { node, .. } | Command::Leave { node } => *node == from,
-        Command::Claim(claim) => claim.holder.node == from && claim.request.node == from,
+        Command::Claim(claim) | Command::ClaimEpochs(claim) => claim.holder.node == from && claim.request.node == from,
         Command::Started { .. } | Command::StartFailed { .. } | Command::HandOver { .. } => true,
-        Command::Released { .. } | Command::GivenUp { .. } | Command::Forget { .. } => true,
+        Command::Released { .. } | Command::GivenUp { .. } | Command::Forget { .. } | Command::Archive { .. } => true,
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::CreateToken { .. } => true,
         Command::Replicas(
             ReplicaCommand::Filled { node, .. }

@@ -6,10 +6,11 @@ use crate::{
     context::Context,
     core::{
         reply::ReplyHandle,
+        run::take_reloaded,
         saves::{self, SavePoint},
         scheduler,
         scratch::{PollStep, Scratch, StepEnd},
-        types::ActorType,
+        types::{ActorType, read_args},
         wire::caught,
     },
     error::Error,
@@ -19,6 +20,7 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
+    control::WireCodec,
     planted::{self, Fault},
 };
 use std::{
@@ -129,9 +131,11 @@ impl<A: Actor> Cell<A> {
         else {
             return Ok(());
         };
-        let Some(saved) = head.system.backend().load_state(identity.name.clone(), identity.epoch).await? else {
-            return Ok(());
+        let saved = match take_reloaded(head) {
+            Some(saved) => Some(saved),
+            None => head.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
         };
+        let Some(saved) = saved else { return Ok(()) };
         let carried = durable.read(actor, &saved.0)?;
         saves.loaded(&saved.0, carried);
         Ok(())
@@ -273,9 +277,9 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
         self.write(actor)
     }
 
-    unsafe fn discard(&self, again: Option<&[u8]>) -> Result<(), Error> {
+    unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result<(), Error> {
         let next = match again {
-            Some(bytes) => Slot::Args(crate::shape::args::read(bytes)?),
+            Some((codec, bytes)) => Slot::Args(read_args::<A>(codec, bytes)?),
             None => Slot::Empty,
         };
         // SAFETY: as the caller says.

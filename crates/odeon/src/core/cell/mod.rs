@@ -14,6 +14,7 @@ use super::{
     handoff::Handoff,
     reply::Chain,
     restarts::Restarts,
+    run::Reactivation,
     saves::{ActorSaves, WAITS_FOR_SAVES},
     scratch::{Parked, PollStep, Scratch},
     spin::SpinLock,
@@ -25,7 +26,12 @@ use crate::{
     supervision::{ChildExited, Returned},
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct, Serial, control::Policy, fast_hash::CountingHash, simulated::RandomState};
+use odeon_protocol::{
+    Address, Direct, Serial,
+    control::{Policy, WireCodec},
+    fast_hash::CountingHash,
+    simulated::RandomState,
+};
 use std::{
     cell::UnsafeCell,
     collections::HashSet,
@@ -64,6 +70,12 @@ pub(crate) enum CellPhase {
     Live,
     /// `stopping` runs.
     Stopping,
+    /// `stopping` runs because the actor is idle. The mailbox stays open.
+    Deactivating,
+    /// The actor is unloaded, and the next message reactivates it.
+    Deactivated,
+    /// Waits for the state with which it is reactivated.
+    Reloading,
     /// Waits for the backoff before a restart.
     Resting,
     /// The actor has exited.
@@ -72,7 +84,7 @@ pub(crate) enum CellPhase {
 
 /// Bit of [`Head::signals`]: stop at once.
 pub(crate) const KILLED: u8 = 1;
-/// Bit of [`Head::signals`]: the restart backoff has elapsed.
+/// Bit of [`Head::signals`]: the restart backoff has elapsed, or the state for a reactivation has arrived.
 pub(crate) const RESTED: u8 = 2;
 
 /// The data that only the runner accesses.
@@ -93,7 +105,7 @@ pub(crate) struct CellBody {
     pub(crate) looks: u8,
 }
 
-/// A global name and the epoch under which this instance holds it.
+/// A global name and the epoch of its grant.
 pub(crate) struct HeldName {
     pub(crate) name: Arc<str>,
     pub(crate) epoch: u64,
@@ -120,6 +132,8 @@ pub(crate) struct Extra {
     /// Each deferred reply of the actor holds a reference to this.
     pub(crate) owes: Arc<()>,
     pub(crate) handoff: Option<Box<Handoff>>,
+    /// Set if the actor keeps its grant when it is idle.
+    pub(crate) reactivation: Option<Box<Reactivation>>,
 }
 
 impl Extra {
@@ -200,6 +214,14 @@ impl Head {
     #[inline]
     pub(crate) fn always_saves(&self) -> Option<&Arc<ActorSaves>> {
         self.saves.as_ref().filter(|saves| saves.policy.always)
+    }
+
+    /// Returns the epoch of this instance, or 0 if the actor is anonymous.
+    ///
+    /// It is above the epoch of the grant after a reactivation. Routing and saves always use the epoch of the grant.
+    pub(crate) fn instance_epoch(&self) -> u64 {
+        let reactivations = self.saves.as_ref().map_or(0, |saves| saves.reactivations());
+        self.identity.as_ref().map_or(0, |identity| identity.epoch + u64::from(reactivations))
     }
 
     /// Returns the actor's cluster-wide location.
@@ -332,7 +354,7 @@ pub(crate) unsafe trait AnyCell: Send + Sync {
     ///
     /// # Safety
     /// See [`AnyCell::begin`].
-    unsafe fn discard(&self, again: Option<&[u8]>) -> Result<(), Error>;
+    unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result<(), Error>;
 }
 
 impl dyn AnyCell {

@@ -14,7 +14,7 @@ use crate::{
     error::Error,
     supervision::ChildExited,
 };
-use odeon_protocol::{Address, ExitCause, Reason};
+use odeon_protocol::{Address, ExitCause, Reason, control::WireCodec};
 use std::{
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -38,6 +38,7 @@ impl RunningCell<'_> {
         match self.body().phase {
             CellPhase::Starting => self.not_started(Error::StartFailed(format!("{}: {said}", self.head.label()))),
             CellPhase::Stopping => self.finish(ExitCause::Panicked(text), None),
+            CellPhase::Deactivating => self.give_up_grant(ExitCause::Panicked(text)),
             _ => self.fault(ExitCause::Panicked(text)),
         }
     }
@@ -138,7 +139,9 @@ impl RunningCell<'_> {
         self.end_belongings(false);
         self.forget_exits();
         // SAFETY: C-1; nothing is parked.
-        let again = catch_unwind(AssertUnwindSafe(|| unsafe { self.task.discard(args.as_deref()) }));
+        let again = catch_unwind(AssertUnwindSafe(|| unsafe {
+            self.task.discard(args.as_deref().map(|args| (WireCodec::Postcard, args)))
+        }));
         if let Err(panic) = &again {
             self.head.note_panic("the drop of the actor", &panic_text(&**panic));
         }
@@ -160,6 +163,11 @@ impl RunningCell<'_> {
     }
 
     pub(super) fn not_started(&mut self, error: Error) -> NextStep {
+        if self.is_reactivated() {
+            // The start is repeated under a new grant, and that one reports its failure to the senders.
+            tracing::debug!(actor = %self.head.label(), %error, "an actor could not be reactivated");
+            return self.give_up_grant(ExitCause::Stopped);
+        }
         let again = self.head.extra.lock().as_ref().is_some_and(|extra| !extra.restarts.is_empty());
         if again && self.head.identity.is_none() && !matches!(error, Error::NotFound) {
             return self.fault(error.to_start_failure(None));
@@ -209,7 +217,7 @@ impl RunningCell<'_> {
     }
 
     /// Stops the tasks, timers and anonymous children of this instance. The actor gets no more notifications about them.
-    fn end_belongings(&self, kill: bool) {
+    pub(super) fn end_belongings(&self, kill: bool) {
         let system = &self.head.system;
         let (tasks, children, away) = {
             let Some(extra) = &mut *self.head.extra.lock() else { return };
@@ -229,7 +237,7 @@ impl RunningCell<'_> {
     }
 
     /// Drops the queued child exits that were meant for the previous instance.
-    fn forget_exits(&self) {
+    pub(super) fn forget_exits(&self) {
         let is_exit = |entry: &MailboxEntry| matches!(entry, MailboxEntry::ChildExited(_));
         self.body().batch.extract(is_exit).for_each(drop);
         self.head.inbox.lock().queue.extract(is_exit).for_each(drop);

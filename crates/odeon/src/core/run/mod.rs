@@ -4,7 +4,10 @@
 //! - **L-2.** If a cell has a record outside the core, the messages that remain in its mailbox are passed to
 //!   [`Backend::stopping`](crate::backend::Backend::stopping). Otherwise they are returned to their senders.
 
+mod deactivation;
 mod ending;
+
+pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
 use super::{
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESTED},
@@ -223,14 +226,18 @@ impl RunningCell<'_> {
             }
             CellPhase::Live => NextStep::Go,
             CellPhase::Resting => self.suspend(),
-            CellPhase::Starting | CellPhase::Stopping | CellPhase::Ended => NextStep::Stop(CellTurn::Rest),
+            CellPhase::Deactivated => self.step_while_deactivated(),
+            CellPhase::Reloading => self.step_while_reloading(),
+            CellPhase::Starting | CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Ended => {
+                NextStep::Stop(CellTurn::Rest)
+            }
         }
     }
 
     #[cold]
     fn heed_signals(&mut self) -> Option<NextStep> {
-        let signals = self.head.signals.fetch_and(!(RESTED | SAVE_DUE | IDLE_DUE | HANDS_OFF), Ordering::SeqCst);
-        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF);
+        let signals = self.head.signals.fetch_and(KILLED, Ordering::SeqCst);
+        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF | RELEASE);
         if signals & KILLED != 0 {
             return Some(self.finish(ExitCause::Killed, None));
         }
@@ -413,7 +420,7 @@ impl RunningCell<'_> {
             },
             (CellPhase::Starting, StepEnd::Started) => {
                 self.body().phase = CellPhase::Live;
-                if self.head.recorded {
+                if self.head.recorded && !self.is_reactivated() {
                     self.head.system.backend().started(self.task);
                 }
                 if let Some(saves) = &self.head.saves {
@@ -425,6 +432,8 @@ impl RunningCell<'_> {
                 NextStep::Go
             }
             (CellPhase::Starting, StepEnd::NotStarted(error)) => self.not_started(*error),
+            (CellPhase::Deactivating, StepEnd::Failed(text)) => self.give_up_grant(ExitCause::Failed(text.0)),
+            (CellPhase::Deactivating, _) => self.unload(),
             (CellPhase::Stopping, StepEnd::Failed(text)) => self.finish(ExitCause::Failed(text.0), None),
             (CellPhase::Stopping, _) => self.finish(ExitCause::Stopped, None),
             _ => NextStep::Stop(CellTurn::Rest),
@@ -504,7 +513,7 @@ impl RunningCell<'_> {
         }
     }
 
-    /// Between two messages: saves the actor, ends it if it has had nothing to do for long, or lets it wait for its saves.
+    /// Between two messages: saves the actor, deactivates it if it is idle, or lets it wait for its saves.
     #[cold]
     fn reconcile_saves(&mut self) -> Option<NextStep> {
         let looks = self.body().looks;
@@ -516,9 +525,9 @@ impl RunningCell<'_> {
         }
         if looks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
-            if is_quiet && self.head.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing()) {
-                tracing::debug!(actor = %self.head.label(), "deactivating an idle actor");
-                return Some(self.stop());
+            let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
+            if is_quiet && !has_messages && self.head.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing()) {
+                return Some(self.deactivate(saves));
             }
             saves.look_for_idleness(self.task);
         }

@@ -218,6 +218,11 @@ impl SaveMachine {
         (!self.is_committed(self.version)).then_some(self.version)
     }
 
+    /// Returns the number of the save that the store has, unless some change is not committed.
+    pub(super) fn last_committed(&self) -> Option<u64> {
+        (self.is_clean() && self.stored_hash.is_some()).then_some(self.number)
+    }
+
     pub(super) const fn is_clean(&self) -> bool {
         matches!(self.phase, Phase::Clean)
     }

@@ -3,7 +3,7 @@
 //! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out.
 //!
 //! - **SV-1.** A state is serialized between two messages, or by a handler that calls `ctx.save`. Every change leads to a save.
-//! - **SV-2.** The saves of one instance are numbered in the order of their serialization, and each includes the changes of the
+//! - **SV-2.** The saves under one grant are numbered in the order of their serialization, and each includes the changes of the
 //!   earlier ones. An automatic save begins only after the store has responded to the previous save.
 //! - **SV-3.** Under `durable = "always"`, the outcome of a message leaves only after the changes that preceded it are committed.
 //!   This covers replies, errors, returned tells and settlement reports, but not the error of a panic. If the changes can no
@@ -51,7 +51,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU8, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -77,6 +77,8 @@ pub(crate) struct ActorSaves {
     changes: AtomicU64,
     /// The value of `changes` when the runner last checked whether a save is due.
     changes_checked: AtomicU64,
+    /// How often the actor has been reactivated under its grant.
+    reactivations: AtomicU8,
     system: Weak<SystemInner>,
     state: Mutex<SavesState>,
 }
@@ -149,6 +151,7 @@ impl ActorSaves {
             policy,
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
+            reactivations: AtomicU8::new(0),
             system: Arc::downgrade(system),
             state: Mutex::new(state),
         }
@@ -308,6 +311,22 @@ impl ActorSaves {
     pub(crate) fn is_idle(&self, handled: u64) -> bool {
         let mut state = self.lock();
         state.handled.replace(handled) == Some(handled) && state.machine.is_clean()
+    }
+
+    /// Prepares for a deactivation. Returns the number of the last save, or `None` if some change is not committed.
+    pub(crate) fn unload(&self) -> Option<u64> {
+        let mut state = self.lock();
+        (state.carried, state.handled) = (Vec::new(), None);
+        state.machine.last_committed()
+    }
+
+    pub(crate) fn reactivations(&self) -> u8 {
+        self.reactivations.load(Ordering::Relaxed)
+    }
+
+    /// Gives the next instance its epoch. Its saves continue the numbers of the previous instance.
+    pub(crate) fn count_reactivation(&self) {
+        self.reactivations.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Schedules the next idle check, if the type sets `idle`. Two checks in a row must find the actor idle.

@@ -1,4 +1,4 @@
-//! **CC-5.** After all faults have healed, every name that is not dormant has a running actor, even if it receives no messages.
+//! **CC-5.** After all faults have healed, every name that is not dormant has a running or deactivated actor, even if it receives no messages.
 
 use crate::convention::machine::SimulatedHost;
 use odeon_cluster::directory::NameState;

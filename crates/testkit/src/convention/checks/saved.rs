@@ -6,7 +6,8 @@
 //! - **CS-3.** Without faults, no ask fails and each instance resumes exactly where the previous one stopped, however often actors are
 //!   retired, deactivated or moved.
 //! - **CS-4.** An actor that saves lazily loses at most one save interval in a crash.
-//! - **CS-5.** Only the newest instance handles messages, and no message is handled twice.
+//! - **CS-5.** Each instance has a higher epoch than the earlier ones. Only the newest one handles messages, and no message is handled
+//!   twice.
 //! - **CS-6.** A restored backup contains every message that was acknowledged before the backup began. If it contains a message, it also
 //!   contains every message that was acknowledged before that one.
 
@@ -89,6 +90,9 @@ impl SavedCheck {
         match *event {
             SaverEvent::Begins { epoch, .. } | SaverEvent::Takes { epoch, .. } if epoch < saver.epoch => {
                 return Err(format!("is at work under epoch {epoch} after {}", saver.epoch));
+            }
+            SaverEvent::Begins { epoch, .. } if epoch == saver.epoch => {
+                return Err(format!("has a second instance under epoch {epoch}"));
             }
             SaverEvent::Begins { epoch, with } => {
                 if let Some(undone) = saver.promised.iter().find(|id| !chain(with).any(|held| held == **id)) {

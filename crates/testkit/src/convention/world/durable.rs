@@ -83,12 +83,16 @@ impl ConventionWorld {
     }
 
     pub(super) fn until_savers_answer(&mut self) -> Result<(), String> {
+        self.until_these_answer(&Vec::from_iter(SAVERS))
+    }
+
+    pub(super) fn until_these_answer(&mut self, keys: &[u64]) -> Result<(), String> {
         let until = self.now + AGREES;
         while self.now < until {
             self.until_nothing_is_open(AGREES)?;
-            let wanted = self.checks.saved.answered + SAVERS.end - SAVERS.start;
+            let wanted = self.checks.saved.answered + keys.len() as u64;
             let asker = self.machines.iter().position(|machine| !machine.is_spare).unwrap_or_default();
-            SAVERS.for_each(|key| self.put(asker, key));
+            keys.iter().for_each(|key| self.put(asker, *key));
             self.until_nothing_is_open(AGREES)?;
             if self.checks.saved.answered == wanted {
                 return Ok(());

@@ -51,7 +51,7 @@ impl CommandBatch {
 pub(crate) fn bytes_of(command: &Command) -> usize {
     const OTHERS: usize = 128;
     match command {
-        Command::Claim(claim) => {
+        Command::Claim(claim) | Command::ClaimEpochs(claim) => {
             let Declaration { args, policy, .. } = &*claim.declaration;
             OTHERS + claim.name.len() + args.len() + policy.requires.len()
         }

@@ -1,0 +1,98 @@
+//! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
+
+use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, admin::AdminReply};
+use crate::{convention::now, task::boxed};
+use odeon_cluster::{directory::Declaration, names::NameEvent, tiers::Release};
+use odeon_protocol::{
+    Serial, WorkerId,
+    control::{FromAgent, Signal, encode},
+    level::TIERS_LEVEL,
+    limits::EPOCHS_PER_GRANT,
+    state::SaveId,
+};
+use serde_json::json;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// The interval at which a release that an operator waits for is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+impl ActorRecord {
+    /// Returns the event for a deactivated actor that has stopped.
+    pub(super) fn released(&self, name: &Arc<str>, release: Release) -> NameEvent<CreationReply> {
+        let (name, epoch) = (name.clone(), self.epoch);
+        match release {
+            Release::Archive => NameEvent::Archived { name, epoch },
+            Release::Dormant => NameEvent::Stopped { name, epoch, dormant: true },
+        }
+    }
+}
+
+impl Controller {
+    /// Returns how many epochs a grant should reserve for reactivations.
+    ///
+    /// An idle actor with a parent or a dedicated process stops instead, because the parent is notified and the process exits.
+    pub(super) fn spare_epochs(&self, declaration: &Declaration, worker: WorkerId) -> u8 {
+        let is_idle_type = |name: &String| **name == *declaration.type_name;
+        let sets_idle = self.workers.get(&worker).is_some_and(|worker| worker.idle_types.iter().any(is_idle_type));
+        let is_plain = declaration.parent.is_none() && !declaration.policy.own_process;
+        if sets_idle && is_plain && self.parts.convention.supports(TIERS_LEVEL) { EPOCHS_PER_GRANT - 1 } else { 0 }
+    }
+
+    pub(super) fn on_deactivated(&mut self, process: WorkerId, serial: Serial) {
+        let is_named = self.record_of(process, serial).is_some_and(|record| record.name.is_some());
+        if is_named
+            && let Some(worker) = self.workers.get_mut(&process)
+            && self.deactivated.insert(serial, now())
+        {
+            worker.deactivated += 1;
+            self.archive_due();
+        }
+    }
+
+    pub(super) fn on_reactivate(&mut self, process: WorkerId, serial: Serial, id: SaveId) {
+        let record = self.record_of(process, serial).filter(|record| record.epoch == id.epoch);
+        let Some(name) = record.and_then(|record| record.name.clone()) else {
+            return self.parts.router.control(process, &FromAgent::Reloaded { serial, state: None });
+        };
+        self.end_deactivation(process, serial);
+        let (states, router, metrics) =
+            (self.parts.states.clone(), self.parts.router.clone(), self.parts.metrics.clone());
+        tokio::spawn(boxed(async move {
+            let state = states.reload(name, id).await;
+            metrics.actors_reactivated.add(u64::from(state.is_some()));
+            metrics.states_loaded.add(u64::from(state.is_some()));
+            router.control(process, &FromAgent::Reloaded { serial, state });
+        }));
+    }
+
+    /// Forgets that an actor is deactivated. Returns `None` if it was not.
+    pub(super) fn end_deactivation(&mut self, process: WorkerId, serial: Serial) -> Option<Release> {
+        let release = self.deactivated.remove(serial)?;
+        if let Some(worker) = self.workers.get_mut(&process) {
+            worker.deactivated -= 1;
+        }
+        Some(release)
+    }
+
+    /// Tells the actors that have been deactivated for too long, or that are too many, to stop.
+    pub(super) fn archive_due(&mut self) {
+        for serial in self.deactivated.take_due(self.parts.config.tiers, self.names.pending_reports(), now()) {
+            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
+        }
+        self.parts.metrics.actors_deactivated.set(self.deactivated.count() as u64);
+    }
+
+    /// Makes a name dormant if its actor is deactivated, and replies once the name directory knows that.
+    pub(super) fn release_deactivated(&mut self, name: Arc<str>, since: Instant, reply: AdminReply) {
+        let serial = self.names.held(&name).filter(|serial| self.deactivated.begin_release(*serial, Release::Dormant));
+        if let Some(serial) = serial {
+            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
+        }
+        let is_releasing = self.names.held(&name).is_none() && self.names.is_busy(&name);
+        if (serial.is_some() || is_releasing) && since.elapsed() < CALL_WAIT / 2 {
+            return self.later(POLL_INTERVAL, move |controller| controller.release_deactivated(name, since, reply));
+        }
+        reply(Ok(json!({})));
+    }
+}
