@@ -22,6 +22,7 @@ mod membership;
 mod moves;
 mod poll_service;
 mod postgres;
+mod rebalancing;
 mod recovery;
 mod states;
 mod store;

@@ -229,6 +229,14 @@ pub(crate) enum Command {
         #[arg(value_name = "HOST")]
         to: String,
     },
+    /// Spread durable and stateless actors evenly over the hosts.
+    ///
+    /// Hosts do this by themselves, unless their agents run with `--rebalance off`.
+    Rebalance {
+        /// Only print the plan.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Remove another host from the cluster permanently.
     ///
     /// The command waits until the state replica of that host has been replaced.

@@ -142,6 +142,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
             drain::drain(client, &name, (!dry_run).then_some(timeout), force, json).await
         }
         Command::Undrain { name } => drain::undrain(client, name, json).await,
+        Command::Rebalance { dry_run } => commands::rebalance::run(client, dry_run, json).await,
         Command::Move { target, to } => drain::move_name(client, target, to, json).await,
         Command::Deployments { name: Some(name), history: true } => deployments::history(client, name, json).await,
         Command::Deployments { name, .. } => deployments::list(client, name, json).await,

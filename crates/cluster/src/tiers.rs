@@ -88,6 +88,11 @@ impl Deactivated {
         self.entries.keys().copied()
     }
 
+    /// Returns the actors that were not told to stop. The one that has been idle for the longest time comes first.
+    pub fn oldest_first(&self) -> impl Iterator<Item = Serial> {
+        self.queue.values().map(|(serial, _)| *serial)
+    }
+
     /// Records that an actor was deactivated. Returns `false` if that was already known.
     pub fn insert(&mut self, serial: Serial, now: Time) -> bool {
         if self.contains(serial) {

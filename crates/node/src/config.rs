@@ -72,6 +72,8 @@ pub struct AgentConfig {
     /// How long a surplus member of a troupe (pool) may be idle before it is retired. A shorter time frees memory sooner, and a longer time
     /// avoids restarting members under bursty load.
     pub troupe_idle: Duration,
+    /// Whether this host automatically moves actors to hosts that have too few.
+    pub rebalances: bool,
     /// When deactivated and dormant actors are archived.
     pub tiers: TierLimits,
     /// The IP address for workers' listeners that declare none. The default is `127.0.0.1`. Hosts that share a development machine each use
@@ -183,6 +185,7 @@ impl AgentConfig {
             state: None,
             witness: false,
             troupe_idle: Duration::from_secs(30),
+            rebalances: true,
             tiers: TierLimits::default(),
             worker_host: None,
             feature_level: FEATURE_LEVEL,

@@ -103,6 +103,8 @@ pub(crate) struct ProcessHello {
     pub(crate) hello: Hello,
     /// Whether its build supports durable actors, schemas and moves.
     pub(crate) keeps_states: bool,
+    /// Whether its actors can decline a move.
+    pub(crate) may_decline: bool,
 }
 
 /// The controller's reply to an accepted `Hello`.

@@ -249,6 +249,8 @@ metrics! {
     counter names_granted,
     /// Planned moves of global names away from this host that have finished.
     counter names_moved,
+    /// Actors that rebalancing has asked to leave this host.
+    counter actors_rebalanced,
     /// Durable actors of this host that are deactivated and keep their grant.
     gauge actors_deactivated,
     /// Deactivated actors that were reactivated without a new grant.

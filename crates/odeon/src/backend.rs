@@ -206,6 +206,9 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Requests the state of a deactivated actor. The answer goes to [`reloaded`](crate::core::run::reloaded).
     fn reactivate(&self, _serial: Serial, _id: SaveId) {}
 
+    /// Reports that an actor continues to run although it was asked to move.
+    fn move_declined(&self, _serial: Serial) {}
+
     /// Persists states in `folder` from now on. The default implementation fails, because an agent decides where states are stored.
     fn keep_states_in(&self, folder: &Path) -> Result {
         let text = format!(

@@ -210,6 +210,18 @@ pub enum ToAgent {
         /// Its last save.
         id: SaveId,
     },
+    /// The answer to [`FromAgent::ListMovable`].
+    ListedMovable {
+        /// Copied from the request.
+        request: u64,
+        /// Each actor, with the number of messages that it has handled.
+        actors: Vec<(Serial, u64)>,
+    },
+    /// An actor has declined a [`Signal::NextIfFree`], and continues to run.
+    MoveDeclined {
+        /// The actor.
+        serial: Serial,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -385,6 +397,11 @@ pub enum FromAgent {
         /// The state, or `None` if exactly that save was not found. The actor then has to stop, and its name gets a new grant.
         state: Option<StateBytes>,
     },
+    /// List the running named actors that would lose nothing by a move. Answered by [`ToAgent::ListedMovable`].
+    ListMovable {
+        /// Echoed in the reply.
+        request: u64,
+    },
 }
 
 /// A lifecycle signal to one actor, the body of a frame of kind `Signal`.
@@ -399,6 +416,8 @@ pub enum Signal {
     Next,
     /// Stop if deactivated, and otherwise continue.
     Release,
+    /// Like [`Signal::Next`] if the actor has no timers, tasks, children or deferred replies. Otherwise it declines.
+    NextIfFree,
 }
 
 /// What a process is.

@@ -126,6 +126,13 @@ pub enum OperatorCommand {
         /// Where to.
         host: String,
     },
+    /// Spread durable and stateless actors evenly over the hosts. The agent replies immediately with each host's remaining moves. Repeat
+    /// the command every second until there are none.
+    Rebalance {
+        /// Only report.
+        #[serde(default)]
+        dry_run: bool,
+    },
     /// The next bytes of an executable that is to be deployed.
     Upload {
         /// As the answer to its first bytes said.

@@ -222,6 +222,11 @@ pub enum HostOrder {
     ListDeactivated,
     /// Release this name if its actor is deactivated, and answer afterwards.
     ReleaseDeactivated(Arc<str>),
+    /// Report which actors the host would move to even out the cluster.
+    Rebalance {
+        /// Whether to begin these moves, even if the host does not rebalance automatically.
+        begins: bool,
+    },
 }
 
 /// A name to be started on the asked host.

@@ -64,10 +64,14 @@ pub(crate) struct AgentArgs {
     /// Store the states of durable actors in Postgres. Use the same database on every host [default: on the voters' disks].
     #[arg(long, value_name = "postgres://…", env = "ODEON_STATE", hide_env_values = true)]
     pub(crate) state: Option<String>,
+    /// Whether this host moves actors to hosts that have too few: `on` or `off` [default: on].
+    #[arg(long, value_name = "on|off", env = "ODEON_REBALANCE")]
+    pub(crate) rebalance: Option<String>,
     /// Archive a durable actor when it has been deactivated for this long [default: 1h].
     #[arg(long, value_name = "DURATION", env = "ODEON_ARCHIVE_AFTER")]
     pub(crate) archive_after: Option<String>,
-    /// Archive the oldest deactivated actors when this host has more than this many [default: 20000].
+    /// Archive the oldest deactivated actors when this host has more than this many. The leader also limits the dormant names to
+    /// this number [default: 20000].
     #[arg(long, value_name = "COUNT", env = "ODEON_DORMANT_MAX")]
     pub(crate) dormant_max: Option<usize>,
     /// Vote, but run no actors. It needs a voter's token.

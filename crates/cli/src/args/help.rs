@@ -5,7 +5,10 @@ use clap::{Command, CommandFactory};
 
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Try it", &["demo", "new", "dev"]),
-    ("Run a cluster", &["agent", "token", "status", "hosts", "capability", "drain", "undrain", "leave", "evict"]),
+    (
+        "Run a cluster",
+        &["agent", "token", "status", "hosts", "capability", "drain", "undrain", "rebalance", "leave", "evict"],
+    ),
     ("Deploy code", &["deploy", "deployments", "rollback", "apply", "undeploy", "workers", "run"]),
     ("Work with actors", &["create", "ask", "tell", "stop", "move", "names", "actors", "troupes", "types"]),
     ("Protect data", &["state", "backup", "restore", "recover"]),
@@ -31,6 +34,7 @@ const EXAMPLES: &[&str] = &[
     "capability set gpu=2 zone=eu-1",
     "drain h2 --dry-run",
     "undrain h2",
+    "rebalance --dry-run",
     "evict h4",
     "deploy shop target/release/shop",
     "deploy shop target/release/shop --dry-run # only print the plan",

@@ -91,6 +91,9 @@ fn describe_plan(host: &str, plan: &Value) -> String {
             output::cell(&plan["anew_names"])
         ));
     }
+    if let deactivated @ 1.. = count(plan, "deactivated") {
+        lines.push(format!("  {} will also leave, by becoming dormant", many(deactivated, "deactivated actor")));
+    }
     if let nameless @ 1.. = count(plan, "nameless") {
         lines.push(format!(
             "  {} will stop: troupe members immediately, others after --timeout",

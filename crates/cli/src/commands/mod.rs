@@ -17,6 +17,7 @@ pub(crate) mod manual;
 pub(crate) mod membership;
 pub(crate) mod messages;
 pub(crate) mod new;
+pub(crate) mod rebalance;
 pub(crate) mod recovery;
 pub(crate) mod settings;
 pub(crate) mod state;

@@ -44,6 +44,7 @@ struct File {
     #[serde(alias = "worker-listen")]
     worker_listen: Texts,
     state: Option<String>,
+    rebalance: Option<toml::Value>,
     #[serde(alias = "archive-after")]
     archive_after: Option<String>,
     #[serde(alias = "dormant-max")]
@@ -155,6 +156,11 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     }
     let state = args.state.or(file.state).map(|url| url.parse()).transpose();
     config.state = state.map_err(|why| CommandFailure::usage(format!("agent: --state: {why}")))?;
+    config.rebalances = match args.rebalance.or_else(|| file.rebalance.map(|value| bare(&value))).as_deref() {
+        None | Some("on" | "true") => true,
+        Some("off" | "false") => false,
+        Some(other) => return Err(CommandFailure::usage(format!("agent: --rebalance {other}: expected on or off"))),
+    };
     if let Some(text) = args.archive_after.or(file.archive_after) {
         config.tiers.archive_after =
             duration(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
@@ -211,6 +217,7 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
         ("worker", now.workers == new.workers),
         ("worker_listen", now.worker_listen == new.worker_listen),
         ("state", now.state == new.state),
+        ("rebalance", now.rebalances == new.rebalances),
         ("archive_after", now.tiers.archive_after == new.tiers.archive_after),
         ("dormant_max", now.tiers.dormant_max == new.tiers.dormant_max),
         ("witness", now.witness == new.witness),

@@ -6,7 +6,7 @@
 mod moves;
 mod shutdown;
 
-pub use moves::{Departure, MoveAction, MovePlan, MoveProgress, Moves};
+pub use moves::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress, Moves};
 pub use shutdown::{Neighbours, Shutdown};
 
 use odeon_protocol::{Serial, Time, control::Signal, limits::STOP_GRACE};
@@ -56,7 +56,7 @@ impl Evacuation {
     #[must_use]
     pub fn drain_orders(&self) -> Option<(MovePlan, Time)> {
         let Drain { began, timeout, .. } = self.drain?;
-        Some((MovePlan { to: None, within: timeout.max(SAVE_TIME) }, began + timeout))
+        Some((MovePlan { to: None, within: timeout.max(SAVE_TIME), kind: MoveKind::Required }, began + timeout))
     }
 
     /// Returns how many names the current drain has moved.

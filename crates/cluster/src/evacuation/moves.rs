@@ -2,6 +2,7 @@
 //!
 //! - **MV-1.** An actor is signalled only once a host is chosen for it. If there is none, it continues where it is.
 //! - **MV-2.** An actor that has not ended in time is killed, and continues from its last save.
+//! - **MV-3.** An optional move never kills its actor, and gives way to any other move of that actor.
 
 use odeon_protocol::{ExitCause, NodeId, Serial, Time, control::Signal, limits::MOVES_AT_ONCE};
 use std::{
@@ -15,6 +16,26 @@ const SLOW_AFTER: Duration = Duration::from_millis(100);
 /// A host that took none of the names that it was offered is not chosen for this long.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
 
+/// A release involves no other host and no start, so this many of them count as one move.
+const RELEASES_PER_MOVE: usize = 4;
+
+/// How much an actor is disturbed to make it leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveKind {
+    /// It stops, and starts again at its destination.
+    Required,
+    /// It becomes dormant. If it has timers, tasks or children, it moves as under [`MoveKind::Required`].
+    Release,
+    /// It moves unless it has timers, tasks or children.
+    Optional,
+}
+
+impl MoveKind {
+    const fn cost(self) -> usize {
+        if matches!(self, Self::Release) { 1 } else { RELEASES_PER_MOVE }
+    }
+}
+
 /// Where an actor goes, and how long it may take to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MovePlan {
@@ -22,6 +43,8 @@ pub struct MovePlan {
     pub to: Option<NodeId>,
     /// The time after which it is killed.
     pub within: Duration,
+    /// Whether it has to leave, and whether it starts again.
+    pub kind: MoveKind,
 }
 
 /// A move whose actor has been signalled.
@@ -35,6 +58,8 @@ pub struct Departure {
     pub signal: Signal,
     /// The time after which it is killed.
     pub within: Duration,
+    /// Whether it has to leave, and whether it starts again.
+    pub kind: MoveKind,
 }
 
 /// How far a move has come.
@@ -69,7 +94,7 @@ struct RunningMove {
 pub struct Moves {
     planned: BTreeMap<Serial, MovePlan>,
     running: BTreeMap<Serial, RunningMove>,
-    /// How many more may begin before the next [`Self::follow`].
+    /// The total cost of the moves that may still begin before the next [`Self::follow`].
     room: usize,
     avoided: BTreeMap<NodeId, Time>,
     finished: u64,
@@ -80,6 +105,14 @@ impl Moves {
     #[must_use]
     pub fn pending(&self) -> usize {
         self.planned.len() + self.running.len()
+    }
+
+    /// Like [`Self::pending`], but without optional moves that wait for a slow handler.
+    #[must_use]
+    pub fn awaited(&self) -> usize {
+        let is_awaited =
+            |running: &&RunningMove| running.departure.kind != MoveKind::Optional || running.stopping_since.is_some();
+        self.planned.len() + self.running.values().filter(is_awaited).count()
     }
 
     /// Returns the number of moves that have finished.
@@ -94,10 +127,14 @@ impl Moves {
         self.planned.contains_key(&serial) || self.running.contains_key(&serial)
     }
 
-    /// Plans moves. An actor that already has one keeps it.
+    /// Plans moves. An actor that already has one keeps it, unless that one is optional.
     pub fn plan(&mut self, serials: impl IntoIterator<Item = Serial>, plan: MovePlan) {
-        for serial in serials.into_iter().filter(|serial| !self.running.contains_key(serial)) {
-            self.planned.entry(serial).or_insert(plan);
+        for serial in serials {
+            let running = || self.running.get(&serial).map(|running| running.departure.kind);
+            let known = self.planned.get(&serial).map(|planned| planned.kind).or_else(running);
+            if known.is_none_or(|known| known == MoveKind::Optional && plan.kind != MoveKind::Optional) {
+                self.planned.insert(serial, plan);
+            }
         }
     }
 
@@ -118,16 +155,17 @@ impl Moves {
                     ));
                     return false;
                 }
+                MoveProgress::Running if departure.kind == MoveKind::Optional => {}
                 MoveProgress::Running if departure.signal != Signal::Kill && now.since(*began) >= departure.within => {
                     departure.signal = Signal::Kill;
                     actions.push(MoveAction::Kill(*serial, departure.name.clone()));
                 }
                 MoveProgress::Running | MoveProgress::HandingOver => {}
             }
-            active += usize::from(stopping_since.is_some() || now.since(*began) < SLOW_AFTER);
+            active += departure.kind.cost() * usize::from(stopping_since.is_some() || now.since(*began) < SLOW_AFTER);
             true
         });
-        self.room = MOVES_AT_ONCE.saturating_sub(active);
+        self.room = (MOVES_AT_ONCE * RELEASES_PER_MOVE).saturating_sub(active);
         actions
     }
 
@@ -138,7 +176,7 @@ impl Moves {
 
     /// Records that an actor has been signalled.
     pub fn begin(&mut self, serial: Serial, departure: Departure, now: Time) {
-        self.room = self.room.saturating_sub(1);
+        self.room = self.room.saturating_sub(departure.kind.cost());
         self.running.insert(serial, RunningMove { departure, began: now, stopping_since: None });
     }
 
@@ -151,8 +189,30 @@ impl Moves {
     #[must_use]
     pub fn next_host(&self, serial: Serial, cause: &ExitCause, told_to_stop: bool) -> Option<NodeId> {
         let departure = &self.running.get(&serial)?.departure;
-        let by_another = departure.signal == Signal::Next && (told_to_stop || *cause == ExitCause::Killed);
+        let by_another = matches!(departure.signal, Signal::Next | Signal::NextIfFree)
+            && (told_to_stop || *cause == ExitCause::Killed);
         (!by_another).then_some(departure.to)
+    }
+
+    /// Returns whether an actor that has ended has accepted its release, and therefore becomes dormant.
+    #[must_use]
+    pub fn is_released(&self, serial: Serial, cause: &ExitCause) -> bool {
+        let is_release = |running: &RunningMove| running.departure.kind == MoveKind::Release;
+        *cause == ExitCause::Stopped && self.running.get(&serial).is_some_and(is_release)
+    }
+
+    /// Records that an actor has declined to leave. Returns the signal that makes it leave anyway, unless the move is optional.
+    pub fn declined(&mut self, serial: Serial) -> Option<Signal> {
+        let departure = &mut self.running.get_mut(&serial)?.departure;
+        if departure.signal != Signal::NextIfFree {
+            return None;
+        }
+        if departure.kind == MoveKind::Optional {
+            self.running.remove(&serial);
+            return None;
+        }
+        (departure.kind, departure.signal) = (MoveKind::Required, Signal::Next);
+        Some(Signal::Next)
     }
 
     /// Records that a host has refused every name that it was offered.
@@ -174,7 +234,10 @@ mod tests {
 
     fn planned(count: u64) -> Moves {
         let mut moves = Moves::default();
-        moves.plan((0..count).map(Serial), MovePlan { to: None, within: Duration::from_secs(60) });
+        moves.plan(
+            (0..count).map(Serial),
+            MovePlan { to: None, within: Duration::from_secs(60), kind: MoveKind::Required },
+        );
         moves
     }
 
@@ -184,7 +247,7 @@ mod tests {
         while let Some((serial, plan)) = moves.take_planned() {
             moves.begin(
                 serial,
-                Departure { name: "a".into(), to: node(2), signal: Signal::Next, within: plan.within },
+                Departure { name: "a".into(), to: node(2), signal: Signal::Next, within: plan.within, kind: plan.kind },
                 now,
             );
         }
@@ -226,5 +289,42 @@ mod tests {
         let mut moves = Moves::default();
         moves.avoid(node(2), second(0));
         assert_eq!([1, 2].map(|now| moves.avoided(second(now)).len()), [1, 0]);
+    }
+
+    /// Plans and begins a move that the actor may decline.
+    fn offer(moves: &mut Moves, serial: u64, kind: MoveKind) {
+        let within = Duration::from_secs(1);
+        moves.plan([Serial(serial)], MovePlan { to: Some(node(2)), within, kind });
+        moves.follow(Time::ZERO, |_, _| MoveProgress::Running);
+        let (serial, plan) = moves.take_planned().unwrap();
+        let signal = if kind == MoveKind::Required { Signal::Next } else { Signal::NextIfFree };
+        moves.begin(serial, Departure { name: "a".into(), to: node(2), signal, within, kind: plan.kind }, Time::ZERO);
+    }
+
+    #[test]
+    fn an_optional_move_never_kills_and_ends_when_it_is_declined() {
+        let mut moves = Moves::default();
+        offer(&mut moves, 1, MoveKind::Optional);
+        assert_eq!(moves.follow(Time::ZERO + Duration::from_secs(3600), |_, _| MoveProgress::Running), []);
+        assert_eq!((moves.pending(), moves.awaited()), (1, 0));
+        assert_eq!((moves.declined(Serial(1)), moves.pending()), (None, 0));
+    }
+
+    #[test]
+    fn a_required_move_replaces_an_optional_one_and_ignores_its_refusal() {
+        let mut moves = Moves::default();
+        offer(&mut moves, 1, MoveKind::Optional);
+        offer(&mut moves, 1, MoveKind::Required);
+        assert_eq!((moves.declined(Serial(1)), moves.awaited()), (None, 1));
+    }
+
+    #[test]
+    fn an_actor_that_declines_its_release_is_moved() {
+        let mut moves = Moves::default();
+        offer(&mut moves, 1, MoveKind::Release);
+        assert!(moves.is_released(Serial(1), &ExitCause::Stopped) && !moves.is_released(Serial(1), &ExitCause::Killed));
+        assert_eq!(moves.declined(Serial(1)), Some(Signal::Next));
+        assert!(!moves.is_released(Serial(1), &ExitCause::Stopped));
+        assert_eq!(moves.next_host(Serial(1), &ExitCause::Stopped, false), Some(node(2)));
     }
 }

@@ -4,6 +4,7 @@ use super::{
     CALL_WAIT, Controller,
     drain::{drain_host, move_name, order_host},
     name_list::name_list,
+    rebalance::rebalance_all,
     refusal,
 };
 use crate::{
@@ -60,13 +61,13 @@ impl Controller {
 
     /// Executes an operator's command.
     pub(crate) fn admin(&mut self, command: OperatorCommand, reply: AdminReply) {
-        let convention = self.parts.convention.clone();
+        let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
         let operator =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
         match command {
             OperatorCommand::Status => self.status(reply),
             OperatorCommand::Hosts => reply(Ok(self.host_list())),
-            OperatorCommand::Names => self.with_states(reply, |states| name_list(convention, states)),
+            OperatorCommand::Names => self.answer(reply, name_list(convention, states)),
             OperatorCommand::Actors => self.actor_list(reply),
             OperatorCommand::Troupes => reply(Ok(self.troupe_list().into())),
             OperatorCommand::Workers => reply(Ok(self.worker_list())),
@@ -98,9 +99,8 @@ impl Controller {
                 self.answer(reply, drain_host(convention, host, timeout_ms, force))
             }
             OperatorCommand::Undrain { host } => self.answer(reply, order_host(convention, host, HostOrder::Undrain)),
-            OperatorCommand::Move { target, host } => {
-                self.with_states(reply, |states| move_name(convention, states, target, host))
-            }
+            OperatorCommand::Move { target, host } => self.answer(reply, move_name(convention, states, target, host)),
+            OperatorCommand::Rebalance { dry_run } => self.answer(reply, rebalance_all(convention, !dry_run)),
             OperatorCommand::Upload { upload, bytes } => self.answer(reply, operator().upload(upload, bytes)),
             OperatorCommand::Deploy(request) => self.answer(reply, operator().deploy(*request, None)),
             OperatorCommand::RollbackTo { version, request } => {
@@ -120,14 +120,12 @@ impl Controller {
             }
             OperatorCommand::Progress => reply(Ok(json!(self.operations.list()))),
             OperatorCommand::States { after, whole } => {
-                self.with_states(reply, |states| async move { states.list(after, whole).await });
+                self.answer(reply, async move { states.list(after, whole).await })
             }
             OperatorCommand::AdoptStore { host } => self.adopt_store(host.as_deref(), reply),
-            OperatorCommand::ShowState { name } => {
-                self.with_states(reply, |states| async move { states.show(&name).await })
-            }
+            OperatorCommand::ShowState { name } => self.answer(reply, async move { states.show(&name).await }),
             OperatorCommand::ImportState(imported) => self.import_state(imported, reply),
-            OperatorCommand::EndImport => self.with_states(reply, |states| async move { states.end_import().await }),
+            OperatorCommand::EndImport => self.answer(reply, async move { states.end_import().await }),
             #[cfg(feature = "next-level")]
             OperatorCommand::Note { text } => self.note(text, reply),
         }

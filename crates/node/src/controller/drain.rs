@@ -5,7 +5,10 @@ use crate::{
     convention::{ConventionHandle, now},
     states::{KnownName, StateKeeper},
 };
-use odeon_cluster::{evacuation::MovePlan, names::by_key};
+use odeon_cluster::{
+    evacuation::{MoveKind, MovePlan},
+    names::by_key,
+};
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
     control::Refusal,
@@ -40,6 +43,7 @@ impl Controller {
                 return reply(Ok(self.deactivated.serials().map(|serial| json!(self.place(serial))).collect()));
             }
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
+            HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
             HostOrder::DrainReport => {}
             HostOrder::Drain { within_ms } => {
                 info!("draining this host");
@@ -95,6 +99,7 @@ impl Controller {
             "draining": self.evacuation.is_draining(),
             "moved": self.evacuation.drained_names(),
             "moving": moving,
+            "deactivated": self.deactivated.count(),
             "nameless": self.records.len() - named.len(),
             "anew": anew.len(),
             "anew_names": anew[..anew.len().min(DRAIN_NAMES_SHOWN)],
@@ -123,7 +128,7 @@ impl Controller {
             return reply(Err(refusal(Reason::NoHost, text)));
         }
         let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.workers));
-        self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE });
+        self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
         self.answer_when_moved(serial, json!({ "anew": anew }), reply);
     }
 

@@ -133,6 +133,9 @@ impl Controller {
             // It was stopped because the lease was lost, so it restarts under its name on any host.
             return self.name_again(&record, RestartCause::Order);
         }
+        if self.evacuation.moves.is_released(serial, &cause) {
+            return self.on_name(record.released(name, Release::Dormant));
+        }
         if let Some(to) = self.evacuation.moves.next_host(serial, &cause, ending.told_to_stop) {
             return self.go_on_at(&record, to);
         }

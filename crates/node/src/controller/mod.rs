@@ -30,6 +30,7 @@ mod note;
 mod peers;
 mod pending_notices;
 mod processes;
+mod rebalance;
 mod records;
 mod removal;
 mod shapes;
@@ -138,6 +139,7 @@ pub(crate) struct Controller {
     deployments: deployments::Deployments,
     evacuation: Evacuation,
     move_traffic: moves::MoveTraffic,
+    rebalancing: rebalance::Rebalancing,
     troupes: troupes::Troupes,
     dedicated: create::Dedicated,
     waiting_for_host: choosing::WaitingCreations,
@@ -260,6 +262,7 @@ impl Controller {
             deactivated: Deactivated::default(),
             evacuation: Evacuation::default(),
             move_traffic: moves::MoveTraffic::default(),
+            rebalancing: rebalance::Rebalancing::default(),
             deployments,
             troupes: troupes::Troupes::default(),
             dedicated: create::Dedicated::default(),
@@ -414,6 +417,8 @@ impl Controller {
             ToAgent::IdleTypes(types) => _ = self.workers.get_mut(&process).map(|worker| worker.idle_types = types),
             ToAgent::Deactivated { serial } => self.on_deactivated(process, serial),
             ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
+            ToAgent::ListedMovable { request, .. } => self.rebalancing.questions.answered(process, request, message),
+            ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
             ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)

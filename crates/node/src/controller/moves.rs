@@ -4,9 +4,10 @@ use super::{ActorRecord, Controller, StopCause, choosing::Wish, go_on, processes
 use crate::convention::now;
 use odeon_cluster::{
     HostView,
-    evacuation::{Departure, MoveAction, MovePlan, MoveProgress},
+    evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
     names::{NameEvent, RestartCause},
     rollout::RolloutEvent,
+    tiers::Release,
 };
 use odeon_protocol::{
     NodeId, Reason, Serial, Time, WorkerId,
@@ -132,10 +133,22 @@ impl Controller {
         let record = self.records.get(&serial).filter(|record| record.stops == StopCause::No && !self.stopping)?;
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
         let knows_next = self.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
-        let signal = if knows_next { Signal::Next } else { Signal::Stop };
+        let is_deactivated = self.deactivated.contains(serial);
+        if is_deactivated && plan.kind == MoveKind::Optional {
+            // This signal has no effect if the actor has been reactivated in the meantime.
+            self.deactivated.begin_release(serial, Release::Dormant);
+            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
+            return Some(());
+        }
+        let kind = if is_deactivated { MoveKind::Release } else { plan.kind };
+        let signal = match kind {
+            MoveKind::Release | MoveKind::Optional => Signal::NextIfFree,
+            MoveKind::Required if knows_next => Signal::Next,
+            MoveKind::Required => Signal::Stop,
+        };
         let to = match plan.to.filter(|to| *to == self.me()) {
-            // A deactivated actor becomes dormant, so it needs no host. If it has just been reactivated, it restarts here.
-            _ if self.deactivated.contains(serial) => self.me(),
+            // A deactivated actor becomes dormant, so it needs no host.
+            _ if is_deactivated => self.me(),
             // A move to another version on this host waits until that version's worker is running.
             Some(here) => self.runs_type(&record.type_name).then_some(here)?,
             None => self.next_host(serial, plan.to, hosts).ok()?,
@@ -145,8 +158,16 @@ impl Controller {
         } else {
             self.parts.router.signal(self.place(serial), None, &encode(&signal));
         }
-        self.evacuation.moves.begin(serial, Departure { name, to, signal, within: plan.within }, now());
+        self.evacuation.moves.begin(serial, Departure { name, to, signal, within: plan.within, kind }, now());
         Some(())
+    }
+
+    pub(super) fn on_move_declined(&mut self, process: WorkerId, serial: Serial) {
+        if self.record_of(process, serial).is_some()
+            && let Some(signal) = self.evacuation.moves.declined(serial)
+        {
+            self.parts.router.signal(self.place(serial), None, &encode(&signal));
+        }
     }
 
     /// Starts the next instance of an actor on `to`, after the previous instance has stopped.
@@ -182,6 +203,9 @@ impl Controller {
                     }
                     _ => adoptions.len(),
                 };
+                if refused > 0 {
+                    controller.rebalancing.decisions.refused(to, now());
+                }
                 if refused == adoptions.len() {
                     controller.evacuation.moves.avoid(to, now());
                 }

@@ -4,7 +4,7 @@ use super::Controller;
 use crate::convention::now;
 use odeon_cluster::{
     Liveness,
-    evacuation::{MovePlan, Neighbours, Shutdown},
+    evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},
     names::NameContext,
 };
 use odeon_protocol::limits::STOP_GRACE;
@@ -23,10 +23,10 @@ impl Controller {
             self.publish_facts();
         }
         let may_move = !self.stopping && shutdown.may_move(now()) && self.watched.over.is_none() && !self.is_alone();
-        if may_move && self.evacuation.moves.pending() == 0 {
+        if may_move && self.evacuation.moves.awaited() == 0 {
             let movable = self.records.named().filter(|(_, record)| record.is_movable(&self.workers));
             let serials: Vec<_> = movable.map(|(serial, _)| *serial).collect();
-            self.plan_moves(serials, MovePlan { to: None, within: STOP_GRACE });
+            self.plan_moves(serials, MovePlan { to: None, within: STOP_GRACE, kind: MoveKind::Required });
         }
         let waits = may_move && shutdown.waits_for_moves(now(), self.evacuation.moves.pending());
         self.evacuation.shutdown = Some(shutdown);

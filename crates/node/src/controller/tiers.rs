@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl ActorRecord {
-    /// Returns the event for a deactivated actor that has stopped.
+    /// Returns the event for a durable actor that has stopped and is started again only by a message.
     pub(super) fn released(&self, name: &Arc<str>, release: Release) -> NameEvent<CreationReply> {
         let (name, epoch) = (name.clone(), self.epoch);
         match release {

@@ -470,6 +470,7 @@ impl Controller {
         self.reconcile_troupes();
         self.reconcile_drain();
         self.archive_due();
+        self.rebalance_if_due();
         self.reconcile_deployments();
         self.look_for_listeners();
         self.look_for_hosts();

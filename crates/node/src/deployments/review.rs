@@ -46,7 +46,8 @@ impl WorkerQuestions {
         }
     }
 
-    fn open(&self, worker: WorkerId) -> (u64, oneshot::Receiver<ToAgent>) {
+    /// Returns the number for a new request, and the receiver of its answer.
+    pub(crate) fn open(&self, worker: WorkerId) -> (u64, oneshot::Receiver<ToAgent>) {
         let ((asker, answer), mut questions) = (oneshot::channel(), self.0.lock());
         questions.open.retain(|_, asker| !asker.is_closed());
         questions.next += 1;
@@ -93,7 +94,7 @@ impl Review {
     /// Returns the new version's schema, or why the rollout must not proceed.
     pub(crate) async fn run(self) -> Result<Arc<WorkerSchema>, String> {
         *self.state.lock() = ReviewState::default();
-        let directory = self.convention.directory(Directory::clone);
+        let directory = self.convention.directory(Directory::without_secrets);
         self.check_owners(&directory)?;
         let new = self.schema(&self.new, STOP_GRACE).await.ok_or("the new version did not describe its types")?;
         let mut old = None;

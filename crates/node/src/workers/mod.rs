@@ -384,7 +384,9 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), S
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
             let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
-            Ok((ProcessHello { hello, keeps_states: frame.header.has(flags::KEEPS_STATES) }, memory))
+            let [keeps_states, may_decline] =
+                [flags::KEEPS_STATES, flags::DEACTIVATES].map(|flag| frame.header.has(flag));
+            Ok((ProcessHello { hello, keeps_states, may_decline }, memory))
         }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \

@@ -20,6 +20,8 @@ use tokio::{sync::oneshot, task};
 /// A bit of [`Head::signals`] and of the checks between messages. It orders the actor to hand its name over to the next instance.
 pub(crate) const HANDS_OFF: u8 = 32;
 
+/// Like [`HANDS_OFF`], but the actor declines unless it [is free](Head::is_free).
+pub(crate) const HANDS_OFF_IF_FREE: u8 = 128;
 /// How often the actor checks the things it waits for, both while it takes messages and while its name is unavailable.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -67,6 +69,18 @@ pub(crate) fn waits(cell: &Arc<dyn AnyCell>) -> bool {
 }
 
 impl Head {
+    /// Returns whether the actor has no timers, tasks, children or deferred replies, and no save that fails.
+    pub(crate) fn is_free(&self) -> bool {
+        let has_nothing = self.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing());
+        has_nothing && self.saves.as_ref().is_none_or(|saves| !saves.is_failing())
+    }
+
+    /// Returns whether the actor has a name and would lose nothing by a move now.
+    pub(crate) fn is_movable(&self) -> bool {
+        let keeps_all = self.kind.durable().map_or(self.kind.options.stateless, |policy| !policy.has_unsaved_fields);
+        self.identity.is_some() && keeps_all && self.is_free()
+    }
+
     pub(crate) fn departs(&self) -> bool {
         self.identity.is_some() && self.with_extra(|extra| extra.handoff.is_some())
     }

@@ -255,6 +255,10 @@ impl Backend for LinkBackend {
         self.0.say(&ToAgent::Reactivate { serial, id });
     }
 
+    fn move_declined(&self, serial: Serial) {
+        self.0.say(&ToAgent::MoveDeclined { serial });
+    }
+
     fn started(&self, cell: &Arc<dyn AnyCell>) {
         self.0.say(&ToAgent::Started { serial: cell.head().serial });
     }

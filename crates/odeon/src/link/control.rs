@@ -21,7 +21,7 @@ use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
     control::{self, ActorInfo, FromAgent, Placed, Refusal, Restart, Signal, ToAgent, WireCodec},
     frame::Frame,
-    limits::ACTORS_LISTED_MAX,
+    limits::{ACTORS_LISTED_MAX, MOVABLE_LISTED_MAX},
     planted::{self, Fault},
     simulated::RandomState,
     state::StateSave,
@@ -212,6 +212,9 @@ impl Link {
                     run::reloaded(&cell, state);
                 }
             }
+            FromAgent::ListMovable { request } => {
+                self.say(&ToAgent::ListedMovable { request, actors: movable(system) })
+            }
             FromAgent::Serve => _ = system.service.send_replace(ServicePhase::Serving),
             FromAgent::Retire => _ = system.service.send_replace(ServicePhase::Retired),
             other => tracing::debug!(?other, "ignoring an unexpected control message from the agent"),
@@ -246,6 +249,7 @@ impl Link {
         let Some(cell) = self.system().and_then(|system| system.registry.get(frame.header.to.serial)) else { return };
         match signal {
             Signal::Next => handoff::order(&cell),
+            Signal::NextIfFree => cell::signal(&cell, handoff::HANDS_OFF_IF_FREE),
             Signal::Release => cell::signal(&cell, RELEASE),
             other => cell::end(&cell, other == Signal::Kill),
         }
@@ -392,6 +396,16 @@ fn start_placed(system: &Arc<SystemInner>, start: control::Start, spare_epochs: 
     };
     let cell = kind.make(system, start.codec, &start.args, birth)?;
     system.admit(cell)
+}
+
+/// Returns the actors that would lose nothing by a move. If there are too many, those with the fewest messages are listed.
+fn movable(system: &SystemInner) -> Vec<(Serial, u64)> {
+    let cells = system.registry.all();
+    let heads = cells.iter().map(|cell| cell.head()).filter(|head| head.is_movable());
+    let mut actors: Vec<_> = heads.map(|head| (head.serial, head.handled.load(Ordering::Relaxed))).collect();
+    actors.sort_unstable_by_key(|(serial, handled)| (*handled, *serial));
+    actors.truncate(MOVABLE_LISTED_MAX);
+    actors
 }
 
 fn info(cell: &Arc<dyn AnyCell>) -> ActorInfo {

@@ -88,6 +88,8 @@ pub(crate) struct StatePolicy {
     pub(crate) within: Duration,
     /// The time without a message after which the actor is deactivated.
     pub(crate) idle: Option<Duration>,
+    /// Whether the actor has fields besides its state, which a move would reset.
+    pub(crate) has_unsaved_fields: bool,
 }
 
 impl<A: 'static> Durable<A> {
@@ -98,7 +100,12 @@ impl<A: 'static> Durable<A> {
             schema: StateSchema { own: fields_of::<S>(), ..StateSchema::default() },
             markers: Vec::new(),
             has_warned: AtomicBool::new(false),
-            policy: StatePolicy { always: false, within: WITHIN, idle: None },
+            policy: StatePolicy {
+                always: false,
+                within: WITHIN,
+                idle: None,
+                has_unsaved_fields: size_of::<A>() > size_of::<S>(),
+            },
         }
     }
 

@@ -193,6 +193,14 @@ pub fn tiers(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::tiers)
 }
 
+/// Busy durable actors spread onto a host that was drained and then restarted, while anything breaks the second time.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn rebalancing(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::rebalancing)
+}
+
 /// Durable actors on three hosts get new versions; in some phase of the last rollout a worker, an agent or the leader is killed.
 ///
 /// # Errors

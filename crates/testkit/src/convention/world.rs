@@ -8,6 +8,7 @@ mod durable;
 mod ends;
 mod operators;
 mod outages;
+mod rebalancing;
 mod settling;
 mod tiers;
 mod voters;

@@ -222,6 +222,14 @@ fn each_planted_fault_of_tiers_is_found() {
 }
 
 #[test]
+fn rebalancing_refills_a_host_and_loses_nothing() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::rebalancing, |found| found.story.len(), first);
+    assert!(reports.iter().all(|run| run.answered > 500));
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);

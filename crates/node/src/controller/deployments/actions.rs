@@ -18,11 +18,12 @@ use crate::{
     workers::{UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::{
-    evacuation::{Departure, MovePlan},
+    evacuation::{Departure, MoveKind, MovePlan},
     names::NameEvent,
     rollout::{Census, Evacuate, RolloutAction, RolloutDuty, RolloutEvent},
 };
 use odeon_protocol::{
+    Serial,
     control::{FromAgent, Signal, TypeInfo, encode},
     level::ROLLOUTS_LEVEL,
     limits::MOVE_WAIT,
@@ -30,7 +31,28 @@ use odeon_protocol::{
     rollout::FailureMark,
 };
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use tracing::info;
+
+/// On each host, this many actors of each durable type start in a new version at once, so that its trial can detect failures.
+const STARTED_PER_TYPE: usize = 500;
+
+/// Splits the names of a retiring version into those that move, and those that become dormant if they are quiet.
+fn split_for_rollout(controller: &Controller, named: &[Serial]) -> (Vec<Serial>, Vec<Serial>) {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    named.iter().copied().partition(|serial| {
+        let may_be_released = |record: &&ActorRecord| {
+            let may_decline = controller.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
+            may_decline && record.parent.is_none() && record.is_durable(&controller.workers)
+        };
+        let record = controller.records.get(serial).filter(|_| !controller.deactivated.contains(*serial));
+        record.filter(may_be_released).is_none_or(|record| {
+            let count = counts.entry(&record.type_name).or_default();
+            *count += 1;
+            *count <= STARTED_PER_TYPE
+        })
+    })
+}
 
 impl Controller {
     pub(super) fn carry_out(&mut self, name: &str, action: RolloutAction) {
@@ -102,7 +124,7 @@ impl Controller {
             if since <= order.started_before && to.is_some() && !self.evacuation.moves.has(*serial) {
                 self.evacuation.moves.begin(
                     *serial,
-                    Departure { name, to: me, signal: Signal::Kill, within: order.within },
+                    Departure { name, to: me, signal: Signal::Kill, within: order.within, kind: MoveKind::Required },
                     now(),
                 );
                 self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Kill));
@@ -110,7 +132,10 @@ impl Controller {
         }
         self.publish_facts();
         self.on_name(NameEvent::WorkersChanged);
-        self.plan_moves(named.iter().copied(), MovePlan { to, within: order.within });
+        let (moved, released) = split_for_rollout(self, &named);
+        let plan = MovePlan { to, within: order.within, kind: MoveKind::Required };
+        self.plan_moves(moved, plan);
+        self.plan_moves(released, MovePlan { kind: MoveKind::Release, ..plan });
         self.end_nameless(is_own, order.anonymous_until);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;

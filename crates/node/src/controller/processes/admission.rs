@@ -23,7 +23,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { mut hello, keeps_states }: ProcessHello,
+        ProcessHello { mut hello, keeps_states, may_decline }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
@@ -50,12 +50,12 @@ impl Controller {
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
                 let worker = WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, ..worker });
+                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, ..worker });
             }
             (Role::Worker, ProcessGreeting::Embedded) => {
                 Types::check(&hello.types)?;
                 let worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, ..worker });
+                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, ..worker });
             }
             (Role::Worker, _) => {
                 return Err("workers must be started by their agent. Use `odeon run PATH` or --worker".to_owned());

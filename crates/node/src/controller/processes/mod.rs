@@ -114,6 +114,8 @@ pub(super) struct WorkerProcess {
     admitted: bool,
     /// Whether its build supports durable actors, schemas and moves.
     pub(super) keeps_states: bool,
+    /// Whether its actors can decline a move.
+    pub(super) may_decline: bool,
     pub(super) dedicated: bool,
     /// The expiry of the lease since which its named actors have been paused.
     rests_since: Option<Time>,
@@ -164,6 +166,7 @@ impl WorkerProcess {
             last: Serial(0),
             admitted: false,
             keeps_states: false,
+            may_decline: false,
             dedicated,
             rests_since: None,
             closed: false,

@@ -12,7 +12,7 @@ use super::{CellTurn, NextStep, RunningCell};
 use crate::core::{
     cell::{self, AnyCell, CellPhase, CellState, Head, RESTED},
     envelope::MailboxEntry,
-    handoff::HANDS_OFF,
+    handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     saves::{ActorSaves, WAITS_FOR_SAVES},
     scratch::panic_text,
 };
@@ -121,7 +121,7 @@ impl RunningCell<'_> {
     pub(super) fn step_while_deactivated(&mut self) -> NextStep {
         let looks = self.body().looks;
         self.body().looks &= WAITS_FOR_SAVES;
-        if looks & HANDS_OFF != 0 {
+        if looks & (HANDS_OFF | HANDS_OFF_IF_FREE) != 0 {
             return self.finish(ExitCause::Stopped, None);
         }
         let mut inbox = self.head.inbox.lock();

@@ -6,7 +6,7 @@ use crate::{
         cell::{self, CellPhase, CellState, Entries, Head, RESTED, push},
         clock,
         envelope::{Envelope, MailboxEntry},
-        handoff::{self, HANDS_OFF},
+        handoff::{self, HANDS_OFF, HANDS_OFF_IF_FREE},
         scheduler,
         scratch::panic_text,
         timers::Later,
@@ -46,6 +46,15 @@ impl RunningCell<'_> {
     /// Runs between two messages. Stops the actor if it has to hand its name over to the next instance and is ready to.
     #[cold]
     pub(super) fn make_way(&mut self) -> Option<NextStep> {
+        if self.body().looks & HANDS_OFF_IF_FREE != 0 {
+            self.body().looks &= !HANDS_OFF_IF_FREE;
+            if self.head.is_free() {
+                handoff::order(self.task);
+                self.body().looks |= HANDS_OFF;
+            } else {
+                self.head.system.backend().move_declined(self.head.serial);
+            }
+        }
         if self.body().looks & HANDS_OFF == 0 || handoff::waits(self.task) {
             return None;
         }

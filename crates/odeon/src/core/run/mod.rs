@@ -13,7 +13,7 @@ use super::{
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESTED},
     clock, current,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
-    handoff::HANDS_OFF,
+    handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     reply::{self, ReplyHandle},
     saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
     scheduler::{self, RunnerSeat, Task, schedule_last},
@@ -237,7 +237,7 @@ impl RunningCell<'_> {
     #[cold]
     fn heed_signals(&mut self) -> Option<NextStep> {
         let signals = self.head.signals.fetch_and(KILLED, Ordering::SeqCst);
-        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF | RELEASE);
+        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF | HANDS_OFF_IF_FREE | RELEASE);
         if signals & KILLED != 0 {
             return Some(self.finish(ExitCause::Killed, None));
         }

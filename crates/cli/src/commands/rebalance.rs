@@ -1,0 +1,90 @@
+//! `odeon rebalance [--dry-run]`.
+
+use crate::{
+    client::AgentClient,
+    commands::{doctor::convention::many, lists::print_done},
+    failure::{CommandFailure, CommandOutcome, ExitStatus},
+    output,
+};
+use odeon_protocol::operator::OperatorCommand;
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The command fails if the number of remaining moves does not fall for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn number(value: &Value) -> usize {
+    value.as_u64().unwrap_or(0) as usize
+}
+
+fn planned(host: &Value) -> usize {
+    items(&host["moves"]).map(|to| number(&to["count"])).sum()
+}
+
+/// Returns the number of moves that are planned or running on all hosts.
+fn remaining(hosts: &Value) -> usize {
+    items(hosts).map(|host| planned(host) + number(&host["moving"])).sum()
+}
+
+/// Prints the plan. Unless `dry_run` is set, it then begins the moves and waits for them.
+pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> CommandOutcome {
+    let mut hosts = client.admin(OperatorCommand::Rebalance { dry_run: true }).await?;
+    if dry_run || remaining(&hosts) == 0 {
+        print_done(&hosts, as_json, &describe(&hosts));
+        return Ok(());
+    }
+    if !as_json {
+        output::line(describe(&hosts));
+    }
+    output::note("moving actors. Press Ctrl-C to stop; hosts that rebalance automatically will continue");
+    hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
+    let (mut least, mut progressed) = (remaining(&hosts), Instant::now());
+    while remaining(&hosts) > 0 {
+        if let Some(host) = items(&hosts).find(|host| planned(host) > 0 && !host["paused"].is_null()) {
+            let [host, why] = ["host", "paused"].map(|field| output::cell(&host[field]));
+            let text = format!("rebalance: {host} cannot move actors now, because {why}. Try again later");
+            return Err(CommandFailure::new(ExitStatus::Refused, text));
+        }
+        if remaining(&hosts) < least {
+            (least, progressed) = (remaining(&hosts), Instant::now());
+            output::note(format!("{} left", many(least, "move")));
+        } else if progressed.elapsed() > STALL_TIMEOUT {
+            let text = format!(
+                "rebalance: {} made no progress for {STALL_TIMEOUT:?}. Check the agents' logs",
+                many(least, "move")
+            );
+            return Err(CommandFailure::new(ExitStatus::TimedOut, text));
+        }
+        sleep(POLL_INTERVAL).await;
+        hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
+    }
+    print_done(&hosts, as_json, &describe(&hosts));
+    Ok(())
+}
+
+fn describe(hosts: &Value) -> String {
+    let mut lines: Vec<String> = items(hosts).map(describe_host).collect();
+    if remaining(hosts) == 0 {
+        lines.push("no moves are planned: the hosts are even enough, or their other actors cannot move".to_owned());
+    }
+    lines.join("\n")
+}
+
+fn describe_host(host: &Value) -> String {
+    let name = output::cell(&host["host"]);
+    if let Some(why) = host["error"].as_str() {
+        return format!("{name}: left out: {why}");
+    }
+    let names = many(number(&host["names"]), "global name");
+    let mut parts = vec![format!("{name}: holds {names}"), format!("{} movable", number(&host["movable"]))];
+    parts.extend(items(&host["moves"]).map(|to| format!("{} to move to {}", to["count"], output::cell(&to["to"]))));
+    parts.extend(host["paused"].as_str().map(|why| format!("paused because {why}")));
+    parts.extend((host["automatic"] == false).then(|| "automatic rebalancing is off".to_owned()));
+    parts.join(", ")
+}

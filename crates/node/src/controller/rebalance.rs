@@ -1,0 +1,207 @@
+//! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and answers `odeon rebalance`.
+
+use super::{ActorRecord, Controller, StopCause, admin::AdminReply, send_order};
+use crate::{
+    convention::{ConventionHandle, now},
+    deployments::review::WorkerQuestions,
+    task::boxed,
+};
+use odeon_cluster::{
+    HostView, Liveness,
+    evacuation::{MoveKind, MovePlan},
+    names::NameContext,
+    placement::PlacementQuery,
+    rebalance::{Candidate, HostShare, Rebalancer, Survey, has_surplus},
+};
+use odeon_protocol::{
+    NodeId, Serial,
+    control::{FromAgent, Refusal, ToAgent},
+    level::TIERS_LEVEL,
+    limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
+    peer::HostOrder,
+};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, timeout_at};
+use tracing::info;
+
+/// The actors of a worker that does not list them within this time stay where they are.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// This host's rebalancing.
+#[derive(Default)]
+pub(super) struct Rebalancing {
+    pub(super) decisions: Rebalancer,
+    pub(super) questions: WorkerQuestions,
+}
+
+/// Returns the hosts that can run a type under a requirement now.
+fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, requires: &str) -> Vec<HostShare> {
+    let Ok(requires) = requires.parse() else { return Vec::new() };
+    let query = PlacementQuery::new(type_name, &requires);
+    let hosts = hosts.iter().filter(|host| host.liveness == Liveness::Up && !host.dead && query.lacks(host).is_none());
+    convention.directory(|directory| {
+        let share = |host: &HostView| HostShare {
+            node: host.node,
+            names: directory.names_held(host.node) as u64,
+            cores: host.load.cores,
+        };
+        hosts.map(share).collect()
+    })
+}
+
+/// Returns why this host begins no moves now.
+fn pause_reason(controller: &Controller) -> Option<&'static str> {
+    let is_rolling_out = controller
+        .parts
+        .convention
+        .directory(|directory| directory.deployments().values().any(|record| record.rollout.is_some()));
+    let reasons = [
+        (controller.evacuation.is_draining(), "it is draining"),
+        (controller.is_alone() || controller.names_are_lost(), "it has no lease"),
+        (is_rolling_out, "a rollout is in progress"),
+    ];
+    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+/// Returns whether this host should give away actors of any of its movable types.
+fn is_uneven(controller: &Controller) -> bool {
+    let (convention, hosts) = (&controller.parts.convention, controller.hosts());
+    let mut types = controller
+        .workers
+        .values()
+        .filter(|worker| worker.may_decline)
+        .flat_map(|worker| worker.types.iter().filter(|info| worker.keeps_or_has_no_state(&info.name)));
+    types.any(|info| has_surplus(convention.me(), &eligible(convention, &hosts, &info.name, &info.policy.requires)))
+}
+
+/// Combines the workers' lists with the deactivated actors, and leaves out those that are pinned or already leaving.
+fn survey_of(controller: &Controller, listed: Vec<(Serial, u64)>) -> Survey {
+    let (hosts, mut survey, mut kinds) = (controller.hosts(), Survey::default(), BTreeMap::new());
+    let deactivated = controller.deactivated.oldest_first().take(MOVABLE_LISTED_MAX).map(|serial| (serial, None));
+    let active = listed.into_iter().filter(|(serial, _)| !controller.deactivated.contains(*serial));
+    for (serial, handled) in deactivated.chain(active.map(|(serial, handled)| (serial, Some(handled)))) {
+        let is_free = |record: &&ActorRecord| {
+            record.on.is_none() && record.stops == StopCause::No && !controller.evacuation.moves.has(serial)
+        };
+        let Some(record) = controller.records.get(&serial).filter(is_free) else { continue };
+        let kind = *kinds.entry((&record.type_name, &record.policy.requires)).or_insert_with(|| {
+            survey.kinds.push(eligible(
+                &controller.parts.convention,
+                &hosts,
+                &record.type_name,
+                &record.policy.requires,
+            ));
+            survey.kinds.len() - 1
+        });
+        survey.candidates.push(Candidate { serial, kind, handled });
+    }
+    survey
+}
+
+impl Controller {
+    /// Begins a round of rebalancing if this host holds too many names.
+    pub(super) fn rebalance_if_due(&mut self) {
+        let is_wanted = self.parts.config.rebalances || self.rebalancing.decisions.is_requested(now());
+        if !is_wanted || self.evacuation.moves.awaited() > 0 {
+            return;
+        }
+        let has_surplus = pause_reason(self).is_none() && is_uneven(self);
+        if !self.rebalancing.decisions.is_round_due(has_surplus, now()) {
+            return;
+        }
+        self.take_survey(|controller, survey| {
+            if pause_reason(controller).is_some() || controller.evacuation.moves.awaited() > 0 {
+                return;
+            }
+            let moves = controller.rebalancing.decisions.round(controller.parts.convention.me(), &survey, now());
+            controller.parts.metrics.actors_rebalanced.add(moves.len() as u64);
+            for (to, serials) in by_host(moves) {
+                info!(
+                    count = serials.len(),
+                    to = controller.host_name(to),
+                    "rebalancing: moving actors to a host that has too few"
+                );
+                controller.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
+            }
+        });
+    }
+
+    fn take_survey(&self, then: impl FnOnce(&mut Self, Survey) + Send + 'static) {
+        let workers = self.workers.iter().filter(|(_, worker)| worker.may_decline && worker.takes_actors());
+        let ask = |(worker, _): (&_, _)| {
+            let (request, answer) = self.rebalancing.questions.open(*worker);
+            self.parts.router.control(*worker, &FromAgent::ListMovable { request });
+            answer
+        };
+        let (answers, deadline) = (workers.map(ask).collect::<Vec<_>>(), Instant::now() + SURVEY_TIMEOUT);
+        let gather = async move {
+            let mut listed = Vec::new();
+            for answer in answers {
+                if let Ok(Ok(ToAgent::ListedMovable { actors, .. })) = timeout_at(deadline, answer).await {
+                    listed.extend(actors);
+                }
+            }
+            listed
+        };
+        self.begin(gather, |controller, listed| {
+            let survey = survey_of(controller, listed);
+            then(controller, survey);
+        });
+    }
+
+    /// Replies with the moves that this host would still make.
+    pub(super) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
+        self.take_survey(move |controller, survey| {
+            let me = controller.me();
+            let moves = by_host(controller.rebalancing.decisions.plan(me, &survey, now()));
+            if moves.is_empty() {
+                controller.rebalancing.decisions.end_request();
+            } else if begins {
+                controller.rebalancing.decisions.request(now());
+            }
+            let moves =
+                moves.iter().map(|(to, serials)| json!({ "to": controller.host_name(*to), "count": serials.len() }));
+            reply(Ok(json!({
+                "movable": survey.candidates.len(),
+                "moves": moves.collect::<Vec<_>>(),
+                "moving": controller.evacuation.moves.awaited(),
+                "automatic": controller.parts.config.rebalances,
+                "paused": pause_reason(controller),
+            })));
+        });
+    }
+}
+
+fn by_host(moves: Vec<(Serial, NodeId)>) -> BTreeMap<NodeId, Vec<Serial>> {
+    let mut by_host = BTreeMap::<NodeId, Vec<Serial>>::new();
+    moves.into_iter().for_each(|(serial, to)| by_host.entry(to).or_default().push(serial));
+    by_host
+}
+
+/// Asks every host that runs actors for its moves. A host that does not answer is listed with an `error`.
+pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) -> Result<Value, Refusal> {
+    let mut hosts = convention.hosts();
+    hosts.retain(|host| !host.witness);
+    hosts.sort_by(|one, other| one.name.cmp(&other.name));
+    let ask = |host: HostView| {
+        let convention = convention.clone();
+        tokio::spawn(boxed(async move {
+            let level = convention.directory(|directory| directory.member(host.node).map_or(0, |member| member.level));
+            let report = match host.liveness {
+                Liveness::Down => Err("it is down".to_owned()),
+                _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
+                _ => send_order(&convention, host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
+            };
+            let mut report = report.unwrap_or_else(|why| json!({ "error": why, "moves": [] }));
+            report["host"] = host.name.into();
+            report["names"] = convention.directory(|directory| directory.names_held(host.node)).into();
+            report
+        }))
+    };
+    let mut reports = Vec::new();
+    for asked in hosts.into_iter().map(ask).collect::<Vec<_>>() {
+        reports.extend(asked.await.ok());
+    }
+    Ok(reports.into())
+}

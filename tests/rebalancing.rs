@@ -1,0 +1,58 @@
+//! Actors spread onto a host that joins.
+
+use crate::{
+    boards::{self, Game, host, names_on},
+    harness::{Convention, wait_within},
+};
+use std::time::Duration;
+
+#[test]
+fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
+    let worker = boards::worker(1);
+    let args = ["--worker", &worker, "--rebalance", "off"];
+    let mut convention = Convention::start(1, &args);
+    let first = &convention.agents[0];
+    (0..10).for_each(|key| drop(boards::score(first, &format!("probe.board/{key}"), 0)));
+    (0..3).for_each(|key| drop(boards::score(first, &format!("probe.board.plain/{key}"), 0)));
+    first.json(&["create", "probe.board", "--name", "pinned", "--on", &first.name]);
+    let token = convention.token("member");
+    convention.spawn(&token, &args).ready();
+
+    let (first, second) = (&convention.agents[0], &convention.agents[1]);
+    let plan = wait_within(Duration::from_secs(10), "a plan", || {
+        Some(second.json(&["rebalance", "--dry-run"])[0].take()).filter(|plan| plan["moves"][0]["count"] == 7)
+    });
+    assert!(plan["movable"] == 10 && plan["automatic"] == false && plan["moves"][0]["to"] == *second.name, "{plan}");
+    assert_eq!(names_on(first, &second.name), 0);
+
+    assert_eq!(second.json(&["rebalance"])[1]["names"], 7);
+    let names = second.json(&["names"]);
+    let mut moved = names.as_array().unwrap().iter().filter(|name| name["host"] == *second.name);
+    assert!(moved.all(|name| name["name"].as_str().unwrap().starts_with("probe.board/")), "{names}");
+    (0..10).for_each(|key| assert_eq!(first.ask(&format!("probe.board/{key}"), "Show", "{}"), 1));
+    assert!(second.odeon(&["rebalance"]).out.contains("no moves are planned"));
+}
+
+#[test]
+#[ignore = "it loads both cores for half a minute; `.ci/long rebalancing` runs it"]
+fn a_fourth_host_that_joins_under_load_gets_its_share() {
+    const BOARDS: usize = 10_000;
+    let worker = boards::worker(1);
+    let args = ["--worker", worker.as_str()];
+    let mut convention = boards::start(&args);
+    let game = Game::begin(&convention, "probe.board", BOARDS as u64, 2000);
+    let count = |convention: &Convention| host(convention).json(&["status"])["names"].as_u64();
+    wait_within(Duration::from_secs(120), "all boards", || (count(&convention)? >= BOARDS as u64).then_some(()));
+
+    let (token, began) = (convention.token("member"), std::time::Instant::now());
+    convention.spawn(&token, &args).ready();
+    let share = wait_within(Duration::from_secs(60), "the moves to end", || {
+        game.goes_on(&convention);
+        let hosts = host(&convention).json(&["rebalance", "--dry-run"]);
+        let is_done = hosts.as_array()?.iter().all(|host| host["moves"][0].is_null() && host["moving"] == 0);
+        hosts[4]["names"].as_u64().filter(|names| is_done && *names > 0)
+    });
+    println!("the new host had {share} of {BOARDS} actors after {:?}", began.elapsed());
+    assert!((2000..=3000).contains(&share), "{share}");
+    game.finish_whole(&convention, "rebalancing");
+}
