@@ -108,7 +108,8 @@ fn names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<OrdMap<Arc<str>, 
 /// The part of the state that followers do not receive.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Private {
-    requests: AnsweredRequests,
+    /// It is shared between clones, because it has tens of thousands of entries.
+    requests: Arc<AnsweredRequests>,
     ca_key: Secret,
     tokens: BTreeMap<TokenId, Secret>,
 }
@@ -204,7 +205,9 @@ impl Directory {
             Command::CreateToken { token, secret, .. } if changed => {
                 private.tokens.insert(token.id, secret.clone());
             }
-            Command::Claim(claim) | Command::ClaimEpochs(claim) => private.requests.remember(claim.request, answer),
+            Command::Claim(claim) | Command::ClaimEpochs(claim) => {
+                Arc::make_mut(&mut private.requests).remember(claim.request, answer)
+            }
             _ => {}
         }
     }

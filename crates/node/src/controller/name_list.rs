@@ -20,7 +20,7 @@ pub(super) async fn name_list(convention: ConventionHandle, states: StateKeeper)
         warn!("the list of global names lacks the archived actors: {why}");
         Vec::new()
     });
-    let directory = convention.directory(Directory::clone);
+    let directory = convention.directory(Directory::without_secrets);
     let recorded = directory.names().map(|record: &NameRecord| {
         let is_deactivated = record.holder.is_some_and(|holder| deactivated.contains(&holder));
         let state = if is_deactivated { NameState::Dormant } else { record.state };

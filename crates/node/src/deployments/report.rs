@@ -41,7 +41,7 @@ pub(crate) fn host_entry(host: &str, status: &HostStatus, is_rolling_out: bool) 
 
 pub(crate) async fn list(convention: ConventionHandle) -> Result<Value, Refusal> {
     // The directory is read first, so that the hosts' plans are at least as new as the stages in it.
-    let directory = convention.directory(Directory::clone);
+    let directory = convention.directory(Directory::without_secrets);
     let reports = ask_hosts(&convention, HostOrder::DeploymentReport, STATES_LEVEL).await;
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
         let mut entry = deployment_entry(name, record, &reports);

@@ -113,7 +113,7 @@ impl Controller {
         if self.evacuation.shutdown.is_some() || !self.parts.convention.is_ready() {
             return;
         }
-        let (directory, me) = (self.parts.convention.directory(Directory::clone), self.me());
+        let (directory, me) = (self.parts.convention.directory(Directory::without_secrets), self.me());
         let (needed, fetches) = (directory.needed_builds(), self.deployments.fetches.clone());
         fetches.keep_only(&needed);
         if directory.member(me).is_some_and(|me| me.role == Role::Voter) {
