@@ -1,6 +1,7 @@
 //! Keeps a single voter that was started from an old copy of its data directory from overwriting its standby.
 //!
-//! - **LN-1.** A single voter asks its standbys before its first election, and stops if one of them has applied more than it has logged.
+//! - **LN-1.** A single voter asks its standbys and replicas before its first election, and stops if one of them has applied more than it
+//!   has logged.
 //! - **LN-2.** A standby takes nothing from a single voter before it has compared their histories, and stops if the voter's is older.
 //!
 //! [`History`] explains the comparison.
@@ -15,6 +16,7 @@ use odeon_cluster::directory::{History, Lineage};
 use odeon_protocol::{Boot, NodeId};
 use parking_lot::Mutex;
 use std::{
+    collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -47,7 +49,10 @@ impl LineageCheck {
         let read = group.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
         let Ok(membership) = read.await else { return };
         if membership.voter_ids().eq([shared.me.0]) {
-            for standby in membership.learner_ids().map(NodeId) {
+            // A host can get its state replica before it becomes a standby, and the copy may be from that moment.
+            let replicas = group.machine.read().directory.replicas().members();
+            let others: BTreeSet<NodeId> = membership.learner_ids().map(NodeId).chain(replicas).collect();
+            for standby in others.into_iter().filter(|other| *other != shared.me) {
                 let Some(theirs) = ask(shared, standby, standby).await else { continue };
                 if history(group, standby).since(theirs) == Lineage::RolledBack {
                     let standby = shared.copies.read(|directory| Some(directory.member(standby)?.name.clone()));
