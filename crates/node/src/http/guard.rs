@@ -8,19 +8,13 @@
 
 use super::error::HttpError;
 use crate::convention::text_of;
-use axum::{
-    extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, header},
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use std::{
     fs::OpenOptions,
     io::{self, Write as _},
     net::IpAddr,
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
-    sync::Arc,
 };
 
 /// The rules of one interface.
@@ -32,16 +26,9 @@ pub(super) struct AccessRules {
     pub(super) token: Option<String>,
 }
 
-/// Passes a request on, or rejects it.
-pub(super) async fn check(State(guard): State<Arc<AccessRules>>, request: Request, next: Next) -> Response {
-    match guard.refuses(request.method(), request.uri().path(), request.headers()) {
-        Some(error) => error.into_response(),
-        None => next.run(request).await,
-    }
-}
-
 impl AccessRules {
-    fn refuses(&self, method: &Method, path: &str, headers: &HeaderMap) -> Option<HttpError> {
+    /// Returns the error for a request that is not allowed.
+    pub(super) fn refuses(&self, method: &Method, path: &str, headers: &HeaderMap) -> Option<HttpError> {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         // Health probes can use any host name, and these endpoints reveal nothing sensitive.
         let open = matches!(path, "/healthz" | "/readyz");
@@ -110,6 +97,7 @@ pub(crate) fn token(path: &Path) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::response::IntoResponse;
 
     fn refused(guard: &AccessRules, method: &Method, path: &str, headers: &[(&'static str, &str)]) -> Option<u16> {
         let mut map = HeaderMap::new();

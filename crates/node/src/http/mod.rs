@@ -14,6 +14,7 @@ mod connections;
 mod error;
 mod gateway;
 mod guard;
+mod pipeline;
 
 use crate::{
     config::AgentConfig,
@@ -27,9 +28,8 @@ use crate::{
 use axum::{
     Json, Router,
     body::Bytes,
-    extract::{DefaultBodyLimit, Path, Query, Request, State},
+    extract::{Path, Query, State},
     http::{StatusCode, header},
-    middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
@@ -40,10 +40,11 @@ pub(crate) use guard::token;
 use odeon_protocol::{
     Address, Direct, Reason,
     control::{Policy, Refusal, Spec, WireCodec},
-    limits::{ASK_WAIT, BODY_BYTES_MAX, TELL_WAIT},
+    limits::{ASK_WAIT, TELL_WAIT},
     operator::OperatorCommand,
 };
 use odeon_transport::socket::Socket;
+use pipeline::RequestPipeline;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{io, sync::Arc, time::Duration};
@@ -89,14 +90,14 @@ pub(crate) async fn serve(
     let advertised =
         config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
-    let guard = Arc::new(AccessRules { names, token });
-    let shared = Arc::new(HttpState { convention, gateway: Gateway::connect(socket).await?, events, metrics });
-    let routes = routes(shared, guard);
-    connections::serve(listener, routes, stop).await;
+    let gateway = Gateway::connect(socket).await?;
+    let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone() }));
+    let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);
+    connections::serve(listener, Arc::new(pipeline), stop).await;
     Ok(())
 }
 
-fn routes(shared: Arc<HttpState>, guard: Arc<AccessRules>) -> Router {
+fn routes(shared: Arc<HttpState>) -> Router {
     Router::new()
         .route("/v1/actors", post(create).get(|state| list(state, OperatorCommand::Actors)))
         .route("/v1/actors/{target}", delete(stop))
@@ -112,36 +113,7 @@ fn routes(shared: Arc<HttpState>, guard: Arc<AccessRules>) -> Router {
         .route("/healthz", get(|| async { "alive\n" }))
         .route("/readyz", get(ready))
         .fallback(|| async { HttpError::new(StatusCode::NOT_FOUND, "no_such_page", "there is no such endpoint") })
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(middleware::from_fn(connections::read_whole))
-        .layer(middleware::map_response(explain))
-        .layer(middleware::from_fn_with_state(shared.clone(), count))
-        .layer(middleware::from_fn_with_state(guard, guard::check))
         .with_state(shared)
-}
-
-async fn count(State(shared): State<Arc<HttpState>>, request: Request, next: Next) -> Response {
-    shared.metrics.http_requests.add(1);
-    next.run(request).await
-}
-
-/// Converts axum's own rejections to the JSON error format.
-async fn explain(response: Response) -> Response {
-    let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
-    let (kind, text) = match response.status() {
-        _ if is_json => return response,
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            ("too_big", format!("the request body exceeds the limit of {} MiB", BODY_BYTES_MAX >> 20))
-        }
-        StatusCode::METHOD_NOT_ALLOWED => ("method", "this endpoint does not support this method".to_owned()),
-        StatusCode::BAD_REQUEST => {
-            ("request", "the path or the query cannot be parsed. Both must be percent-encoded UTF-8".to_owned())
-        }
-        _ => return response,
-    };
-    let mut error = HttpError::new(response.status(), kind, text).into_response();
-    error.headers_mut().extend(response.headers().get(header::ALLOW).map(|methods| (header::ALLOW, methods.clone())));
-    error
 }
 
 /// The body of `POST /v1/actors`.
