@@ -5,7 +5,7 @@
 //! - **RC-2.** `of_workers` counts the records of each worker. It has no entry for a worker without records.
 
 use super::ActorRecord;
-use odeon_protocol::{Serial, WorkerId, simulated::RandomState};
+use odeon_protocol::{Serial, WorkerId, fast_hash::FastHash, simulated::RandomState};
 use std::{
     collections::{BTreeMap, HashMap, btree_map},
     sync::Arc,
@@ -15,7 +15,7 @@ use std::{
 #[derive(Default)]
 pub(super) struct Records {
     /// The records are boxed, because half of a hash table's slots are empty and all entries move when it grows.
-    by_serial: HashMap<Serial, Box<ActorRecord>, RandomState>,
+    by_serial: HashMap<Serial, Box<ActorRecord>, FastHash>,
     by_name: HashMap<Arc<str>, Vec<Serial>, RandomState>,
     of_workers: BTreeMap<WorkerId, u64>,
 }

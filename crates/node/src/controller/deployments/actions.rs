@@ -117,7 +117,7 @@ impl Controller {
         let is_replaced =
             self.units.get(&id).is_some_and(|unit| configured_with(&self.units, &unit.types).next().is_some());
         let to = (rollout.duty().offered.is_some() || is_replaced).then_some(me);
-        for (serial, record) in self.records.named().filter(|(_, record)| is_own(record)) {
+        for (serial, record) in self.records.iter().filter(|(_, record)| is_own(record) && record.name.is_some()) {
             named.push(*serial);
             let (Some(since), Some(name)) = (rollout.starting_since(*serial), record.name.clone()) else { continue };
             starting += 1;

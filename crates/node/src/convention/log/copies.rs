@@ -161,6 +161,7 @@ fn changed_by(steps: &[Arc<Delta>]) -> Option<Changed> {
             | Change::LevelRaised(_)
             | Change::StatesMoved(_)
             | Change::Replicas(_)
+            | Change::Deployment(..)
             | Change::History(..)
             | Change::ArchiveOpened
             | Change::EpochRaised(_) => {}
@@ -225,10 +226,11 @@ mod tests {
         assert_eq!(changed(4), (6, told(&["dormant"])));
     }
 
-    /// Watermarks change every second under load, and comparing a million names takes seconds.
+    /// Watermarks and rollouts change every second, and comparing a million names takes seconds.
     #[test]
-    fn changes_of_the_state_replicas_concern_no_name() {
-        let steps = [step(1, Change::Replicas(Box::default())), step(2, Change::EpochRaised(7))];
+    fn changes_of_replicas_and_deployments_concern_no_name() {
+        let changes = [Change::Replicas(Box::default()), Change::EpochRaised(7), Change::Deployment("d".into(), None)];
+        let steps = changes.map(|change| step(1, change));
         assert_eq!(changed_by(&steps), Some(Changed::default()));
     }
 
