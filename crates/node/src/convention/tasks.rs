@@ -5,7 +5,7 @@ use crate::convention::{
     handle::BootEnd,
     health::{facts, gossip, status},
     log::{
-        find_leader, follow, leader, lease,
+        compaction, find_leader, follow, leader, lease,
         proposals::{self, Proposal},
         raft::RaftGroup,
     },
@@ -60,6 +60,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: AgentConfig, queue:
     tasks.spawn(keep_up("certificates", &shared, move |shared| certificates::keep(shared, renews.clone())));
     tasks.spawn(keep_up("members", &shared, reconcile_members));
     if let Some(group) = shared.group.clone() {
+        tasks.spawn(boxed(compaction::run(group.clone())));
         tasks.spawn(boxed(leader::run(shared.clone(), group)));
     }
     for (role, file) in &config.token_out {

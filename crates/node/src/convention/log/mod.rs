@@ -1,6 +1,7 @@
 //! The replicated log of the name directory: storage, leadership and leases.
 
 pub(crate) mod backup;
+pub(crate) mod compaction;
 pub(crate) mod confirm;
 pub(crate) mod copies;
 pub(crate) mod find_leader;

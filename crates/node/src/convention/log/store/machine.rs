@@ -1,7 +1,7 @@
 //! openraft's state machine: the directory, its snapshots, and the recent entries that followers resume from.
 
 use super::{
-    BatchAnswers, CommandBatch, LogEntry, LogId, Membership, SnapshotMeta, StorageError, Store, TypeConfig,
+    BatchAnswers, LogEntry, LogId, Membership, SnapshotMeta, StorageError, Store, TypeConfig,
     file::Snapshot,
     writer::{SnapshotPart, Write},
 };
@@ -24,6 +24,8 @@ const INSTALLED_AT_ONCE: usize = 16;
 pub(crate) struct DirectoryMachine {
     pub(crate) directory: Directory,
     applied: Option<LogId>,
+    /// The approximate size of all entries that this incarnation has applied.
+    pub(crate) applied_bytes: u64,
     membership: Membership,
     /// The newest snapshot on disk.
     snapshot: Option<Snapshot>,
@@ -74,8 +76,9 @@ impl DirectoryMachine {
                 self.membership = Membership::new(Some(entry.log_id), membership);
                 BatchAnswers::default()
             }
-            EntryPayload::Normal(CommandBatch(commands)) => {
-                let answers = commands.iter().map(|command| self.carry_out(command)).collect();
+            EntryPayload::Normal(batch) => {
+                self.applied_bytes += batch.bytes() as u64;
+                let answers = batch.0.iter().map(|command| self.carry_out(command)).collect();
                 BatchAnswers(answers)
             }
         }
