@@ -109,6 +109,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Looks a global name up, creating nothing.
     fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
 
+    /// Returns the address of a name if this process already knows its holder, so that [`Self::find`] need not ask the agent.
+    fn find_cached(&self, _name: &str) -> Option<Address> {
+        None
+    }
+
     /// Frees a name that no actor holds. Returns whether the name is now free.
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
 

@@ -127,6 +127,7 @@ impl Backend for Rejoining {
         fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome;
         fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;
         fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
+        fn find_cached(&self, name: &str) -> Option<Address>;
         fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
         fn end(&self, target: Address, kill: bool);
         fn disown(&self, parent: Serial, child: Direct);

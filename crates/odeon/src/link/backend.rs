@@ -75,6 +75,11 @@ impl Backend for LinkBackend {
         })
     }
 
+    fn find_cached(&self, name: &str) -> Option<Address> {
+        self.0.check().ok()?;
+        self.0.names.read().holder(name, self.0.me)
+    }
+
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let target = Address::named(name, false).to_string();
         let answer = self.operate(&OperatorCommand::Stop { target, forget: true });

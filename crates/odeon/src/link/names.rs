@@ -9,7 +9,7 @@
 //!   been sent back. This keeps new messages from overtaking them.
 
 use super::flow::{CurrentRoute, FlowRoute};
-use odeon_protocol::{Direct, Serial, simulated::RandomState};
+use odeon_protocol::{Address, Direct, Serial, simulated::RandomState};
 use std::{collections::HashMap, sync::Arc, task::Waker};
 
 /// The number of remote names that are cached. Beyond this limit they are evicted and have to be resolved again.
@@ -85,6 +85,17 @@ impl NameCache {
             CachedPlace::Here(serial) => Lookup::Here(serial),
             CachedPlace::Ending => Lookup::Ending,
         }
+    }
+
+    /// Returns the address of a name's running holder, if it is known. `me` is any address in this process.
+    pub(crate) fn holder(&self, name: &str, me: Direct) -> Option<Address> {
+        let (name, entry) = self.names.get_key_value(name)?;
+        let hint = match entry.place {
+            CachedPlace::There(place) => place,
+            CachedPlace::Here(serial) => Direct { serial, ..me },
+            CachedPlace::Unknown | CachedPlace::Ending => return None,
+        };
+        Some(Address::Named { name: name.clone(), starts: false, hint, epoch: entry.epoch })
     }
 
     fn set(&mut self, name: &Arc<str>, place: CachedPlace, epoch: u64) -> Vec<Waker> {
@@ -300,6 +311,22 @@ mod tests {
             forgot += u64::from(names.forgotten > before);
         }
         assert_eq!((forgot, names.names.len()), (1, REMEMBERED + 100));
+    }
+
+    #[test]
+    fn only_a_running_holder_is_found_in_the_cache() {
+        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let found =
+            |serial, epoch| Some(Address::Named { name: name.clone(), starts: false, hint: place(serial), epoch });
+        let holder = |names: &NameCache| format!("{:?}", names.holder("n", place(0)));
+        drop(names.resolved(&name, place(1), 1));
+        assert_eq!(holder(&names), format!("{:?}", found(1, 1)));
+        drop(names.unresolved(&name, 1));
+        assert_eq!(holder(&names), "None");
+        drop(names.begin(&name, Serial(3), 2));
+        assert_eq!(holder(&names), format!("{:?}", found(3, 2)));
+        names.ending(&name, Serial(3));
+        assert_eq!(holder(&names), "None");
     }
 
     #[test]

@@ -137,8 +137,11 @@ impl System {
     /// Returns an error if the lookup cannot be completed, for example `Error::Unreachable` if the connection to the agent is lost.
     pub async fn find_name<A: Actor>(&self, name: &str) -> Result<Option<ActorRef<A>>> {
         self.inner.know(ActorType::of::<A>());
-        let placed = self.inner.backend().find(name.into()).await?;
-        Ok(placed.map(|placed| ActorRef::from_raw(RawRef::bound(&self.inner, placed.address))))
+        let address = match self.inner.backend().find_cached(name) {
+            Some(address) => Some(address),
+            None => self.inner.backend().find(name.into()).await?.map(|placed| placed.address),
+        };
+        Ok(address.map(|address| ActorRef::from_raw(RawRef::bound(&self.inner, address))))
     }
 
     /// Removes a global name that no running actor holds, together with the arguments and options that it was created with.

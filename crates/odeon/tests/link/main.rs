@@ -10,4 +10,5 @@ mod commits;
 mod counts;
 mod lease;
 mod messages;
+mod shared_saves;
 mod slow_handlers;

@@ -49,6 +49,11 @@ impl Entries {
         self.len() == 0
     }
 
+    /// Returns the first entry.
+    pub(crate) fn first(&self) -> Option<&MailboxEntry> {
+        self.0.as_ref().and_then(|buffer| buffer.slots.get(buffer.first)).map(|entry| &**entry)
+    }
+
     /// Reserves memory for one more entry, so that an entry built after this call is written in place.
     #[inline(always)]
     pub(crate) fn vacant(&mut self) -> VacantEntry<'_> {

@@ -387,6 +387,8 @@ impl RunningCell<'_> {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| drop(envelope))) {
             self.head.note_panic("the drop of a message", &panic_text(&*panic));
         }
+        // The previous message's save may have waited for this one.
+        self.save_if_due();
     }
 
     #[cold]
@@ -443,11 +445,30 @@ impl RunningCell<'_> {
     /// A handler or a hook of a live actor has ended well.
     #[inline(always)]
     fn handled(&self) -> NextStep {
-        if self.body().doing.take().is_some() {
+        let handler = self.body().doing.take();
+        if handler.is_some() {
             self.settle();
         }
-        self.save_if_due();
+        if let Some(saves) = &self.head.saves {
+            self.save_after(handler, saves);
+        }
         NextStep::Go
+    }
+
+    /// Saves the actor, unless the next message can share that save (SV-6).
+    #[cold]
+    fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
+        let is_quick_change = |entry: &MailboxEntry| match entry {
+            MailboxEntry::Message(next) => !next.is_fence() && !next.table().awaits && !next.table().reads,
+            _ => false,
+        };
+        let shares = handler.is_some_and(|handler| handler.is_ask)
+            && !self.head.kind.options.blocking
+            && self.body().batch.first().is_some_and(is_quick_change)
+            && saves.may_share_save();
+        if !shares {
+            self.save(saves);
+        }
     }
 
     /// A handler has ended.

@@ -11,12 +11,15 @@
 //! - **SV-4.** A barrier (`fence` in the code) completes only after all replies that wait for a save. Otherwise its sender would
 //!   report those messages as lost.
 //! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes, within a time budget. See `capture`.
+//! - **SV-6.** The save after an ask may wait for the next queued message, if that is a quick change. The save after a tell never waits,
+//!   because its sender might not learn that a panic in the next handler has discarded the change. See `sharing`.
 
 mod alarm;
 mod capture;
 mod held;
 mod machine;
 mod owed;
+mod sharing;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -28,7 +31,7 @@ pub(crate) use store::{SaveReceipt, SaveWaiter};
 
 use super::{
     cell::{self, AnyCell, Head},
-    current,
+    clock, current,
     envelope::Envelope,
     scratch::panic_text,
 };
@@ -46,6 +49,7 @@ use odeon_protocol::{
 };
 use owed::OwedQueue;
 use parking_lot::{Mutex, MutexGuard};
+use sharing::SaveSharing;
 use std::{
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -77,6 +81,7 @@ pub(crate) struct ActorSaves {
     changes: AtomicU64,
     /// The value of `changes` when the runner last checked whether a save is due.
     changes_checked: AtomicU64,
+    sharing: SaveSharing,
     /// How often the actor has been reactivated under its grant.
     reactivations: AtomicU8,
     system: Weak<SystemInner>,
@@ -151,6 +156,7 @@ impl ActorSaves {
             policy,
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
+            sharing: SaveSharing::default(),
             reactivations: AtomicU8::new(0),
             system: Arc::downgrade(system),
             state: Mutex::new(state),
@@ -188,6 +194,12 @@ impl ActorSaves {
     #[inline]
     pub(crate) fn has_changed(&self) -> bool {
         self.changes.load(Ordering::Relaxed) != self.changes_checked.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the save of the changes so far may wait for one more (SV-6).
+    pub(crate) fn may_share_save(&self) -> bool {
+        let changes = self.changes.load(Ordering::Relaxed) - self.changes_checked.load(Ordering::Relaxed);
+        self.policy.always && self.sharing.may_wait(changes, clock::fine())
     }
 
     /// Saves the actor or sets its timer, as needed. The runner calls this between two messages.
