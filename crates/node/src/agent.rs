@@ -202,7 +202,7 @@ impl Agent {
         let (registered, waits_for) = watch::channel(None);
         let (log_level, log_levels) = watch::channel(None);
         let config = Arc::new(config);
-        let states = keep_states(&convention, &metrics, &config).await?;
+        let states = keep_states(&convention, &router, &metrics, &config).await?;
         let parts = Parts {
             states: states.clone(),
             builds: BuildStore::new(&config.data, !machine.has_files),
@@ -419,10 +419,11 @@ impl LocalInterfaces<'_> {
 
 async fn keep_states(
     convention: &convention::ConventionHandle,
+    router: &router::RouterHandle,
     metrics: &Arc<Metrics>,
     config: &AgentConfig,
 ) -> Result<StateKeeper, StartError> {
-    let started = StateKeeper::start(convention, metrics, config.state.as_ref()).await;
+    let started = StateKeeper::start(convention, router, metrics, config.state.as_ref()).await;
     if started.is_err() {
         convention.stop().await;
     }

@@ -687,6 +687,14 @@ pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> 
     }
 }
 
+/// Returns whether a body is meant to be a [`ToAgent::SaveState`], without decoding it.
+#[must_use]
+pub fn is_save(body: &[u8]) -> bool {
+    /// The position of the variant.
+    const TAG: u8 = 22;
+    body.first() == Some(&TAG)
+}
+
 /// Why a body is no control message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode a control message of {bytes} bytes: {why}")]

@@ -257,6 +257,8 @@ pub const JOINS_MAX: usize = HANDSHAKES_MAX / 4;
 pub const DIAL_BACKS_MAX: usize = 4;
 /// The maximum number of concurrent requests from one peer. Urgent and ordinary requests are counted separately.
 pub const REQUESTS_MAX: usize = 256;
+/// The maximum number of concurrent requests over the data link from one peer. Further requests use the control connection.
+pub const LINK_CALLS_MAX: usize = 4096;
 /// The number of streams on which one agent sends frames to another. A flow always uses the same lane, except for its large frames.
 pub const LANES: usize = 5;
 /// The index of the lane for large frames and for the frames that must not overtake them.

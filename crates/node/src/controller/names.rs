@@ -151,7 +151,9 @@ impl Controller {
             NameAction::AskHost { name, request, host, spec, intent } => {
                 let (convention, within) = (self.parts.convention.clone(), names::wait_of(&spec));
                 let place = PeerRequest::Place { spec: Box::new(spec), intent };
-                self.begin(async move { convention.call(host, place, within).await }, move |controller, answer| {
+                let peer = (host, convention.link_peer(host));
+                let answer = async move { convention.call_over_link(peer, place, within).await };
+                self.begin(answer, move |controller, answer| {
                     let answer = placed(host, answer);
                     controller.on_name(NameEvent::HostAnswered { name, request, host, answer });
                 });

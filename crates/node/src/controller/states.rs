@@ -2,7 +2,7 @@
 //! state.
 
 use super::{Controller, admin::AdminReply, refusal};
-use crate::states::Import;
+use crate::{router::WorkerSave, states::Import};
 use odeon_cluster::{
     directory::{Command, Declaration},
     names::by_key,
@@ -36,19 +36,12 @@ impl Controller {
         self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply));
     }
 
+    /// Handles a save that the router has not passed on by itself, for example because its actor is starting or stopping.
     pub(super) fn on_save_state(&self, process: WorkerId, request: u64, save: StateSave) {
-        let router = self.parts.router.clone();
-        let saved = move |result| router.control(process, &FromAgent::StateSaved { request, result });
-        if let Err(why) = self.check_holder(process, &save.name, save.id.epoch) {
-            return saved(Err(why));
+        match self.check_holder(process, &save.name, save.id.epoch) {
+            Ok(()) => self.parts.states.save_for_worker(WorkerSave { process, request, save }),
+            Err(why) => self.parts.router.control(process, &FromAgent::StateSaved { request, result: Err(why) }),
         }
-        let metrics = self.parts.metrics.clone();
-        let reply = move |outcome: Result<StateOutcome, Refusal>| {
-            let count = if outcome.is_ok() { &metrics.states_saved } else { &metrics.states_not_saved };
-            count.add(1);
-            saved(outcome.map(drop));
-        };
-        self.parts.states.ask(StateRequest::Save(save), Box::new(reply));
     }
 
     fn check_holder(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {

@@ -23,13 +23,14 @@ use crate::{doctor::DoctorFacts, medium::Medium, recovery::Backup};
 use bytes::{Bytes, BytesMut};
 use odeon_cluster::{
     Liveness, capability,
-    directory::{Answer, Command, Denied, Directory, NameRecord, RequestId, Role, Token, TokenId},
+    directory::{Answer, Command, Denied, Directory, Member, NameRecord, RequestId, Role, Token, TokenId},
     host::{HostView, Load},
     voters::WELL,
 };
 use odeon_protocol::{
     Boot, ConventionId, NodeId, Reason,
     control::Refusal,
+    level::LINK_CALLS_LEVEL,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_transport::quic::Undelivered;
@@ -331,6 +332,26 @@ impl ConventionHandle {
     /// `CallError::Refused` if the agent refuses.
     pub async fn call(&self, node: NodeId, request: PeerRequest, within: Duration) -> Result<PeerReply, CallError> {
         self.shared.peers.call(node, request, within).await
+    }
+
+    /// Returns the incarnation of another host if it accepts requests over the data link.
+    pub(crate) fn link_peer(&self, node: NodeId) -> Option<Boot> {
+        let accepts = |member: &&Member| node != self.me() && !member.dead && member.level >= LINK_CALLS_LEVEL;
+        self.directory(|directory| Some(directory.member(node).filter(accepts)?.boot))
+    }
+
+    /// Like [`Self::call`], but cheaper for batches of saves and for placements of global names, which then use the data link. `boot` is
+    /// the result of [`Self::link_peer`].
+    pub(crate) async fn call_over_link(
+        &self,
+        (node, boot): (NodeId, Option<Boot>),
+        request: PeerRequest,
+        within: Duration,
+    ) -> Result<PeerReply, CallError> {
+        match boot {
+            Some(boot) => self.shared.peers.call_over_link((node, boot), request, within).await,
+            None => self.call(node, request, within).await,
+        }
     }
 
     /// Queues a data frame for another agent, on the lane of its flow. If the link is down, frames wait for 10 s before they are taken

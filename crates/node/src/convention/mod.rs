@@ -45,6 +45,7 @@ pub(crate) use log::copies::{Changed, NameSet};
 pub use log::lease::Lease;
 pub(crate) use log::proposals::NameLookup;
 pub(crate) use membership::admission::authority;
+pub(crate) use peers::link_calls::are_small_saves;
 #[cfg(feature = "simulation")]
 pub(crate) use peers::links::{DOWN_MAX, replaced};
 pub use peers::links::{LinkStatus, Unsent};

@@ -30,7 +30,7 @@ mod written_off;
 use crate::{convention::NameSet, event::ControllerEvent, metrics::Metrics, queue::Queue, task::boxed};
 pub(crate) use back::Why;
 use bytes::{Bytes, BytesMut};
-pub(crate) use forward::Router;
+pub(crate) use forward::{Router, SaveSink, WorkerSave};
 use odeon_protocol::limits::{HELD_BYTES, UNREAD_BYTES};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,
@@ -194,6 +194,11 @@ impl RouterHandle {
     /// Leases a block to a process. Returns `false` if the process already has the maximum number of blocks.
     pub(crate) fn lease(&self, block: u64, process: WorkerId) -> bool {
         self.with(|router| router.lease(block, process))
+    }
+
+    /// Passes the saves of running actors to `sink` instead of the controller.
+    pub(crate) fn pass_saves_to(&self, sink: SaveSink) {
+        self.with(|router| router.saves = Some(sink));
     }
 
     /// Sets the time until which the router accepts frames from this host's holders of global names.

@@ -9,7 +9,7 @@ use super::{
 use crate::convention::ConventionHandle;
 use odeon_cluster::states::{ListedState, StateAnswers, StateCopies, StateRequest, StateSave, merged, sources_needed};
 use odeon_protocol::{
-    NodeId, Reason,
+    Boot, NodeId, Reason,
     control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
@@ -45,16 +45,17 @@ impl StateBackend {
         }
     }
 
-    /// Sends a batch to one of those parties.
+    /// Sends a batch to one of those parties. The boot is set if the party accepts requests over the data link.
     pub(super) async fn ask(
         &self,
-        party: NodeId,
+        party: (NodeId, Option<Boot>),
         number: u64,
         requests: Vec<StateRequest>,
     ) -> Result<StateAnswers, String> {
         match self {
             Self::Replicas(convention) => {
-                match convention.call(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await {
+                match convention.call_over_link(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await
+                {
                     Ok(PeerReply::States(answers)) => Ok(answers),
                     Ok(_) => Err("it sent an unexpected reply".to_owned()),
                     Err(error) => Err(error.to_string()),

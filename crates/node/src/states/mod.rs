@@ -2,8 +2,8 @@
 //! says so. The decisions are in [`odeon_cluster::states`].
 //!
 //! ```text
-//! worker ─▶ controller ─▶ StateKeeper ── client ── backend ──┬─▶ the agents that keep replicas ── replica ── engine
-//!                                                            └─▶ or Postgres
+//! worker ─▶ router ─┬─────────────────┬─▶ client ── backend ──┬─▶ the agents that keep replicas ── replica ── engine
+//!                   └─▶ controller ───┘                       └─▶ or Postgres
 //! ```
 //!
 //! | module | job |
@@ -40,9 +40,15 @@ pub(crate) use postgres::PostgresRestore;
 pub use postgres::PostgresUrl;
 pub(crate) use progress::{Operations, Progress};
 
-use crate::{convention::ConventionHandle, metrics::Metrics, queue::Queue, task::boxed};
+use crate::{
+    convention::ConventionHandle,
+    metrics::Metrics,
+    queue::Queue,
+    router::{RouterHandle, WorkerSave},
+    task::boxed,
+};
 use backend::StateBackend;
-use client::ClientMessage;
+use client::{ClientDriver, ClientMessage, Requester, StoreView};
 use odeon_cluster::{
     directory::Role,
     states::{ClientEvent, StateRequest},
@@ -55,7 +61,10 @@ use odeon_protocol::{
 use postgres::PostgresStore;
 use replica::Replica;
 use std::{sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    runtime,
+    time::{Instant, sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 /// A host that has just started waits this long for the leader to give it a replica, if it expects one.
@@ -76,9 +85,10 @@ pub(crate) struct StateKeeper {
 }
 
 impl StateKeeper {
-    /// Starts the tasks on the current runtime. They end with [`Self::stop`]. An error is about the database.
+    /// Starts the tasks on the current runtime and on the router's. They end with [`Self::stop`]. An error is about the database.
     pub(crate) async fn start(
         convention: &ConventionHandle,
+        router: &RouterHandle,
         metrics: &Arc<Metrics>,
         url: Option<&PostgresUrl>,
     ) -> Result<Self, String> {
@@ -96,10 +106,20 @@ impl StateKeeper {
             configured_database: url.map(|url| url.to_string().into()),
             stopped: CancellationToken::new(),
         };
-        tokio::spawn(boxed(client::run(keeper.clone(), metrics.clone())));
+        keeper.start_client(router.clone(), metrics.clone());
         let (convention, stopped) = (convention.clone(), keeper.stopped.clone());
         tokio::spawn(boxed(async move { _ = stopped.run_until_cancelled(leader::run(&convention)).await }));
         Ok(keeper)
+    }
+
+    fn start_client(&self, router: RouterHandle, metrics: Arc<Metrics>) {
+        let (asked, view, main_runtime) = (self.asked.clone(), StoreView::of(self), runtime::Handle::current());
+        router.pass_saves_to(Box::new(move |save| asked.push(ClientMessage::Save(save))));
+        let client =
+            ClientDriver { keeper: self.clone(), router: router.clone(), metrics, main_runtime, view: view.clone() };
+        router.spawn(client.run());
+        let keeper = self.clone();
+        tokio::spawn(boxed(async move { _ = keeper.stopped.run_until_cancelled(view.follow(&keeper)).await }));
     }
 
     /// Returns the database that keeps the states, for people.
@@ -186,7 +206,12 @@ impl StateKeeper {
         if matches!(request, StateRequest::Load { .. }) && self.awaits_import() {
             return reply(Err(Refusal { reason: Reason::NoQuorum, text: replica::AWAITS_IMPORT.to_owned() }));
         }
-        self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply }));
+        self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply: Requester::Agent(reply) }));
+    }
+
+    /// Saves a state, and sends the result to the worker.
+    pub(crate) fn save_for_worker(&self, save: WorkerSave) {
+        self.asked.push(ClientMessage::Save(save));
     }
 
     /// Returns whether the cluster was restored without its states.

@@ -11,13 +11,18 @@
 
 use crate::convention::{
     clock::wall,
-    peers::{connections::PeerConnections, service::PeerService},
+    peers::{
+        connections::PeerConnections,
+        link_calls::{self, IncomingCall, LinkCalls, OpenCall},
+        service::PeerService,
+    },
 };
 use crate::task::boxed;
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     Boot, NodeId,
     frame::{order_of, to_of},
+    peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
 };
 use odeon_transport::{
@@ -37,6 +42,9 @@ pub(crate) const DOWN_MAX: Duration = Duration::from_secs(10);
 /// The interval for checking the links.
 const TICK: Duration = Duration::from_millis(250);
 
+/// Requests use the control connection while this many bytes are queued on the link, so that they do not wait behind messages.
+const CALLS_BACKLOG_BYTES: usize = 1 << 20;
+
 const OVER: &str = "this incarnation of the agent has ended";
 
 /// The reason why a frame was not queued.
@@ -55,6 +63,7 @@ pub enum Unsent {
 pub(crate) struct PeerLinks {
     links: Mutex<BTreeMap<NodeId, PeerLink>>,
     early: Mutex<Vec<(NodeId, Vec<BytesMut>)>>,
+    calls: LinkCalls,
     peers: Weak<PeerConnections>,
 }
 
@@ -105,8 +114,28 @@ impl PeerLink {
 }
 
 impl PeerLinks {
-    pub(in crate::convention) fn new(peers: Weak<PeerConnections>) -> Self {
-        Self { links: Mutex::default(), early: Mutex::default(), peers }
+    pub(in crate::convention) fn new(me: NodeId, boot: Boot, peers: Weak<PeerConnections>) -> Self {
+        Self { links: Mutex::default(), early: Mutex::default(), calls: LinkCalls::new(me, boot), peers }
+    }
+
+    /// Sends a request to this incarnation of a peer. Returns `None` if the request or the link is not suitable now. A missing link is
+    /// opened for later requests.
+    pub(super) fn call(&self, node: NodeId, boot: Boot, request: &PeerRequest) -> Option<OpenCall<'_>> {
+        let is_ready = |lanes: &Lanes| lanes.is_connected() && lanes.queued() < CALLS_BACKLOG_BYTES;
+        let lanes = self.lanes(node).filter(|lanes| lanes.boot() == boot && is_ready(lanes))?;
+        let (call, frame) = self.calls.begin(node, request)?;
+        lanes.send(order_of(&frame), frame).ok()?;
+        // If the link broke before the call was registered, nothing else would end its wait.
+        if !self.links.lock().get(&node).is_some_and(|link| link.lanes.boot() == boot && link.lanes.is_connected()) {
+            self.abandon_calls(node);
+        }
+        Some(call)
+    }
+
+    /// Takes the queued requests back, so that they do not arrive long after their callers have repeated them.
+    fn abandon_calls(&self, node: NodeId) {
+        self.take_back(node, &link_calls::is_request);
+        self.calls.abandon(node);
     }
 
     /// Queues a frame on the lane of its flow.
@@ -181,6 +210,7 @@ impl PeerLinks {
         let back = old.as_ref().map(|old| replaced(&old.lanes, &lanes));
         drop(links);
         if let Some(back) = back {
+            self.calls.abandon(node);
             self.give_back(node, back);
         }
         lanes
@@ -256,6 +286,7 @@ impl PeerLinks {
             }
             return;
         }
+        self.abandon_calls(node);
         // The link was removed because its incarnation is dead, so do not reconnect.
         if !self.links.lock().contains_key(&node) {
             return;
@@ -276,7 +307,7 @@ impl PeerLinks {
     fn received(&self, from: NodeId, frames: Vec<BytesMut>) {
         let Some(peers) = self.peers.upgrade() else { return };
         match peers.service() {
-            Some(service) => service.frames(from, frames),
+            Some(service) => self.dispatch(&*service, from, frames),
             None => {
                 self.early.lock().push((from, frames));
                 // The service may have been registered in the meantime.
@@ -289,7 +320,30 @@ impl PeerLinks {
 
     pub(in crate::convention) fn flush_early(&self, service: &dyn PeerService) {
         let early = std::mem::take(&mut *self.early.lock());
-        early.into_iter().for_each(|(from, frames)| service.frames(from, frames));
+        early.into_iter().for_each(|(from, frames)| self.dispatch(service, from, frames));
+    }
+
+    /// Handles the requests and replies among a peer's frames, and passes the other frames to the router.
+    fn dispatch(&self, service: &dyn PeerService, from: NodeId, mut frames: Vec<BytesMut>) {
+        for frame in frames.extract_if(.., |frame| link_calls::is_call(frame)) {
+            if let Some(call) = self.calls.receive(from, frame.freeze()) {
+                self.serve(service, from, call);
+            }
+        }
+        service.frames(from, frames);
+    }
+
+    fn serve(&self, service: &dyn PeerService, from: NodeId, IncomingCall { request, reply_to }: IncomingCall) {
+        let (answer, peers) =
+            (request.map(|(request, place)| (service.call(from, request), place)), self.peers.clone());
+        tokio::spawn(boxed(async move {
+            let reply = match answer {
+                Ok((answer, _place)) => answer.await,
+                Err(refusal) => PeerReply::Refused(refusal),
+            };
+            // If the lane is full, the caller times out.
+            drop(peers.upgrade().map(|peers| peers.links.send(from, reply_to.frame(&reply))));
+        }));
     }
 
     /// Maintains the links until the agent stops. It redials, returns undeliverable frames, and drops the links to dead incarnations.
@@ -314,6 +368,7 @@ impl PeerLinks {
                     connection.close(CloseCode::Refused, OVER);
                 });
                 back.push((*node, link.lanes.give_up()));
+                self.calls.forget(*node);
                 return false;
             }
             if link.lanes.wants_large() {

@@ -13,8 +13,8 @@ pub type Answering<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The callbacks that the rest of the agent implements for the convention (cluster).
 ///
-/// `call` runs on the convention's thread and must not block it, so spawn slow work elsewhere. `frames`, `undelivered`, `unreachable` and
-/// `reachable` run on the runtime that started the convention, which is the router's.
+/// `call` runs on the convention's thread or the router's and must not block, so spawn slow work elsewhere. `frames`, `undelivered`,
+/// `unreachable` and `reachable` run on the runtime that started the convention, which is the router's.
 pub trait PeerService: Send + Sync + 'static {
     /// Handles a request from another agent. `Propose`, `ReadName`, `Renew` and `Facts` are never passed to this method.
     fn call(&self, from: NodeId, request: PeerRequest) -> Answering<PeerReply>;

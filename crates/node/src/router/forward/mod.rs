@@ -11,11 +11,13 @@
 //! - **R-7 (no holder without a lease).** If this host's lease was not renewed in time, messages and replies from its holders of global
 //!   names are refused, because another host may hold the name by then.
 
+mod lease_gate;
 mod letters;
 mod loss;
 mod members;
 mod names;
 mod runs;
+mod saves;
 mod way_back;
 
 use super::{
@@ -43,6 +45,7 @@ use odeon_protocol::{
     simulated::RandomState,
 };
 use odeon_transport::frame_io::{Outbox, PushError, share};
+pub(crate) use saves::{SaveSink, WorkerSave};
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -138,6 +141,8 @@ pub(crate) struct Router {
     pub(crate) names_until: Option<Time>,
     /// The rate limit for dead letters, or `None` while no host has a listener.
     letters: Option<RateLimit>,
+    /// Takes saves directly, once the state client has started.
+    pub(in crate::router) saves: Option<SaveSink>,
     events: Arc<Queue<ControllerEvent>>,
     metrics: Arc<Metrics>,
 }
@@ -166,6 +171,7 @@ impl Router {
             peers,
             names_until: None,
             letters: None,
+            saves: None,
             events,
             metrics,
         }
@@ -211,8 +217,11 @@ impl Router {
         while let Some(frame) = self.next_behind_runs(FrameOrigin::Process(from), &mut frames) {
             let (header, _) = Header::read(&frame).map_err(|error| error.to_string())?;
             if header.kind == Kind::Control {
-                let waits = self.processes.get(&from).map(|process| process.pace.one_more(frame.len()));
-                self.events.push(ControllerEvent::Control { process: from, body: body_of(frame)?, waits });
+                let (bytes, body) = (frame.len(), body_of(frame)?);
+                if !self.pass_save(from, &body) {
+                    let waits = self.processes.get(&from).map(|process| process.pace.one_more(bytes));
+                    self.events.push(ControllerEvent::Control { process: from, body, waits });
+                }
             } else if self.table.owns(from, header.from) {
                 self.count_from_process(&header, 1);
                 if self.is_too_late(&header) {
@@ -234,27 +243,6 @@ impl Router {
         self.metrics.frames_from_processes.add(frames);
         if is_of_light_client(like) {
             self.metrics.client_messages.add(frames);
-        }
-    }
-
-    /// Returns whether a named actor sent this frame although its host's lease was not renewed in time. Fences are exempt because
-    /// they carry no message.
-    fn is_too_late(&self, header: &Header) -> bool {
-        header.from_epoch != 0
-            && self.names_until.is_some_and(|until| self.now >= until)
-            && matches!(header.kind, Kind::Tell | Kind::Ask | Kind::Reply)
-            && !header.has(flags::FENCE)
-            && !planted::is(Fault::GateOff)
-    }
-
-    fn refuse_late(&mut self, header: &Header, frame: &[u8]) {
-        let text = format!("{}: its host's lease was not renewed in time", header.from);
-        if header.kind == Kind::Reply {
-            self.ask_ended(header);
-            let why = Why { reason: Reason::Fenced, text, may_have_run: true };
-            self.fail((header.to, header.correlation), header.from, &why);
-        } else {
-            self.give_back(frame, &Why::not_run(Reason::Fenced, text));
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod limits;
 mod runs;
+mod saves;
 mod troupes;
 mod way_back;
 

@@ -179,7 +179,7 @@ impl PeerConnections {
             service: RwLock::default(),
             facts: HostFacts::new(me, boot),
             controls: Mutex::default(),
-            links: PeerLinks::new(this.clone()),
+            links: PeerLinks::new(me, boot, this.clone()),
             runtime: runtime::Handle::current(),
             router,
             large,
@@ -274,11 +274,34 @@ impl PeerConnections {
         request: PeerRequest,
         within: Duration,
     ) -> Result<PeerReply, CallError> {
-        match self.ask(node, Request::Peer(request), within).await? {
-            ConventionReply::Peer(PeerReply::Refused(refusal)) => Err(CallError::Refused(refusal)),
-            ConventionReply::Peer(reply) => Ok(reply),
-            other => Err(other.unexpected(node)),
-        }
+        peer_reply(node, self.ask(node, Request::Peer(request), within).await?)
+    }
+
+    /// Like [`Self::call`], but uses the data link to this incarnation if it can. See [`super::link_calls`].
+    pub(crate) async fn call_over_link(
+        &self,
+        (node, boot): (NodeId, Boot),
+        request: PeerRequest,
+        within: Duration,
+    ) -> Result<PeerReply, CallError> {
+        let Some(mut call) = self.links.call(node, boot, &request) else {
+            return self.call(node, request, within).await;
+        };
+        let until = Instant::now() + within;
+        let reply = match timeout_at(until, call.reply()).await {
+            Ok(Some(reply)) => ConventionReply::Peer(reply),
+            // Do not dial, because the link has probably broken together with its host.
+            Ok(None) => {
+                let left = until.saturating_duration_since(Instant::now());
+                let repeated = self.ask_connected(node, &Request::Peer(request), left).await;
+                repeated.map_err(|error| CallError::Unanswered { node, why: error.why() })?
+            }
+            Err(_) => {
+                call.timed_out();
+                return Err(CallError::Unanswered { node, why: RequestError::Timeout(within).to_string() });
+            }
+        };
+        peer_reply(node, reply)
     }
 
     /// The open control connection to a peer.
@@ -403,6 +426,14 @@ fn linger(control: Control) {
             _ = control.closed() => {}
         }
     }));
+}
+
+fn peer_reply(node: NodeId, reply: ConventionReply) -> Result<PeerReply, CallError> {
+    match reply {
+        ConventionReply::Peer(PeerReply::Refused(refusal)) => Err(CallError::Refused(refusal)),
+        ConventionReply::Peer(reply) => Ok(reply),
+        other => Err(other.unexpected(node)),
+    }
 }
 
 fn read(node: NodeId, answer: Result<Bytes, RequestError>) -> Result<ConventionReply, CallError> {
