@@ -269,7 +269,7 @@ fn running_on_several_machines() {
 fn the_readme() {
     let (home, mut page) = (home(), Page::open("README.md"));
     // `tests/packages.sh` installs it and runs the demo.
-    page.take("cargo install --git ADDRESS odeon-cli");
+    page.take("cargo install --locked --git ADDRESS odeon-cli");
     page.take("odeon demo");
     page.take("cargo run -- demo");
     page.take("cargo test --workspace");
