@@ -4,10 +4,13 @@
 use crate::{
     boards::{self, Game, worker},
     deployments::{deploy, deployed, says},
-    harness::{Agent, Convention, status_of, wait_for},
+    harness::{Agent, Convention, executable, status_of, wait_for},
 };
-use serde_json::json;
-use std::time::{Duration, Instant};
+use serde_json::{Value, json};
+use std::{
+    env,
+    time::{Duration, Instant},
+};
 
 /// How long each row is measured.
 const SPAN: Duration = Duration::from_secs(3);
@@ -37,12 +40,12 @@ fn first_ask(convention: &Convention, prefix: &str) -> Duration {
 }
 
 /// Gives so many boards a state of 1 KiB.
-fn fill(convention: &Convention, prefix: &str, boards: u64, rest: bool) {
+fn fill(convention: &Convention, prefix: &str, boards: u64) {
     let game = Game::of(convention, &json!({ "prefix": prefix, "boards": boards, "at_once": 500, "bytes": 1000 }));
     for part in (0..=boards).step_by(10_000) {
         wait_for("a score for each", || (game.ask(convention, "Progress", "{}").as_u64() >= Some(part)).then_some(()));
     }
-    let played = game.ask(convention, "Finish", &json!({ "rest": rest }).to_string());
+    let played = game.ask(convention, "Finish", "{}");
     assert!(played["failed"] == 0 && played["lost"] == 0, "{played}");
 }
 
@@ -66,28 +69,58 @@ fn asks_and_saves() {
     game.finish_whole(&convention, "saves");
 }
 
+/// Keeps 20,000 boards of 1 KiB running while sleepers are created and archived. `ODEON_ACTORS` lists the totals at which it measures.
 #[test]
 #[ignore = "a measurement"]
-fn many_states_of_which_most_rest() {
-    let args = ["--worker", &worker(1)];
+fn millions_of_actors_of_which_most_are_archived() {
+    const STEP: u64 = 100_000;
+    let sleepers = format!("{} sleepers", executable("probe").display());
+    let args = ["--worker", &worker(1), "--worker", &sleepers];
     let mut convention = boards::start(&args);
-    (0..30).for_each(|part| fill(&convention, &format!("probe.board/{part}-"), 10_000, part < 29));
-    memory(&convention, "300,000 kept, 10,000 in memory");
-    println!("a resting one answers after {:?}", first_ask(&convention, "probe.board/3-"));
-    convention.agents[..3].iter_mut().for_each(Agent::kill);
-    let began = Instant::now();
-    convention.agents[..3].iter_mut().for_each(|agent| agent.again(&args));
-    convention.agents[..3].iter_mut().for_each(Agent::ready);
-    assert!(convention.agents[0].ask("probe.board/7-7", "Show", "").as_u64() > Some(0));
-    println!("a restart of all voters, until one answers: {:?}", began.elapsed());
-    memory(&convention, "restarted");
+    let ask_crowd = |convention: &Convention, message: &str, fields: Value| {
+        let (agent, fields) = (&convention.agents[0], fields.to_string());
+        let crowd = agent.json(&["create", "probe.sleeper.crowd"])["address"].as_str().expect("an address").to_owned();
+        agent.odeon(&["ask", &crowd, message, &fields, "--timeout", "5m"]).json()
+    };
+    fill(&convention, "probe.board/", 20_000);
+    let (totals, mut created) = (env::var("ODEON_ACTORS").unwrap_or_else(|_| "300000,3000000".to_owned()), 0);
+    for total in totals.split(',').map(|total| total.parse::<u64>().expect("a number")) {
+        for from in (created..total).step_by(STEP as usize) {
+            let rate = ask_crowd(&convention, "Populate", json!({ "from": from, "until": total.min(from + STEP) }));
+            println!("created from {from}: {:.0} a second", rate.as_f64().unwrap_or_default());
+        }
+        created = total;
+        memory(&convention, &format!("{total} actors"));
+        println!("a random wake: {}", ask_crowd(&convention, "WakeRandom", json!({ "until": total, "count": 1000 })));
+        convention.agents[..3].iter_mut().for_each(Agent::kill);
+        let began = Instant::now();
+        convention.agents[..3].iter_mut().for_each(|agent| agent.again(&args));
+        convention.agents[..3].iter_mut().for_each(Agent::ready);
+        assert_eq!(convention.agents[0].ask("probe.sleeper/7", "Peek", "")["count"], 1);
+        println!("from the launch of all killed voters to the first reply: {:?}", began.elapsed());
+        memory(&convention, "restarted");
+    }
+}
+
+#[test]
+#[ignore = "a measurement"]
+fn new_names() {
+    const NAMES: u64 = 100_000;
+    let convention = Convention::start(3, &["--worker", &executable("probe").display().to_string()]);
+    let agent = &convention.agents[0];
+    let namer = agent.json(&["create", "probe.namer"])["address"].as_str().expect("an address").to_owned();
+    let granted = agent
+        .odeon(&["ask", &namer, "Name", &json!({ "from": 0, "until": NAMES }).to_string(), "--timeout", "5m"])
+        .json();
+    assert_eq!(granted["granted"], NAMES, "{granted}");
+    println!("new names: {:.0} a second", NAMES as f64 / granted["seconds"].as_f64().expect("a number"));
 }
 
 #[test]
 #[ignore = "a measurement"]
 fn many_actors_get_a_new_version() {
     let convention = deployed();
-    fill(&convention, "probe.board/", 100_000, false);
+    fill(&convention, "probe.board/", 100_000);
     let game = Game::of(
         &convention,
         &json!({ "prefix": "probe.board/", "boards": 100_000, "per_second": 500, "bytes": 1000 }),

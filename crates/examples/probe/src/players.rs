@@ -39,11 +39,7 @@ pub struct Progress;
 /// Stops sending, and compares each board with the scores that it acknowledged.
 #[message(reply = Played)]
 #[derive(Clone, Debug, Default)]
-pub struct Finish {
-    /// Stops the boards afterwards.
-    #[serde(default)]
-    pub rest: bool,
-}
+pub struct Finish {}
 
 /// The answer to [`Finish`].
 #[data]
@@ -92,7 +88,7 @@ impl Players {
         self.game.as_ref().map_or(0, |(progress, _)| *progress.borrow())
     }
 
-    async fn finish(&mut self, finish: Finish, ctx: &mut Context<Self>) -> odeon::Result<Played> {
+    async fn finish(&mut self, _: Finish, ctx: &mut Context<Self>) -> odeon::Result<Played> {
         let (progress, game) = self.game.take().ok_or_else(|| Error::other("no game has begun"))?;
         drop(progress);
         let Game { boards, ledgers, times, mut played } = game.await.map_err(Error::other)?;
@@ -103,7 +99,6 @@ impl Players {
         }
         played.answer_ms = percentiles(times);
         played.silence_ms = percentiles(ledgers.iter().map(|ledger| ledger.slowest).collect());
-        boards.iter().filter(|_| finish.rest).for_each(|board| ctx.system().end(board, false));
         Ok(played)
     }
 }

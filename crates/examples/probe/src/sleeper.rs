@@ -1,5 +1,7 @@
 //! A durable counter that is deactivated almost at once. It runs in a worker of its own, `probe sleepers`.
 
+pub mod crowd;
+
 use odeon::prelude::*;
 
 /// Adds one to the count.
@@ -63,5 +65,5 @@ impl Sleeper {
 
 /// The worker that runs [`Sleeper`].
 pub fn worker() -> odeon::Worker {
-    odeon::worker![Sleeper]
+    odeon::worker![Sleeper, crowd::SleeperCrowd]
 }
