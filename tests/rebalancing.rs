@@ -2,7 +2,7 @@
 
 use crate::{
     boards::{self, Game, host, names_on},
-    harness::{Convention, wait_within},
+    harness::{Convention, executable, wait_for, wait_within},
 };
 use std::time::Duration;
 
@@ -31,6 +31,29 @@ fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
     assert!(moved.all(|name| name["name"].as_str().unwrap().starts_with("probe.board/")), "{names}");
     (0..10).for_each(|key| assert_eq!(first.ask(&format!("probe.board/{key}"), "Show", "{}"), 1));
     assert!(second.odeon(&["rebalance"]).out.contains("no moves are planned"));
+}
+
+#[test]
+fn deactivated_actors_move_as_planned_and_keep_counting_for_a_host() {
+    let worker = format!("{} sleepers", executable("probe").display());
+    let args = ["--worker", &worker, "--rebalance", "off"];
+    let mut convention = Convention::start(1, &args);
+    let ask = |convention: &Convention, key: u32, message| {
+        convention.agents[0].ask(&format!("probe.sleeper/{key}"), message, "{}")["count"].take()
+    };
+    // The first grant can precede the worker's list of types that set `idle`, so this actor may not keep its name.
+    ask(&convention, 99, "Bump");
+    convention.agents[0].json(&["stop", "probe.sleeper/99"]);
+    (0..20).for_each(|key| drop(ask(&convention, key, "Bump")));
+    let token = convention.token("member");
+    convention.spawn(&token, &args).ready();
+    let first = &convention.agents[0];
+    wait_for("all to be deactivated", || first.json(&["actors"]).as_array()?.is_empty().then_some(()));
+    wait_for("a plan", || (first.json(&["rebalance", "--dry-run"])[0]["moves"][0]["count"] == 10).then_some(()));
+
+    let hosts = first.json(&["rebalance"]);
+    assert!(hosts[0]["names"] == 10 && hosts[1]["names"] == 10, "{hosts}");
+    (0..20).for_each(|key| assert_eq!(ask(&convention, key, "Peek"), 1));
 }
 
 #[test]

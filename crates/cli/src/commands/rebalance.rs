@@ -42,15 +42,12 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
     if !as_json {
         output::line(describe(&hosts));
     }
+    check_not_paused(&hosts)?;
     output::note("moving actors. Press Ctrl-C to stop; hosts that rebalance automatically will continue");
     hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
     let (mut least, mut progressed) = (remaining(&hosts), Instant::now());
     while remaining(&hosts) > 0 {
-        if let Some(host) = items(&hosts).find(|host| planned(host) > 0 && !host["paused"].is_null()) {
-            let [host, why] = ["host", "paused"].map(|field| output::cell(&host[field]));
-            let text = format!("rebalance: {host} cannot move actors now, because {why}. Try again later");
-            return Err(CommandFailure::new(ExitStatus::Refused, text));
-        }
+        check_not_paused(&hosts)?;
         if remaining(&hosts) < least {
             (least, progressed) = (remaining(&hosts), Instant::now());
             output::note(format!("{} left", many(least, "move")));
@@ -64,7 +61,17 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
         sleep(POLL_INTERVAL).await;
         hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
     }
-    print_done(&hosts, as_json, &describe(&hosts));
+    let lines: Vec<String> = items(&hosts).map(describe_host).chain(["rebalancing has finished".to_owned()]).collect();
+    print_done(&hosts, as_json, &lines.join("\n"));
+    Ok(())
+}
+
+fn check_not_paused(hosts: &Value) -> CommandOutcome {
+    if let Some(host) = items(hosts).find(|host| planned(host) > 0 && !host["paused"].is_null()) {
+        let [host, why] = ["host", "paused"].map(|field| output::cell(&host[field]));
+        let text = format!("rebalance: {host} cannot move actors now, because {why}. Try again later");
+        return Err(CommandFailure::new(ExitStatus::Refused, text));
+    }
     Ok(())
 }
 

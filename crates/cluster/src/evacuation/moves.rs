@@ -194,6 +194,13 @@ impl Moves {
         (!by_another).then_some(departure.to)
     }
 
+    /// Like [`Self::next_host`], but only for an optional move.
+    #[must_use]
+    pub fn optional_next_host(&self, serial: Serial, cause: &ExitCause, told_to_stop: bool) -> Option<NodeId> {
+        let is_optional = self.running.get(&serial)?.departure.kind == MoveKind::Optional;
+        self.next_host(serial, cause, told_to_stop).filter(|_| is_optional)
+    }
+
     /// Returns whether an actor that has ended has accepted its release, and therefore becomes dormant.
     #[must_use]
     pub fn is_released(&self, serial: Serial, cause: &ExitCause) -> bool {
@@ -307,6 +314,8 @@ mod tests {
         offer(&mut moves, 1, MoveKind::Optional);
         assert_eq!(moves.follow(Time::ZERO + Duration::from_secs(3600), |_, _| MoveProgress::Running), []);
         assert_eq!((moves.pending(), moves.awaited()), (1, 0));
+        let next_host = |told_to_stop| moves.optional_next_host(Serial(1), &ExitCause::Stopped, told_to_stop);
+        assert_eq!([false, true].map(next_host), [Some(node(2)), None]);
         assert_eq!((moves.declined(Serial(1)), moves.pending()), (None, 0));
     }
 
@@ -323,6 +332,7 @@ mod tests {
         let mut moves = Moves::default();
         offer(&mut moves, 1, MoveKind::Release);
         assert!(moves.is_released(Serial(1), &ExitCause::Stopped) && !moves.is_released(Serial(1), &ExitCause::Killed));
+        assert_eq!(moves.optional_next_host(Serial(1), &ExitCause::Stopped, false), None);
         assert_eq!(moves.declined(Serial(1)), Some(Signal::Next));
         assert!(!moves.is_released(Serial(1), &ExitCause::Stopped));
         assert_eq!(moves.next_host(Serial(1), &ExitCause::Stopped, false), Some(node(2)));

@@ -68,11 +68,15 @@ impl Controller {
         match record.name.clone() {
             Some(name) => {
                 match self.end_deactivation(process, serial) {
-                    // Whatever has stopped a deactivated actor, only a message starts it again.
                     Some(release) => {
                         self.parts.router.release(serial);
                         self.parts.metrics.actors_archived.add(u64::from(release == Release::Archive));
-                        self.on_name(record.released(&name, release));
+                        let to = self.evacuation.moves.optional_next_host(serial, &cause, ending.told_to_stop);
+                        match to.filter(|_| release == Release::Dormant) {
+                            Some(to) => self.go_on_at(&record, to),
+                            // Apart from rebalancing, only a message starts a deactivated actor again.
+                            None => self.on_name(record.released(&name, release)),
+                        }
                     }
                     None => self.named_ended(&name, (serial, record), cause, ending),
                 }

@@ -7,7 +7,6 @@ use odeon_cluster::{
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
     names::{NameEvent, RestartCause},
     rollout::RolloutEvent,
-    tiers::Release,
 };
 use odeon_protocol::{
     NodeId, Reason, Serial, Time, WorkerId,
@@ -133,22 +132,16 @@ impl Controller {
         let record = self.records.get(&serial).filter(|record| record.stops == StopCause::No && !self.stopping)?;
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
         let knows_next = self.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
-        let is_deactivated = self.deactivated.contains(serial);
-        if is_deactivated && plan.kind == MoveKind::Optional {
-            // This signal has no effect if the actor has been reactivated in the meantime.
-            self.deactivated.begin_release(serial, Release::Dormant);
-            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
-            return Some(());
-        }
-        let kind = if is_deactivated { MoveKind::Release } else { plan.kind };
+        // Rebalancing moves a deactivated actor like an active one, because a dormant name would count for no host.
+        let becomes_dormant = self.deactivated.contains(serial) && plan.kind != MoveKind::Optional;
+        let kind = if becomes_dormant { MoveKind::Release } else { plan.kind };
         let signal = match kind {
             MoveKind::Release | MoveKind::Optional => Signal::NextIfFree,
             MoveKind::Required if knows_next => Signal::Next,
             MoveKind::Required => Signal::Stop,
         };
         let to = match plan.to.filter(|to| *to == self.me()) {
-            // A deactivated actor becomes dormant, so it needs no host.
-            _ if is_deactivated => self.me(),
+            _ if becomes_dormant => self.me(),
             // A move to another version on this host waits until that version's worker is running.
             Some(here) => self.runs_type(&record.type_name).then_some(here)?,
             None => self.next_host(serial, plan.to, hosts).ok()?,

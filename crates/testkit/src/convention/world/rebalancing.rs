@@ -30,6 +30,9 @@ impl ConventionWorld {
             return Err("actors keep moving although the hosts are even".to_owned());
         }
         self.empty_host(empty)?;
+        // In some seeds, the actors are deactivated by the time that they move.
+        let quiet = self.random.below(1500);
+        self.idle_for(quiet)?;
         self.operate(OperatorCommand::Rebalance { dry_run: false });
         self.checks.saved.trouble = Trouble::Any;
         for _ in 0..2 {
