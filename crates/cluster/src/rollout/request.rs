@@ -52,7 +52,7 @@ pub enum Response {
     Abort(u64),
     /// Remove the version of the stopped first rollout with this number.
     Discard(u64),
-    /// The rollback with this number is running already.
+    /// The same rollout or rollback is already running, with this number.
     Running(u64, Announcement),
 }
 
@@ -154,13 +154,21 @@ fn interrupt(
     let is_reverting = directory.running_entry(name).is_some_and(|entry| entry.terms.is_rollback) && !running.dry_run;
     // Running the command twice must not bring the bad version back. A rollback with a trial can be aborted like a deploy.
     let is_repeated = !options.dry_run && !options.force && (running.trial_ms == 0 || options.trial_ms.is_some());
+    let follow = |what: &str| {
+        let (version, hosts) = (running.version.clone(), running.hosts.iter().map(|host| host.node).collect());
+        let changes = vec![format!("this {what} is already running")];
+        Ok(Response::Running(attempt, Announcement { version, hosts, changes, ..Announcement::default() }))
+    };
+    let current = directory.deployments().get(name).and_then(|record| record.current.clone()).unwrap_or_default();
+    let is_same_rollout = |build| {
+        let is_same_version = build == running.version.build
+            && over(current.settings.clone(), options.clone()) == running.version.settings;
+        is_same_version && !options.dry_run && !running.dry_run
+    };
     match request.target {
+        Target::Build(build) if is_same_rollout(build) => follow("rollout"),
         Target::Build(_) => Err(Denied::RollingOut(name.clone()).into()),
-        Target::Previous if is_reverting && is_repeated => {
-            let (version, hosts) = (running.version.clone(), running.hosts.iter().map(|host| host.node).collect());
-            let changes = vec!["this rollback is already running".to_owned()];
-            Ok(Response::Running(attempt, Announcement { version, hosts, changes, ..Announcement::default() }))
-        }
+        Target::Previous if is_reverting && is_repeated => follow("rollback"),
         Target::Previous => Ok(Response::Abort(attempt)),
         Target::Version(number) => numbered(directory, name, number).map(|_| Response::Abort(attempt)),
     }

@@ -125,6 +125,7 @@ fn a_dry_run_leaves_no_trace_and_one_rollout_runs_at_a_time() {
     let Ok(Response::Begin(attempt, rollout, terms, _)) = cluster.respond(build(3)) else { panic!("it begins") };
     cluster.begin(build(2));
     assert!(cluster.respond(build(3)).unwrap_err().contains("is being deployed"));
+    assert!(matches!(cluster.respond(build(2)), Ok(Response::Running(..))), "a repeated command follows its rollout");
     let raced = Command::Rollout { name: "a".into(), attempt, step: RolloutStep::Begin(rollout, terms) };
     assert_eq!(cluster.directory.apply(&raced).answer, Answer::Denied(Denied::RollingOut("a".into())));
 }
