@@ -240,7 +240,9 @@ impl fmt::Display for NoHost {
             return write!(f, "no host runs the type {type_name}. Start a worker that registers it");
         }
         match on {
-            Some(on) if lacks.is_empty() => return write!(f, "no host is named {on:?}. See `odeon hosts`"),
+            Some(on) if lacks.is_empty() => {
+                return write!(f, "no host is named {on:?}, and the actor is pinned to that host. See `odeon hosts`");
+            }
             Some(on) => write!(f, "{type_name} cannot run on {on:?}")?,
             None => write!(f, "no host can run {type_name}")?,
         }
@@ -415,6 +417,9 @@ mod tests {
         assert_eq!(Refusal::from(none).reason, Reason::NoSuchType);
         let on = PlacementQuery { on: Some("mars"), ..PlacementQuery::new("poll.cast", &anywhere) };
         let none = choose(&on, &hosts, &RecentPlacements::default(), 0).unwrap_err();
-        assert_eq!(none.to_string(), "no host is named \"mars\". See `odeon hosts`");
+        assert_eq!(
+            none.to_string(),
+            "no host is named \"mars\", and the actor is pinned to that host. See `odeon hosts`"
+        );
     }
 }
