@@ -13,6 +13,7 @@ mod tls;
 use crate::{
     boards::{score, worker},
     harness::{Agent, Convention, executable, wait_for},
+    store::tiers,
 };
 use server::Postgres;
 
@@ -29,6 +30,15 @@ fn states_leave_by_a_file_and_come_back() {
         3,
         &["--worker", probe.to_str().expect("UTF-8"), "--state", &server.url()],
     ));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn idle_actors_pass_through_all_tiers() {
+    for scenario in [tiers::deactivate_and_wake, tiers::archive_and_find, tiers::deploy_without_an_archived_type] {
+        let server = Postgres::new();
+        scenario(&["--state", &server.url()]);
+    }
 }
 
 #[test]

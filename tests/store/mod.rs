@@ -7,7 +7,7 @@ pub(crate) mod load;
 mod old_voter;
 mod removal;
 mod repair;
-mod tiers;
+pub(crate) mod tiers;
 mod upgrade;
 
 use crate::harness::{Agent, Convention, executable, odeon, wait_for};

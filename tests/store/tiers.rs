@@ -1,8 +1,10 @@
-//! Deactivated and archived actors, with real processes.
+//! Deactivated and archived actors, with real processes. The parameter `store` holds the flags that select the state store.
 
 use super::{PROBE, text};
 use crate::harness::{Agent, Convention, wait_for};
 use serde_json::{Value, json};
+
+const ARCHIVES_AT_ONCE: [&str; 4] = ["--archive-after", "100ms", "--dormant-max", "0"];
 
 fn sleepers() -> String {
     format!("{} sleepers", *PROBE)
@@ -25,11 +27,15 @@ fn until_dormant(agent: &Agent, key: &str, is_archived: bool) -> Value {
 
 #[test]
 fn a_deactivated_actor_keeps_its_grant_until_an_operator_needs_the_name() {
-    let convention = Convention::start(2, &["--worker", &sleepers()]);
+    deactivate_and_wake(&[]);
+}
+
+pub(crate) fn deactivate_and_wake(store: &[&str]) {
+    let convention = Convention::start(2, &[&["--worker", &sleepers()], store].concat());
     let agent = &convention.agents[0];
     // The first grant can precede the worker's list of types that set `idle`.
     ask(agent, "first", "Bump");
-    let first = ask(agent, "a", "Bump")["epoch"].as_u64().unwrap();
+    let first = ask(agent, "a", "Bump")["epoch"].as_u64().expect("an epoch");
     for wakes in 1..=2 {
         assert_eq!(until_dormant(agent, "a", false)["epoch"], first);
         assert_eq!(ask(agent, "a", "Peek"), json!({ "count": 1, "stops": wakes, "epoch": first + wakes }));
@@ -44,7 +50,7 @@ fn a_deactivated_actor_keeps_its_grant_until_an_operator_needs_the_name() {
     until_dormant(agent, "a", false);
     agent.json(&["state", "import", text(&file)]);
     let imported = ask(agent, "a", "Peek");
-    assert!(imported["count"] == 1 && imported["epoch"].as_u64().unwrap() >= first + 64, "{imported}");
+    assert!(imported["count"] == 1 && imported["epoch"].as_u64().expect("an epoch") >= first + 64, "{imported}");
 
     until_dormant(agent, "a", false);
     agent.json(&["state", "forget", "probe.sleeper/a"]);
@@ -53,10 +59,15 @@ fn a_deactivated_actor_keeps_its_grant_until_an_operator_needs_the_name() {
 
 #[test]
 fn an_archived_actor_has_no_record_and_is_still_found() {
-    let args = ["--worker", &sleepers(), "--archive-after", "100ms", "--dormant-max", "0"];
+    archive_and_find(&[]);
+}
+
+pub(crate) fn archive_and_find(store: &[&str]) {
+    let worker = sleepers();
+    let args = [&["--worker", &worker], &ARCHIVES_AT_ONCE[..], store].concat();
     let mut convention = Convention::start(1, &args);
     let agent = &convention.agents[0];
-    let first = ask(agent, "a", "Bump")["epoch"].as_u64().unwrap();
+    let first = ask(agent, "a", "Bump")["epoch"].as_u64().expect("an epoch");
     ask(agent, "b", "Bump");
     // A stopped actor is not deactivated, so the leader archives it.
     agent.json(&["stop", "probe.sleeper/b"]);
@@ -69,7 +80,7 @@ fn an_archived_actor_has_no_record_and_is_still_found() {
     let agent = &convention.agents[0];
     let seek = |key: &str| agent.ask("probe.sleeper/seeker", "Seek", &json!({ "key": key }).to_string());
     let found = seek("a");
-    assert!(found["count"] == 1 && found["epoch"].as_u64().unwrap() > first, "{found}");
+    assert!(found["count"] == 1 && found["epoch"].as_u64().expect("an epoch") > first, "{found}");
     assert_eq!(seek("unknown"), Value::Null);
 
     agent.json(&["stop", "probe.sleeper/b"]);
@@ -78,4 +89,26 @@ fn an_archived_actor_has_no_record_and_is_still_found() {
     agent.json(&["state", "forget", "probe.sleeper/b"]);
     assert_eq!(seek("b"), Value::Null);
     assert_eq!(agent.odeon(&["state", "forget", "probe.sleeper/b"]).code, 4);
+}
+
+#[test]
+fn a_version_that_lacks_the_type_of_archived_actors_is_refused() {
+    deploy_without_an_archived_type(&[]);
+}
+
+pub(crate) fn deploy_without_an_archived_type(store: &[&str]) {
+    let convention = Convention::start(1, &[&ARCHIVES_AT_ONCE, store].concat());
+    let agent = &convention.agents[0];
+    let deploy = |worker| agent.odeon(&["deploy", "sleepers", &PROBE, "--", worker]);
+    assert_eq!(deploy("sleepers").code, 0);
+    for key in ["a", "b"] {
+        ask(agent, key, "Bump");
+        until_dormant(agent, key, true);
+    }
+    let refused = deploy("board-v1");
+    let text = "lacks the type probe.sleeper, which global names still use (2 in total";
+    assert!(refused.code != 0 && (refused.out.contains(text) || refused.err.contains(text)), "{refused:?}");
+
+    ["probe.sleeper/a", "probe.sleeper/b"].into_iter().for_each(|name| drop(agent.json(&["state", "forget", name])));
+    assert_eq!(deploy("board-v1").code, 0);
 }

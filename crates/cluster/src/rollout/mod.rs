@@ -6,13 +6,14 @@
 //! | `duty` | what the directory asks of one host |
 //! | `host` | the state machine that starts, checks, switches and retires the versions on one host |
 //! | `health` | which failures count against a new version |
-//! | `schema`, `plan`, `scan`, `layout` | what the new version will do to messages and to the stored states |
+//! | `schema`, `plan`, `scan`, `layout`, `removed` | what the new version will do to messages and to the stored states |
 
 mod duty;
 mod health;
 mod host;
 mod layout;
 mod plan;
+mod removed;
 mod request;
 mod scan;
 mod schema;
@@ -24,6 +25,7 @@ pub use duty::{DeployDuty, RolloutDuty};
 pub use health::{CrashLog, Failure};
 pub use host::{BuildState, Census, Evacuate, HostRollout, HostStatus, ProcessState, RolloutAction, RolloutEvent};
 pub use plan::{Direction, Plan, Question};
+pub use removed::RemovedTypes;
 pub use request::{Announcement, Request, Response, Target, respond};
 pub use scan::StateScan;
 pub use schema::WorkerSchema;

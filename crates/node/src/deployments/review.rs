@@ -5,7 +5,7 @@ use crate::{convention::ConventionHandle, router::RouterHandle, states::StateKee
 use odeon_cluster::{
     Directory, Liveness,
     directory::Command,
-    rollout::{Direction, Plan, RolloutDuty, StateScan, WorkerSchema},
+    rollout::{Direction, Plan, RemovedTypes, RolloutDuty, StateScan, WorkerSchema},
 };
 use odeon_protocol::{
     WorkerId,
@@ -15,7 +15,7 @@ use odeon_protocol::{
     rollout::{RolloutStep, Severity},
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 use tokio::{
     sync::oneshot,
     task::yield_now,
@@ -106,7 +106,7 @@ impl Review {
         let mut plan = old.as_ref().map(|old| Plan::compare(old, &new)).unwrap_or_default();
         self.notes.iter().for_each(|note| plan.add(Severity::Note, self.convention.name(), note));
         if self.duty.is_first {
-            self.check_removed_types(&directory, &mut plan);
+            self.check_removed_types(&directory, &mut plan).await?;
             if old.is_none() && directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some()) {
                 let text = "it is not running or not responding here, so this host has not compared its messages or \
                      checked that a rollback is possible";
@@ -181,20 +181,16 @@ impl Review {
         Ok(())
     }
 
-    fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) {
-        let had = directory.deployments().get(&self.name).into_iter().flat_map(|record| record.types.keys());
-        for type_name in had.filter(|had| self.new.types.iter().all(|info| info.name != **had)) {
-            let mut names = directory.names().filter(|record| *record.declaration.type_name == **type_name);
-            let Some(first) = names.next() else { continue };
-            let text = format!(
-                "it lacks the type {type_name}, which global names still use ({} in total, for example {}). If the \
-                 type was renamed, add `was = \"{type_name}\"`. Otherwise stop its actors and `odeon state forget` \
-                 them",
-                names.count() + 1,
-                first.name
-            );
-            plan.add(Severity::Incompatible, "the new version", text);
+    async fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) -> Result<(), String> {
+        let mut removed = RemovedTypes::new(directory, &self.name, &self.new.types);
+        let (mut after, mut has_more) = (None, removed.needs_states() && !self.duty.terms.force);
+        while has_more {
+            let (states, next) = self.states.page(after, false).await.map_err(unreadable)?;
+            states.iter().for_each(|listed| removed.check_state(&listed.save.name));
+            (has_more, after) = (next.is_some(), next);
         }
+        removed.finish(plan);
+        Ok(())
     }
 
     async fn scan<'a>(&self, directory: &Directory, mut scan: StateScan<'a>) -> Result<StateScan<'a>, String> {
@@ -212,10 +208,7 @@ impl Review {
         let total = replicas.iter().map(|replica| replica.states).max();
         let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
         loop {
-            let page = self.states.page(after).await;
-            let (states, next) = page.map_err(|why| {
-                format!("the stored states cannot be read: {why}. In an emergency, --force skips this check")
-            })?;
+            let (states, next) = self.states.page(after, true).await.map_err(unreadable)?;
             for listed in states.chunks(CHECKS_PER_TURN) {
                 for (save, state) in
                     listed.iter().filter_map(|listed| Some((&listed.save, listed.save.state.as_ref()?)))
@@ -288,6 +281,10 @@ impl Review {
         self.router.control_if_there(worker, &question(request)).then_some(())?;
         timeout(within, answer).await.ok()?.ok()
     }
+}
+
+fn unreadable(why: impl Display) -> String {
+    format!("the stored states cannot be read: {why}. In an emergency, --force skips this check")
 }
 
 fn progress(count: u64, total: Option<u64>) -> String {

@@ -90,10 +90,14 @@ impl StateKeeper {
         Ok(json!({ "states": states.iter().map(entry).collect::<Vec<_>>(), "next": next }))
     }
 
-    /// Returns the states after a name with their bytes, and the name after which the next page begins.
-    pub(crate) async fn page(&self, after: Option<Arc<str>>) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+    /// Returns the states after a name, and the name after which the next page begins. `whole` includes their bytes.
+    pub(crate) async fn page(
+        &self,
+        after: Option<Arc<str>>,
+        whole: bool,
+    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
         self.check_backend()?;
-        self.backend.page(after, true).await
+        self.backend.page(after, whole).await
     }
 
     pub(crate) async fn show(&self, name: &str) -> Result<Value, Refusal> {
