@@ -15,7 +15,7 @@ use odeon_protocol::{
     simulated::RandomState,
 };
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -45,6 +45,8 @@ pub(crate) enum HoldOutcome {
 struct HoldQueue {
     returned: VecDeque<HeldFrame>,
     fresh: VecDeque<HeldFrame>,
+    /// The senders of all frames that have been put into this queue.
+    senders: HashSet<Direct, FastHash>,
     /// Whether the controller was asked to start the name, not only to find it.
     asked_to_start: bool,
 }
@@ -78,6 +80,11 @@ impl Holds {
     /// Returns whether frames are held for the name. If so, later frames must be held too, to preserve the order.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.names.contains_key(name)
+    }
+
+    /// Returns whether frames of this sender may be held for the name.
+    pub(crate) fn has_from(&self, name: &str, sender: Direct) -> bool {
+        self.names.get(name).is_some_and(|queue| queue.senders.contains(&sender))
     }
 
     /// Returns whether a frame that was held for the name has requested the start of its actor.
@@ -123,6 +130,7 @@ impl Holds {
         };
         let queue = self.names.entry(name.into()).or_default();
         queue.asked_to_start |= starts;
+        queue.senders.extend(Header::read(&held.frame).map(|(header, _)| header.from));
         if returned { &mut queue.returned } else { &mut queue.fresh }.push_back(held);
         Ok(asking)
     }

@@ -451,8 +451,9 @@ impl Router {
     ///
     /// - The receiver is the name's former holder on this host. It would return the message, which would then be mistaken for one that
     ///   precedes the held messages.
-    /// - The receiver is on another host, and a local process addressed it directly. The held messages may have been taken back on their
-    ///   way to that address.
+    /// - The receiver is on another host, and a local process addressed it directly. Its sender's held messages may have been taken
+    ///   back on their way to that address. It must not wait behind other senders, because it would then go to the name's next address
+    ///   and overtake its own predecessors.
     ///
     /// In the second case a fence is not held, because it has to follow the messages that went to its address.
     fn goes_behind_others(&self, origin: FrameOrigin, header: &Header, frame: &[u8]) -> bool {
@@ -463,7 +464,11 @@ impl Router {
         let Some(name) = name.filter(|_| frame::extensions_of(frame).troupe().is_none()) else { return false };
         match self.table.route(header.to) {
             Route::Process(_) => self.table.name(name).is_none_or(|known| known.place != header.to),
-            Route::Peer(_) => matches!(origin, FrameOrigin::Process(_)) && !header.has(flags::FENCE),
+            Route::Peer(_) => {
+                matches!(origin, FrameOrigin::Process(_))
+                    && !header.has(flags::FENCE)
+                    && self.holds.has_from(name, header.from)
+            }
             Route::Held(_) | Route::Troupe | Route::Nobody(_) => false,
         }
     }

@@ -41,6 +41,16 @@ async fn a_message_that_a_later_one_has_overtaken_goes_back_to_its_sender() {
 }
 
 #[tokio::test]
+async fn a_message_follows_its_predecessors_unless_its_own_sender_has_messages_on_hold() {
+    for (holding_sender, is_sent) in [(at(ME, 2, 2), true), (at(ME, 2, 1), false)] {
+        let mut world = World::new();
+        world.take(W1, &message(Kind::Tell, holding_sender, Direct::NONE, Some("n")));
+        world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 9), Some("n")));
+        assert_eq!(world.far().len(), usize::from(is_sent), "a message of {holding_sender} is held");
+    }
+}
+
+#[tokio::test]
 async fn what_comes_back_for_a_former_start_of_this_agent_is_not_sent_on() {
     let mut world = World::new();
     let former = Direct { boot: Boot(9), ..at(ME, 2, 1) };
