@@ -486,7 +486,11 @@ impl ConventionHandle {
     /// # Errors
     /// Fails like [`ConventionHandle::propose`].
     pub async fn leave(&self) -> Result<(), ProposeError> {
-        self.propose(Command::Leave { node: self.shared.me }).await?;
+        let proposed = self.propose(Command::Leave { node: self.shared.me }).await;
+        // If the reply is lost, every retry is refused because this host has left. That confirms the command too.
+        if *self.shared.over.borrow() != Some(BootEnd::NotMember) {
+            proposed?;
+        }
         if let Err(error) = self.shared.data.leave() {
             tracing::error!(%error, "left the cluster, but failed to record that in the data directory");
         }
