@@ -19,6 +19,7 @@ use odeon_protocol::{
     NodeId, Serial, Time,
     control::{Policy, Spec},
     simulated::RandomState,
+    state::StateSave,
 };
 use std::{
     collections::{BTreeMap, HashMap},
@@ -28,6 +29,12 @@ use std::{
 
 /// The number of actors that one host releases at a time. Each release is a command in the name directory's log.
 const RELEASES_AT_ONCE: usize = 2048;
+
+/// Returns whether a save is the state of the actor that its name would start.
+#[must_use]
+pub fn belongs_to_its_name(save: &StateSave) -> bool {
+    save.name.split_once('/').is_some_and(|(type_name, _)| *type_name == *save.type_name)
+}
 
 /// When deactivated actors are archived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

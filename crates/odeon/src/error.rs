@@ -155,7 +155,7 @@ impl Error {
             Reason::NoHost => Self::NoHost(text),
             Reason::NoSuchType => Self::NoSuchType(text),
             Reason::Cycle => Self::Cycle(text),
-            // The runtime handles `Moved` internally, so it gets here only from a faulty peer. Reasons added by later versions are also
+            // `Moved` gets here only if the agent could not resend the message in order. Reasons added by later versions are also
             // treated as protocol errors.
             _ => Self::Protocol { text, may_have_run },
         }

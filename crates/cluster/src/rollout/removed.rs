@@ -1,8 +1,8 @@
 //! Finds the actors whose type a new version lacks. Nothing could reach their states after the rollout.
 
 use super::plan::Plan;
-use crate::Directory;
-use odeon_protocol::{control::TypeInfo, rollout::Severity};
+use crate::{Directory, tiers::belongs_to_its_name};
+use odeon_protocol::{control::TypeInfo, rollout::Severity, state::StateSave};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The types that a deployment would lose, with the number of their actors and the first one's name.
@@ -32,9 +32,9 @@ impl<'a> RemovedTypes<'a> {
     }
 
     /// Counts a stored state if it belongs to an archived actor.
-    pub fn check_state(&mut self, name: &Arc<str>) {
-        if let Some((type_name, _)) = name.split_once('/').filter(|_| self.directory.name(name).is_none()) {
-            self.count(name, type_name);
+    pub fn check_state(&mut self, save: &StateSave) {
+        if belongs_to_its_name(save) && self.directory.name(&save.name).is_none() {
+            self.count(&save.name, &save.type_name);
         }
     }
 

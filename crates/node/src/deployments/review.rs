@@ -186,7 +186,7 @@ impl Review {
         let (mut after, mut has_more) = (None, removed.needs_states() && !self.duty.terms.force);
         while has_more {
             let (states, next) = self.states.page(after, false).await.map_err(unreadable)?;
-            states.iter().for_each(|listed| removed.check_state(&listed.save.name));
+            states.iter().for_each(|listed| removed.check_state(&listed.save));
             (has_more, after) = (next.is_some(), next);
         }
         removed.finish(plan);

@@ -10,7 +10,7 @@ use crate::{
 use odeon_cluster::{
     directory::{Answer, Command, Directory, NameRecord},
     states::StateSave,
-    tiers::is_archivable,
+    tiers::{belongs_to_its_name, is_archivable},
 };
 use odeon_protocol::{control::Refusal, level::TIERS_LEVEL, limits::ARCHIVED_LISTED_MAX, peer::HostOrder};
 use std::{sync::Arc, time::Duration};
@@ -29,11 +29,6 @@ const BATCH_RECORDS: usize = 256;
 pub(crate) enum KnownName {
     Recorded(Box<NameRecord>),
     Archived,
-}
-
-/// Returns whether a save is the state of the actor that its name would start.
-fn belongs_to_its_name(save: &StateSave) -> bool {
-    save.name.split_once('/').is_some_and(|(type_name, _)| *type_name == *save.type_name)
 }
 
 impl StateKeeper {
