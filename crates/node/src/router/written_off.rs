@@ -13,6 +13,8 @@
 //! - **W-2.** An entry is kept for [`COMES_BACK_FOR`], even if the incarnation that had the message dies, because the next incarnation may
 //!   return it. At most [`WRITTEN_OFF_KEPT`] entries of each kind are kept (written-off messages, retransmitted messages and flows). The
 //!   oldest are evicted first.
+//! - **W-3.** A flow has no entry while all its messages have gone to one address, because none of them can have overtaken another.
+//!   The first messages to a new actor therefore leave nothing behind.
 
 use super::handed::NumberedFlow;
 use odeon_protocol::{
@@ -112,6 +114,8 @@ pub(super) struct WrittenOff {
     /// The messages that came back for rerouting, each with the number of its latest retransmission.
     came_back: RecentlyUsed<MessageKey, u8>,
     sent_on: RecentlyUsed<NumberedFlow, SentOn>,
+    /// The last message that needed no entry (W-3), and its destination.
+    unrecorded: Option<(MessageKey, Direct)>,
 }
 
 impl WrittenOff {
@@ -140,6 +144,17 @@ impl WrittenOff {
     /// Returns whether this transmission of the message came back and was replaced by a later one.
     pub(super) fn has_come_back(&self, message: &Header) -> bool {
         self.came_back.get(&message_of(message)).is_some_and(|copy| message.copy() != u16::from(*copy))
+    }
+
+    /// Like [`Self::sent_on`], for a message that has not been sent to any address before.
+    pub(super) fn first_sent_on(&mut self, message: &Header, place: Direct, now: Time) {
+        let previous = (message.from, message.flow, message.sequence.wrapping_sub(1));
+        let has_one_destination = message.has(flags::OPENS) || self.unrecorded == Some((previous, place));
+        if has_one_destination && self.sent_on.get(&(message.from, message.flow)).is_none() {
+            self.unrecorded = Some((message_of(message), place));
+        } else {
+            self.sent_on(message, place, now);
+        }
     }
 
     /// Records that a message which was held for its name is sent to `place`.
@@ -183,6 +198,7 @@ impl WrittenOff {
         self.came_back.forget(&message_of(message));
         if message.has(flags::OPENS) {
             self.sent_on.forget(&(message.from, message.flow));
+            self.unrecorded.take_if(|((from, flow, _), _)| (*from, *flow) == (message.from, message.flow));
         }
     }
 
@@ -256,6 +272,24 @@ mod tests {
         assert!(!all.is_overtaken((at(1), 4, 1), at(7)));
         all.sent_on(&sent(1), at(9), Time::ZERO);
         assert!(!is_overtaken(&all, 2, 8) && is_overtaken(&all, 0, 8));
+    }
+
+    #[test]
+    fn a_flow_is_recorded_only_once_its_messages_have_two_destinations() {
+        let mut all = WrittenOff::default();
+        all.first_sent_on(&Header { flags: flags::OPENS, ..sent(0) }, at(8), Time::ZERO);
+        (1..=2).for_each(|sequence| all.first_sent_on(&sent(sequence), at(8), Time::ZERO));
+        assert!(all.sent_on.all.is_empty());
+        all.first_sent_on(&sent(3), at(9), Time::ZERO);
+        assert!(is_overtaken(&all, 2, 8));
+    }
+
+    #[test]
+    fn a_flow_is_recorded_if_the_destination_of_an_earlier_message_is_unknown() {
+        let mut all = WrittenOff::default();
+        all.first_sent_on(&Header { flags: flags::OPENS, ..sent(0) }, at(8), Time::ZERO);
+        all.first_sent_on(&sent(2), at(8), Time::ZERO);
+        assert!(is_overtaken(&all, 1, 7));
     }
 
     #[test]

@@ -125,6 +125,8 @@ impl Router {
         }
         if header.has(flags::FENCE) {
             self.written_off.fence(header, (place, was.is_none()), self.now);
+        } else if was.is_none() {
+            self.written_off.first_sent_on(header, place, self.now);
         } else {
             self.written_off.sent_on(header, place, self.now);
         }
