@@ -9,6 +9,7 @@
 //! | [`names`] | how a host acquires, holds and releases global names |
 //! | [`rollout`] | what a deployment will change, and how each host switches to it |
 //! | [`evacuation`] | how actors leave a host or a worker: moves, drain and shutdown |
+//! | [`reassignment`] | pacing the restart of actors whose host was lost |
 //! | [`rebalance`] | spreading actors onto a host that has too few |
 //! | [`capability`], [`requirement`] | the capabilities of hosts and the requirements of actors |
 //! | [`host`], [`placement`] | the view of other hosts, and the choice of a host for an actor |
@@ -43,6 +44,8 @@ pub mod lease;
 pub mod names;
 pub mod placement;
 pub mod rate;
+#[cfg(feature = "agent")]
+pub mod reassignment;
 #[cfg(feature = "agent")]
 pub mod rebalance;
 pub mod requirement;

@@ -14,9 +14,11 @@ use crate::convention::{
 };
 use crate::task::boxed;
 use odeon_cluster::{
+    HostView,
     directory::{Command, Directory, NameRecord, Standing},
     lease::{Arrived, LeaseTable, TIMING},
     placement::{PlacementQuery, RecentPlacements, spread},
+    reassignment::Reassignment,
     requirement::Requirement,
 };
 use odeon_protocol::{
@@ -24,12 +26,11 @@ use odeon_protocol::{
     control::Refusal,
     peer::{Adoption, PeerReply, PeerRequest, Renewal, Renewed},
     planted::{self, Fault},
-    simulated::RandomState,
 };
 use openraft::ServerState;
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
@@ -47,14 +48,10 @@ const CONFIRMED: Duration = Duration::from_millis(500);
 const GATHER: Duration = Duration::from_millis(10);
 /// The interval for checking unplaced names. It grows while no host meets their requirements.
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
-/// A name that its assigned host has not claimed is reassigned after this long.
-const ADOPT_AGAIN: Duration = Duration::from_secs(3);
 /// Hosts that refused names may be asked again after this long.
 const FORGIVE: Duration = Duration::from_secs(5);
 /// The timeout of a request to adopt names.
 const ADOPT: Duration = Duration::from_secs(10);
-/// The number of names to place before yielding to other tasks on this thread, such as heartbeats.
-const PLACED_AT_ONCE: usize = 10_000;
 /// The maximum number of names in one request.
 const ADOPT_MAX: usize = 500;
 
@@ -247,7 +244,7 @@ async fn expire(shared: &ConventionCore, group: &RaftGroup, mut confirmed: Time)
 
 /// Assigns unplaced names to hosts that meet their requirements, and repeats until the names are claimed.
 async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
-    let (mut handed, mut changes) = (HandedNames::default(), shared.copies.changes());
+    let (mut names, mut changes) = (Reassignment::default(), shared.copies.changes());
     let mut able = shared.peers.facts().changes();
     let (mut recent, mut refused, mut asked) = (RecentPlacements::default(), Refusals::new(), JoinSet::new());
     let (mut forgiven, mut pause) = (Instant::now(), RECHECK_DELAY);
@@ -256,33 +253,38 @@ async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
             forgiven = Instant::now();
             refused.clear();
         }
-        let wanted: Vec<NameRecord> = {
-            let machine = group.machine.read();
-            handed.retain(|_, (_, when)| when.elapsed() < ADOPT_AGAIN);
-            refused.retain(|name, _| machine.directory.name(name).is_some_and(|record| record.state.is_unplaced()));
-            let is_handed =
-                |record: &&NameRecord| handed.get(&record.name).is_some_and(|(epoch, _)| *epoch == record.epoch);
-            machine.directory.unplaced().filter(|record| !is_handed(record)).cloned().collect()
-        };
-        // Most changes are claims of assigned names, or do not affect the names that no host can take.
-        let gather = if wanted.is_empty() && handed.is_empty() { GATHER } else { RECHECK_DELAY };
-        for some in wanted.chunks(PLACED_AT_ONCE) {
-            for (node, adoptions) in choose(shared, some, &mut recent, &refused) {
+        {
+            let directory = &group.machine.read().directory;
+            names.refresh(directory, now());
+            refused.retain(|name, _| directory.name(name).is_some_and(|record| record.state.is_unplaced()));
+        }
+        let mut gather = GATHER;
+        loop {
+            let hosts = if names.has_backlog() { leased_hosts(shared) } else { Vec::new() };
+            let wanted = names.take_next(&group.machine.read().directory, hosts.len());
+            if !wanted.is_empty() || names.is_busy() {
+                // Most changes are claims of assigned names, or do not affect the names that no host can take.
+                gather = RECHECK_DELAY;
+            }
+            if wanted.is_empty() {
+                break;
+            }
+            for (node, adoptions) in choose(&wanted, &hosts, &mut recent, &refused) {
                 tracing::info!(%node, names = adoptions.len(), "reassigning names to a new host");
-                let now = Instant::now();
-                handed.extend(adoptions.iter().map(|adoption| (adoption.name.clone(), (adoption.epoch, now))));
+                adoptions.iter().for_each(|adoption| names.assign(adoption.name.clone(), adoption.epoch, now()));
                 for some in adoptions.chunks(ADOPT_MAX) {
                     asked.spawn(boxed(adopt(shared.clone(), node, some.to_vec())));
                 }
             }
+            // Heartbeats run on this thread too.
             yield_now().await;
         }
         // Back off if no host is suitable. Only a change of a host can help, and most such changes wake this loop.
-        pause = if handed.is_empty() { (pause * 2).min(TIMING.lease) } else { RECHECK_DELAY };
+        pause = if names.is_busy() { RECHECK_DELAY } else { (pause * 2).min(TIMING.lease) };
         tokio::select! {
             Some(back) = asked.join_next() => {
                 for (name, refuser) in back.unwrap_or_default() {
-                    handed.remove(&name);
+                    names.withdraw(&name);
                     refused.entry(name).or_default().extend(refuser);
                 }
                 pause = RECHECK_DELAY;
@@ -302,27 +304,24 @@ async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
     }
 }
 
-/// The names that hosts were asked to adopt, each with its previous epoch and the time of the request.
-type HandedNames = HashMap<Arc<str>, (u64, Instant), RandomState>;
-
 /// Which hosts refused a name; they are not asked again for a while.
 type Refusals = BTreeMap<Arc<str>, BTreeSet<NodeId>>;
 
+/// Returns the hosts whose leases this leader has confirmed.
+fn leased_hosts(shared: &ConventionCore) -> Vec<HostView> {
+    let mut hosts = crate::convention::health::status::hosts(shared);
+    hosts.retain(|host| shared.leading.holds(host.node, host.boot));
+    hosts
+}
+
 fn choose(
-    shared: &ConventionCore,
     wanted: &[NameRecord],
+    hosts: &[HostView],
     recent: &mut RecentPlacements,
     refused: &Refusals,
 ) -> BTreeMap<NodeId, Vec<Adoption>> {
     let mut chosen: BTreeMap<NodeId, Vec<Adoption>> = BTreeMap::new();
-    if wanted.is_empty() {
-        return chosen;
-    }
-    let hosts: Vec<_> = crate::convention::health::status::hosts(shared)
-        .into_iter()
-        .filter(|host| shared.leading.holds(host.node, host.boot))
-        .collect();
-    recent.keep_only(&hosts);
+    recent.keep_only(hosts);
     let mut requirements: BTreeMap<&str, Requirement> = BTreeMap::new();
     for text in wanted.iter().map(|record| &*record.declaration.policy.requires) {
         requirements.entry(text).or_insert_with(|| text.parse().unwrap_or_else(|_| Requirement::anywhere()));
@@ -339,7 +338,7 @@ fn choose(
             )
         })
         .collect();
-    for (record, place) in wanted.iter().zip(spread(&sought, &hosts, recent, random())) {
+    for (record, place) in wanted.iter().zip(spread(&sought, hosts, recent, random())) {
         match place {
             Some(host) => chosen.entry(host.node).or_default().push(Adoption {
                 name: record.name.clone(),
