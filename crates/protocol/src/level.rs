@@ -20,7 +20,7 @@ pub const FIRST_LEVEL: u16 = 1;
 ///
 /// With the Cargo feature `next-level` it is a build of the level after this one, for tests of both side by side.
 pub const FEATURE_LEVEL: u16 = LEVEL + if cfg!(feature = "next-level") { 1 } else { 0 };
-const LEVEL: u16 = LINK_CALLS_LEVEL;
+const LEVEL: u16 = RANGE_DIGESTS_LEVEL;
 /// Since then the directory says which hosts keep the states of durable actors.
 pub const STATES_LEVEL: u16 = 2;
 /// The level that added [`crate::replica`].
@@ -31,6 +31,8 @@ pub const ROLLOUTS_LEVEL: u16 = 4;
 pub const TIERS_LEVEL: u16 = 5;
 /// The level that added requests over the data link between two agents.
 pub const LINK_CALLS_LEVEL: u16 = 6;
+/// The level that added [`ReplicaRequest::Differences`](crate::replica::ReplicaRequest::Differences).
+pub const RANGE_DIGESTS_LEVEL: u16 = 7;
 
 /// What a joining host says beside its name and address: the `details` of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

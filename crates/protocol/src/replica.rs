@@ -185,6 +185,31 @@ pub enum ReplicaRequest {
     },
     /// Releases a snapshot.
     DropSnapshot(u64),
+    /// Lists the records of those ranges for which the replica has another digest. Answered by [`ReplicaReply::Differences`].
+    Differences {
+        /// The first range begins after this name, and each later one after its predecessor.
+        after: Option<Arc<str>>,
+        /// The sender's digests.
+        ranges: Vec<RangeDigest>,
+    },
+}
+
+/// The digest of a replica's records in a range of names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeDigest {
+    /// The last name of the range.
+    pub last: Arc<str>,
+    /// A hash over the names, the save ids and the promises.
+    pub digest: u64,
+}
+
+/// The records in which a replica may differ from another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Differences {
+    /// The records in the order of their names, without their states.
+    pub records: Vec<(Arc<str>, StateRecord)>,
+    /// The last name that was compared, or `None` if no name was.
+    pub last: Option<Arc<str>>,
 }
 
 /// The answer to a [`ReplicaRequest`].
@@ -196,4 +221,6 @@ pub enum ReplicaReply {
     Report(ReplicaReport),
     /// Records in the order of their names. The last page is empty.
     Page(Vec<(Arc<str>, StateRecord)>),
+    /// The result of a comparison.
+    Differences(Differences),
 }

@@ -54,6 +54,14 @@ impl CopyRecord {
         if self.promised > self.saved.epoch { self.promised } else { self.saved.epoch }
     }
 
+    /// Returns this record's share of a range's digest. Unlike a replica's digest, that covers tombstones and promises too. Replicas compare
+    /// digests across releases, so this function must not change.
+    #[must_use]
+    pub const fn digest(&self, name: &str) -> u64 {
+        // A promise that a save has caught up with has no effect, and a slow replica may never have received it.
+        mix(digest_of(name, self.saved) ^ self.highest())
+    }
+
     /// What to do with a request about the name.
     #[must_use]
     pub fn decide(&self, request: &StateRequest) -> Verdict {
@@ -141,13 +149,14 @@ pub trait StateTable {
 /// releases, so this function must not change.
 #[must_use]
 pub const fn digest_of(name: &str, id: SaveId) -> u64 {
-    /// The finalizer of SplitMix64.
-    const fn mix(value: u64) -> u64 {
-        let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        value ^ (value >> 31)
-    }
     mix(mix(mix(fnv1a(name)) ^ id.epoch) ^ id.number)
+}
+
+/// The finalizer of SplitMix64.
+const fn mix(value: u64) -> u64 {
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
 }
 
 #[cfg(test)]

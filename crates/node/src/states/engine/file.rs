@@ -19,11 +19,14 @@ use crate::{
     convention::clock::{random, unix_now},
     medium::Medium,
 };
-use odeon_cluster::states::{Condition, ReplicaMark, SaveId, StateBytes, StateSave};
+use odeon_cluster::states::{Condition, CopyRecord, ReplicaMark, SaveId, StateBytes, StateSave};
 use odeon_protocol::ConventionId;
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{ops::Bound, sync::Arc};
+use std::{
+    ops::{Bound, ControlFlow},
+    sync::Arc,
+};
 
 const FORMAT: u32 = 3;
 const CACHE_BYTES: usize = 32 << 20;
@@ -186,6 +189,21 @@ impl FileContents {
 
     pub(super) fn large_state(&self, name: &str) -> Outcome<Option<StateBytes>> {
         Ok(get::<StoredSave>(&self.states, name)?.and_then(|(.., state)| state))
+    }
+
+    /// Visits the promises and save ids in order, until the visitor breaks. This is several times faster than [`Self::heads`].
+    pub(super) fn scan_records(
+        &self,
+        from: Bound<&str>,
+        mut visit: impl FnMut(&str, CopyRecord) -> ControlFlow<()>,
+    ) -> Outcome {
+        for row in self.heads.range::<&str>((from, Bound::Unbounded))? {
+            let (name, head) = row?;
+            if visit(name.value(), Head::decode_record(head.value())?).is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn heads(

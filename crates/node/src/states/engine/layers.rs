@@ -5,7 +5,7 @@ use super::{
     file::FileContents,
     record::{Body, Entry, Head, checksum},
 };
-use odeon_cluster::states::{StateBytes, StateRecord, StateSave};
+use odeon_cluster::states::{CopyRecord, StateBytes, StateRecord, StateSave};
 use odeon_protocol::limits::STATE_PAGE_BYTES;
 use std::{
     collections::BTreeMap,
@@ -156,23 +156,58 @@ impl Snapshot {
         }
     }
 
+    /// Like [`Self::scan`], but visits only the promises and save ids.
+    pub(super) fn scan_records(
+        &self,
+        after: Option<&str>,
+        mut visit: impl FnMut(&str, CopyRecord) -> ControlFlow<()>,
+    ) -> Outcome {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let empty = Layer::new();
+        let frozen = self.frozen.as_deref().unwrap_or(&empty);
+        let mut layers = [&*self.active, frozen].map(|layer| layer.range::<str, _>(range).peekable());
+        // Visits the names in memory up to a row of the file, and then the row unless one of them replaces it.
+        let mut visit_up_to = |row: Option<(&str, CopyRecord)>| {
+            while let Some(name) = layers.iter_mut().filter_map(|layer| layer.peek().map(|(name, _)| *name)).min()
+                && row.is_none_or(|(stored, _)| &**name <= stored)
+            {
+                let [newer, older] = layers.each_mut().map(|layer| layer.next_if(|(other, _)| *other == name));
+                if let Some(head) = newer.or(older).and_then(|(_, entry)| entry.head.as_ref()) {
+                    visit(name, head.record())?;
+                }
+                if row.is_some_and(|(stored, _)| &**name == stored) {
+                    return ControlFlow::Continue(());
+                }
+            }
+            row.map_or(ControlFlow::Continue(()), |(name, record)| visit(name, record))
+        };
+        let mut flow = ControlFlow::Continue(());
+        self.base()?.scan_records(range.0, |name, record| {
+            flow = visit_up_to(Some((name, record)));
+            flow
+        })?;
+        if flow.is_continue() {
+            _ = visit_up_to(None);
+        }
+        Ok(())
+    }
+
     /// Returns the next records, including tombstones and promises. A list leaves the states out.
     pub(crate) fn page(&self, after: Option<&str>, is_list: bool) -> Outcome<StatePage> {
         let (mut page, mut bytes) = (Vec::new(), 0);
         self.scan(after, |name, head| {
             let state = if is_list { None } else { self.state(name, head)? };
             bytes += RECORD_BYTES + name.len() + state.as_ref().map_or(0, |state| state.0.len());
-            let record = StateRecord {
-                promised: head.promised,
-                save: save_of(name, head, state),
-                bytes: head.bytes().unwrap_or(0),
-            };
-            page.push((name.clone(), record));
+            page.push((name.clone(), record_of(name, head, state)));
             let is_full = page.len() >= PAGE_NAMES || bytes >= STATE_PAGE_BYTES;
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(page)
     }
+}
+
+pub(super) fn record_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> StateRecord {
+    StateRecord { promised: head.promised, save: save_of(name, head, state), bytes: head.bytes().unwrap_or(0) }
 }
 
 pub(super) fn save_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> Option<StateSave> {

@@ -18,6 +18,7 @@ mod error;
 mod file;
 mod layers;
 mod log;
+mod ranges;
 mod record;
 #[cfg(test)]
 mod tests;

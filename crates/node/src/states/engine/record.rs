@@ -85,6 +85,12 @@ impl Head {
         Ok(bytes)
     }
 
+    /// Reads only the first two fields of an encoded head, and skips the checksum. Damage then looks like a difference between replicas.
+    pub(super) fn decode_record(bytes: &[u8]) -> Outcome<CopyRecord> {
+        let (promised, saved) = postcard::from_bytes(bytes)?;
+        Ok(CopyRecord { promised, saved })
+    }
+
     pub(super) fn decode(name: &str, bytes: &[u8]) -> Outcome<Self> {
         match bytes.split_last_chunk() {
             Some((head, sum)) if checksum(name, head).to_le_bytes() == *sum => Ok(postcard::from_bytes(head)?),

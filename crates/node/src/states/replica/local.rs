@@ -200,6 +200,12 @@ impl LocalReplica {
         self.with_engine(|engine| engine.snapshot().page(after, is_list))
     }
 
+    /// Reads the committed records.
+    pub(super) fn read<T>(&mut self, read: impl FnOnce(&Snapshot) -> Result<T, EngineError>) -> Result<T, String> {
+        self.prepare()?;
+        self.with_engine(|engine| read(engine.snapshot()))
+    }
+
     /// Works without a quorum too, because that is when a backup is needed most.
     pub(super) fn take_snapshot(&mut self, id: u64) -> Result<ReplicaReport, String> {
         if self.snapshots.len() >= SNAPSHOTS_MAX {

@@ -1,18 +1,23 @@
 //! Fetches the states that another replica has and this one lacks.
 //!
-//! It lists the other replica's save ids page by page, and reads only the states that are newer. These requests also work with agents of
-//! the previous release.
+//! It sends the digests of its own ranges of names, gets the other replica's save ids for the ranges that differ, and reads only the states
+//! that are newer. An agent of an earlier release lists all its save ids instead.
 
 use super::{Replica, local::MergeTarget};
 use crate::states::{
     engine::{Batch, EngineError, StatePage},
     observe,
 };
-use odeon_cluster::states::{CopyRecord, SaveId, StateAnswers, StateReply, StateRequest, StateSave, StateTable};
+use odeon_cluster::{
+    Directory,
+    states::{CopyRecord, SaveId, StateAnswers, StateReply, StateRequest, StateSave, StateTable},
+};
 use odeon_protocol::{
     NodeId,
+    level::RANGE_DIGESTS_LEVEL,
     limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX},
     peer::{PeerReply, PeerRequest},
+    replica::{Differences, ReplicaReply, ReplicaRequest},
 };
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -26,12 +31,11 @@ pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget
     let purged_before = replica.view.borrow().record.generation.purged_before;
     let (mut after, mut fetched) = (None, 0);
     loop {
-        let request = PeerRequest::StatePage { number: target.number, after, is_list: true };
-        let PeerReply::StatePage(Some(page)) = call(replica, source, request).await? else {
-            return Err("it did not return a list of its states".to_owned());
-        };
-        let Some((last, _)) = page.last() else { break };
-        after = Some(last.clone());
+        let Differences { records: page, last } = next_differences(replica, source, target.number, after).await?;
+        if last.is_none() {
+            break;
+        }
+        after = last;
         let compare = move |batch: &mut Batch<'_>, _| merge_heads(batch, &page, purged_before);
         let mut wanted = replica.writer.run(move |local| local.merge(target, compare)).await?;
         fetched += wanted.len() as u64;
@@ -45,6 +49,33 @@ pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget
     match observe::report_of(&replica.convention, source).await {
         Some(report) if observe::is_source(&report, target.number) => Ok(fetched),
         _ => Err("it changed while it was being read".to_owned()),
+    }
+}
+
+/// Returns the source's next records that this replica may lack.
+async fn next_differences(
+    replica: &Replica,
+    source: NodeId,
+    number: u64,
+    after: Option<Arc<str>>,
+) -> Result<Differences, String> {
+    let has_digests =
+        |directory: &Directory| directory.member(source).is_some_and(|member| member.level >= RANGE_DIGESTS_LEVEL);
+    let mut ranges = Vec::new();
+    if replica.convention.directory(has_digests) {
+        let after = after.clone();
+        ranges = replica.writer.run(move |local| local.read(|states| states.range_digests(after.as_deref()))).await?;
+    }
+    let request = match ranges.is_empty() {
+        true => PeerRequest::StatePage { number, after, is_list: true },
+        false => PeerRequest::Replica(ReplicaRequest::Differences { after, ranges }),
+    };
+    match call(replica, source, request).await? {
+        PeerReply::Replica(ReplicaReply::Differences(found)) if found.last.is_some() => Ok(found),
+        PeerReply::StatePage(Some(records)) => {
+            Ok(Differences { last: records.last().map(|(name, _)| name.clone()), records })
+        }
+        _ => Err("it did not return a list of its states".to_owned()),
     }
 }
 

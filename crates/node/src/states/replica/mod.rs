@@ -123,6 +123,11 @@ impl Replica {
                 let page = self.writer.run(move |local| local.snapshot_page(id, after.as_deref())).await;
                 return page.map(ReplicaReply::Page);
             }
+            ReplicaRequest::Differences { .. } if !self.is_member() => return Err("it has no replica".to_owned()),
+            ReplicaRequest::Differences { after, ranges } => {
+                let compare = move |local: &mut LocalReplica| local.read(|states| states.differences(after, &ranges));
+                return self.writer.run(compare).await.map(ReplicaReply::Differences);
+            }
             ReplicaRequest::DropSnapshot(id) => {
                 self.pause.end(id);
                 self.writer.run(move |local| local.drop_snapshot(id)).await?;
