@@ -110,6 +110,9 @@ impl Controller {
                 }
                 MoveAction::Finished(name, downtime) => {
                     self.parts.metrics.names_moved.add(1);
+                    if self.evacuation.moves.pending() == 0 {
+                        self.deployments.broadcast(&RolloutEvent::MovesFinished);
+                    }
                     let worker = self.records.of_name(&name).next().map(|(_, record)| record.worker);
                     if let Some((worker, downtime)) = worker.zip(downtime) {
                         self.tell_rollout(worker, |version| RolloutEvent::Moved(version, downtime));

@@ -7,19 +7,25 @@ use super::{
     postgres::{PostgresSnapshot, PostgresStore},
 };
 use crate::convention::ConventionHandle;
-use odeon_cluster::states::{ListedState, StateAnswers, StateCopies, StateRequest, StateSave, merged, sources_needed};
+use odeon_cluster::{
+    Liveness,
+    states::{ListedState, StateAnswers, StateCopies, StateRequest, StateSave, merged, sources_needed},
+};
 use odeon_protocol::{
     Boot, NodeId, Reason,
     control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 /// For a replica to answer a batch or a page. Many states on a slow disk take long.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 /// A list is retried for this long, because the replica set may be changing.
 const LIST_WAIT: Duration = Duration::from_secs(2);
+/// If the replicas that were asked first have not returned a page after this long, the others are asked too.
+const HEDGE_DELAY: Duration = Duration::from_millis(50);
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Where this agent saves and loads states.
@@ -102,23 +108,31 @@ impl StateBackend {
     }
 }
 
-/// Merges the pages of the first replicas that answer, so that a dead host costs no time.
+/// Merges the pages of a quorum. The other replicas are asked only if one of the quorum fails or is slow.
 async fn page_of_replicas(
     convention: &ConventionHandle,
     after: Option<Arc<str>>,
     whole: bool,
 ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
-    let copies = convention.directory(|directory| directory.state_copies().clone());
+    let mut copies = convention.directory(|directory| directory.state_copies().clone());
+    copies.now.sort_by_key(|node| (*node != convention.me(), convention.liveness(*node) != Liveness::Up));
     let (number, needed) = (copies.number, sources_needed(copies.now.len()));
+    let failed = CancellationToken::new();
     let ask = |node| {
+        let (failed, is_spare) = (failed.clone(), copies.now.iter().skip(needed).any(|spare| *spare == node));
         let (convention, request) =
             (convention.clone(), PeerRequest::StatePage { number, after: after.clone(), is_list: !whole });
         async move {
-            observe::report_of(&convention, node).await.filter(|report| observe::is_source(report, number))?;
-            match convention.call(node, request, REPLICA_TIMEOUT).await {
-                Ok(PeerReply::StatePage(page)) => page,
-                _ => None,
+            if is_spare {
+                _ = timeout(HEDGE_DELAY, failed.cancelled()).await;
             }
+            let failure = failed.drop_guard();
+            observe::report_of(&convention, node).await.filter(|report| observe::is_source(report, number))?;
+            let Ok(PeerReply::StatePage(Some(page))) = convention.call(node, request, REPLICA_TIMEOUT).await else {
+                return None;
+            };
+            failure.disarm();
+            Some(page)
         }
     };
     let pages = observe::gather(&copies.now, ask, |pages: &BTreeMap<NodeId, StatePage>| pages.len() >= needed).await;

@@ -93,6 +93,8 @@ pub enum RolloutEvent {
     ActorFailed(Arc<WorkerVersion>, Failure),
     /// A name has moved to this version, with this downtime.
     Moved(Arc<WorkerVersion>, Duration),
+    /// The last pending move from this host has finished.
+    MovesFinished,
 }
 
 /// What the host has to do.
@@ -191,6 +193,7 @@ impl HostRollout {
                 }
             }
             RolloutEvent::Counted(id, census) => drop(self.retiring.get_mut(&id).map(|unit| unit.counted(now, census))),
+            RolloutEvent::MovesFinished => self.retiring.values_mut().for_each(|unit| unit.count_soon(now)),
             RolloutEvent::OthersFailures(marks) => self.judge_suspects(marks),
             RolloutEvent::ActorStarting { serial, version, label, type_name } => {
                 self.starting

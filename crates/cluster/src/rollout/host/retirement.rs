@@ -74,6 +74,13 @@ impl Retirement {
         self.is_running = is_running;
     }
 
+    /// Brings the next count forward, because the last names have probably left.
+    pub(super) fn count_soon(&mut self, now: Time) {
+        if matches!(self.step, Step::Emptying(_)) && self.names() > 0 {
+            self.step = Step::Emptying(now);
+        }
+    }
+
     /// Returns the time for an actor to end, and the grace period after that.
     const fn patience(&self) -> (Duration, Duration) {
         if self.is_reverted { (REVERT_WAIT, REVERT_GRACE) } else { (MOVE_WAIT, STOP_GRACE) }

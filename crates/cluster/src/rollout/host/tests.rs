@@ -183,3 +183,16 @@ fn the_offered_version_stays_until_the_next_one_runs() {
     host.event(RolloutEvent::Process(3, ProcessState::Running));
     assert_eq!((host.run(1), host.state()), (vec![Retire(1), Offer(3), Stop(1)], "running"));
 }
+
+#[test]
+fn the_trial_begins_as_soon_as_the_last_move_has_finished() {
+    let mut host = Host::running_version_1();
+    host.switch(RolloutTerms::default());
+    host.census = Census { names: 5, starting: 0, is_awaited: true };
+    assert_eq!(host.run(0), [Retire(1), Offer(2)]);
+    host.census = Census::default();
+    assert_eq!((host.run(0), host.state()), (vec![], "moving"));
+    host.event(RolloutEvent::MovesFinished);
+    assert_eq!(host.run(0), [], "the old worker keeps running for a moment");
+    assert_ne!(host.state(), "moving");
+}
