@@ -153,7 +153,7 @@ fn every_environment_variable_is_documented() {
 
 /// Returns the exported metrics, as `name type`.
 fn exported_metrics() -> Names {
-    let text = source("crates/node/src/metrics.rs");
+    let text = source("crates/node/src/metrics.rs") + &source("crates/node/src/observe/prometheus.rs");
     let mut metrics = Names::new();
     for line in body(&text, "\nmetrics! {").lines() {
         metrics.extend(identifiers_after(line, " counter ").map(|name| format!("odeon_{name}_total counter")));

@@ -126,17 +126,23 @@ pub(crate) fn free_address(ip: &str) -> String {
 
 /// Sends one HTTP request on a new connection, and returns the status and the body.
 pub(crate) fn http(address: &str, request: &str, body: &str) -> (u16, String) {
+    let (status, _, body) = http_with(address, request, "", body);
+    (status, body)
+}
+
+/// Like [`http`], with further header lines. It also returns the head of the response.
+pub(crate) fn http_with(address: &str, request: &str, headers: &str, body: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).expect("somebody listens");
     let length = body.len();
     let head = format!(
-        "{request} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n"
+        "{request} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n{headers}\r\n"
     );
     stream.write_all((head + body).as_bytes()).expect("it is sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-    (status, body.to_owned())
+    (status, head.to_owned(), body.to_owned())
 }
 
 /// One agent.

@@ -4,8 +4,12 @@ mod agent;
 pub(crate) mod deploy;
 pub(crate) mod help;
 mod names;
+pub(crate) mod observe;
+mod state;
 
 pub(crate) use agent::AgentArgs;
+use observe::{Level, ListArgs, RecentArgs};
+pub(crate) use state::StateCommand;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
@@ -70,18 +74,45 @@ pub(crate) enum Command {
         all: bool,
     },
     /// List the global names and their hosts.
-    Names,
+    Names(ListArgs),
     /// List the actors of all hosts.
-    Actors,
+    Actors(ListArgs),
     /// List the troupes (pools) whose address is on this host, with their members.
-    Troupes,
+    Troupes(ListArgs),
     /// List, stop or restart this host's worker processes.
     Workers {
         #[command(subcommand)]
         command: Option<WorkersCommand>,
     },
-    /// List the actor types of this host's workers, with their messages.
-    Types,
+    /// List the actor types of this host's workers, or describe one type.
+    Types {
+        /// Show this type's messages with their fields, their replies and an example command.
+        #[arg(value_name = "TYPE")]
+        name: Option<String>,
+    },
+    /// Show the message rates, errors and latencies of all hosts, and the busiest actors.
+    Top {
+        /// Refresh the figures every two seconds until Ctrl-C. With --json it prints one document per line.
+        #[arg(long)]
+        watch: bool,
+    },
+    /// Show what one actor is doing, its mailbox, its timers, its failures and its saved state.
+    ///
+    /// It sends the actor no message, so it also works for an actor that is stuck.
+    Inspect {
+        /// The actor's global name or address.
+        target: String,
+    },
+    /// Print the recent log lines of all hosts.
+    Logs {
+        #[command(flatten)]
+        recent: RecentArgs,
+        /// Show only the lines of this level or a more severe one.
+        #[arg(long)]
+        level: Option<Level>,
+    },
+    /// Print the recent changes of the cluster, and who caused them.
+    Events(RecentArgs),
     /// List or change this host's capabilities.
     #[command(subcommand)]
     Capability(CapabilityCommand),
@@ -197,6 +228,9 @@ pub(crate) enum Command {
         /// Free a dormant or unplaced global name, and delete its arguments and its stored state.
         #[arg(long)]
         forget: bool,
+        /// End the actor at once, even in the middle of a handler. Changes that are not saved are lost.
+        #[arg(long, conflicts_with = "forget")]
+        kill: bool,
     },
     /// Move a host's actors to other hosts.
     ///
@@ -430,54 +464,6 @@ pub(crate) struct DevArgs {
     pub(crate) restart: Option<String>,
 }
 
-/// `odeon state …`
-#[derive(Debug, Subcommand)]
-pub(crate) enum StateCommand {
-    /// List the stored states, with their sizes and the times of their last saves.
-    List,
-    /// Print an actor's stored state as JSON.
-    Show {
-        /// The actor's global name.
-        target: String,
-    },
-    /// Write all states to a file, as one line of JSON each.
-    ///
-    /// It is not a snapshot, because actors continue to save during the export.
-    Export {
-        /// The file, or `-` for standard output.
-        file: PathBuf,
-    },
-    /// Store the states of an exported file.
-    ///
-    /// The whole file is checked first.
-    Import {
-        /// The file, or `-` for standard input.
-        file: PathBuf,
-        /// Also replace the states of running actors, which restart with the imported ones.
-        #[arg(long)]
-        replace: bool,
-        /// Import a file whose last line is missing or has another count, because lines were removed or added.
-        #[arg(long)]
-        partial: bool,
-    },
-    /// Delete an actor's stored state, and free its global name.
-    ///
-    /// Stop the actor first.
-    Forget {
-        /// The actor's global name.
-        target: String,
-    },
-    /// Accept a replica or a database as the source of truth.
-    ///
-    /// Use it for a store that has lost data, that belongs to another cluster, or that has not been used so far.
-    Adopt {
-        /// A host, whose replica becomes the whole store. Or `postgres://…`, which needs no running agent. Or `built-in`, to stop using
-        /// Postgres.
-        #[arg(env = "ODEON_STATE", hide_env_values = true)]
-        store: String,
-    },
-}
-
 /// `odeon create`
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
@@ -575,5 +561,18 @@ mod tests {
         let cli = Cli::parse_from(["odeon", "ask", "c1", "--json", "Get", "--agent", "/s"]);
         assert!(cli.global.json);
         assert_eq!(cli.global.agent, Some("/s".into()));
+    }
+
+    #[test]
+    fn host_selects_the_agent_before_the_command_logs_and_the_lines_after_it() {
+        let hosts = |line: &str| {
+            let Cli { global, command: Command::Logs { recent, .. } } = Cli::parse_from(line.split(' ')) else {
+                panic!()
+            };
+            [global.host, recent.of_host].map(Option::unwrap_or_default)
+        };
+        assert_eq!(hosts("odeon --host h1 logs"), ["h1", ""]);
+        assert_eq!(hosts("odeon --host h1 logs --host h2"), ["h1", "h2"]);
+        assert_eq!(hosts("odeon logs --host h2 --agent /s"), ["", "h2"]);
     }
 }

@@ -9,10 +9,12 @@ use odeon::client::{self, Admin};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
     Address, Direct, Reason,
+    api::{HostRow, Status},
     control::{Placed, Policy, Spec, WireCodec},
     limits::TELL_WAIT,
     operator::OperatorCommand,
 };
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
 use tokio::time::sleep;
@@ -41,6 +43,9 @@ impl From<client::Failure> for CommandFailure {
 
 /// Converts the failure of an operator command, which involves no handler.
 fn command_failure(failure: client::Failure) -> CommandFailure {
+    if failure.reason == Reason::Protocol && failure.text.contains("unknown variant") {
+        return CommandFailure::failed("the agent is older than this command. Upgrade Odeon on its host");
+    }
     let maybe = if failure.may_have_run { ". The command may have taken effect" } else { "" };
     CommandFailure::reason(failure.reason, format!("{}{maybe}", failure.text))
 }
@@ -55,9 +60,16 @@ impl AgentClient {
 
     /// Sends an operator command, and returns its result.
     pub(crate) async fn admin(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
-        // Serialization fails if a path is not valid UTF-8.
-        let json = serde_json::to_string(&command).map_err(CommandFailure::usage)?;
+        let json = request(&command)?;
         parse_answer(&self.admin.admin(json).await.map_err(command_failure)?)
+    }
+
+    /// Sends an operator command, and parses its result.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, CommandFailure> {
+        serde_json::from_value(self.admin(command).await?).map_err(|error| {
+            let advice = "Use the same Odeon version as the agent";
+            CommandFailure::failed(format!("cannot parse the agent's reply: {error}. {advice}"))
+        })
     }
 
     /// Replaces the new name of a renamed actor type, also at the start of a global name, by the name under which it is stored.
@@ -85,7 +97,7 @@ impl AgentClient {
         command: OperatorCommand,
         name: &str,
     ) -> Result<Value, CommandFailure> {
-        let json = serde_json::to_string(&command).map_err(CommandFailure::usage)?;
+        let json = request(&command)?;
         let report = async {
             let mut last = Value::Null;
             loop {
@@ -137,8 +149,8 @@ impl AgentClient {
 
     /// Converts a placement failure. The exit code is `NotFound` if the requested host does not exist.
     async fn no_host(&self, on: Option<&str>, failure: client::Failure) -> CommandFailure {
-        let hosts = self.admin(OperatorCommand::Hosts).await.unwrap_or_default();
-        let is_there = |name| hosts.as_array().is_none_or(|hosts| hosts.iter().any(|host| host["name"] == name));
+        let hosts = self.get::<Vec<HostRow>>(OperatorCommand::Hosts).await.ok();
+        let is_there = |name| hosts.is_none_or(|hosts| hosts.iter().any(|host| host.name == name));
         let code = if on.is_none_or(is_there) { ExitStatus::Refused } else { ExitStatus::NotFound };
         CommandFailure::new(code, CommandFailure::from(failure).text)
     }
@@ -157,8 +169,7 @@ impl AgentClient {
     /// Adds an explanation to a timed-out ask if the cluster has no leader, because named actors are then paused.
     pub(crate) async fn explain(&self, failure: CommandFailure) -> CommandFailure {
         if failure.code == ExitStatus::TimedOut
-            && let Ok(status) = self.admin(OperatorCommand::Status).await
-            && status["leader"].is_null()
+            && let Ok(Status { leader: None, .. }) = self.get(OperatorCommand::Status).await
         {
             let why = "Named actors are paused because no quorum of the voters is reachable. See `odeon hosts`";
             return CommandFailure::new(failure.code, format_args!("{}. {why}", failure.text));
@@ -184,12 +195,6 @@ impl AgentClient {
         Ok(settled)
     }
 
-    /// Stops an actor. Fails if it does not exist.
-    pub(crate) async fn end(&self, target: &str) -> Result<(), CommandFailure> {
-        let request = OperatorCommand::Stop { target: address(target)?.to_string(), forget: false };
-        self.admin(request).await.map(drop)
-    }
-
     /// Frees a global name. Fails if an actor holds it.
     pub(crate) async fn forget(&self, name: &str) -> Result<(), CommandFailure> {
         let Address::Named { .. } = address(name)? else {
@@ -210,11 +215,21 @@ impl AgentClient {
     }
 }
 
+/// Serializes a command, and adds the name of the user for the event that records it.
+fn request(command: &OperatorCommand) -> Result<String, CommandFailure> {
+    // Serialization fails if a path is not valid UTF-8.
+    let mut request = serde_json::to_value(command).map_err(CommandFailure::usage)?;
+    if let Some(user) = ["SUDO_USER", "USER"].into_iter().find_map(|variable| std::env::var(variable).ok()) {
+        request["user"] = user.into();
+    }
+    Ok(request.to_string())
+}
+
 fn parse_answer(answer: &str) -> Result<Value, CommandFailure> {
     serde_json::from_str(answer)
         .map_err(|error| CommandFailure::failed(format!("the agent's reply is not valid JSON: {error}")))
 }
 
-fn address(target: &str) -> Result<Address, CommandFailure> {
+pub(crate) fn address(target: &str) -> Result<Address, CommandFailure> {
     target.parse().map_err(|error| CommandFailure::usage(format!("{target}: {error}")))
 }

@@ -137,6 +137,11 @@ impl LocalHost {
         self.child.id()
     }
 
+    /// Returns the URL of its dashboard.
+    pub(crate) fn dashboard(&self) -> String {
+        format!("http://{}/ui/", self.http)
+    }
+
     async fn ready(&mut self, within: Duration) -> CommandOutcome {
         let deadline = Instant::now() + within;
         let mut waiting_for = "its agent to respond".to_owned();

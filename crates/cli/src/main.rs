@@ -16,8 +16,8 @@ use args::{Cli, Command, Global, StateCommand};
 use clap::FromArgMatches;
 use client::AgentClient;
 use commands::{
-    agent, backup, bench, capability, dead_letters, demo, deploy, deployments, dev, doctor, drain, hosts, lists,
-    manual, membership, messages, new, recovery, state, token, worker,
+    agent, backup, bench, capability, dead_letters, demo, deploy, deployments, dev, doctor, drain, hosts, inspect,
+    lists, manual, membership, messages, new, recent, recovery, state, stop, token, top, types, worker,
 };
 use failure::{CommandFailure, CommandOutcome};
 use odeon_node::identity;
@@ -80,7 +80,16 @@ fn run(cli: Cli) -> CommandOutcome {
 }
 
 async fn dispatch(cli: Cli) -> CommandOutcome {
-    let Cli { global, command } = cli;
+    let Cli { mut global, command } = cli;
+    // With only `odeon dev` running, the host whose entries are wanted is also the one to connect to.
+    if let Command::Logs { recent, .. } | Command::Events(recent) = &command
+        && global.host.is_none()
+        && global.agent.is_none()
+        && !odeon::client::socket_path().exists()
+        && local_hosts::dev_runs()
+    {
+        global.host.clone_from(&recent.of_host);
+    }
     let json = global.json;
     match command {
         Command::Agent(args) => agent::run(*args).await,
@@ -106,19 +115,25 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
 }
 
 /// Runs the commands that send requests to the agent.
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 async fn talk(client: &AgentClient, mut command: Command, json: bool) -> CommandOutcome {
     for name in command.actor_names() {
         client.use_stored_name(name).await;
     }
     match command {
         Command::Token(command) => token::run(client, command, json).await,
-        Command::Status => lists::status(client, json).await,
+        Command::Status => commands::status::run(client, json).await,
         Command::Hosts { all, .. } => lists::hosts(client, all, json).await,
-        Command::Names => lists::names(client, json).await,
-        Command::Actors => lists::actors(client, json).await,
-        Command::Troupes => lists::troupes(client, json).await,
+        Command::Names(list) => lists::names(client, list.query(), json).await,
+        Command::Actors(list) => lists::actors(client, list.query(), json).await,
+        Command::Troupes(list) => lists::troupes(client, list.query(), json).await,
+        Command::Top { watch } => top::run(client, watch, json).await,
+        Command::Inspect { target } => inspect::run(client, target, json).await,
+        Command::Logs { recent, level } => recent::logs(client, recent.query(level), recent.follow, json).await,
+        Command::Events(recent) => recent::events(client, recent.query(None), recent.follow, json).await,
         Command::Workers { command } => lists::workers(client, command, json).await,
-        Command::Types => lists::types(client, json).await,
+        Command::Types { name: None } => lists::types(client, json).await,
+        Command::Types { name: Some(name) } => types::describe(client, name, json).await,
         Command::Links { command } => lists::links(client, command, json).await,
         Command::State(command) => state::run(client, command, json).await,
         Command::Capability(command) => capability::run(client, command, json).await,
@@ -136,7 +151,8 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
             messages::tell(client, (&target, &message), fields.as_deref(), until_settled, json).await
         }
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
-        Command::Stop { target, forget } => messages::stop(client, &target, forget, json).await,
+        Command::Stop { target, forget: true, .. } => stop::forget(client, &target, json).await,
+        Command::Stop { target, kill, .. } => stop::run(client, &target, kill, json).await,
         Command::Evict { name, force } => membership::evict(client, &name, force, json).await,
         Command::Drain { name, timeout, dry_run, force } => {
             drain::drain(client, &name, (!dry_run).then_some(timeout), force, json).await

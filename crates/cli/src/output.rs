@@ -1,6 +1,7 @@
 //! The only module that prints results to standard output and notes to standard error.
 
 use rustix::event::{PollFd, PollFlags, poll};
+use serde::Serialize;
 use serde_json::Value;
 use std::io::{ErrorKind, Write, stderr, stdout};
 use tokio::sync::oneshot;
@@ -44,13 +45,14 @@ pub(crate) fn note(text: impl AsRef<str>) {
 }
 
 /// Prints one JSON document.
-pub(crate) fn json(value: &Value) {
-    line(format!("{value:#}"));
+pub(crate) fn json(value: &impl Serialize) {
+    line(format!("{:#}", serde_json::json!(value)));
 }
 
 /// Prints a table. Each column is as wide as its widest cell, and the last column is not padded.
 pub(crate) fn table(heads: &[&str], rows: &[Vec<String>]) {
-    for row in aligned(heads, rows) {
+    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
+    for row in aligned(heads, &rows) {
         line(row);
     }
 }
@@ -73,7 +75,8 @@ fn aligned(heads: &[&str], rows: &[Vec<String>]) -> Vec<String> {
 }
 
 /// Prints a list of JSON objects as a table, or `empty` if there are none. Each column is a header and a field name.
-pub(crate) fn list(items: &Value, columns: &[(&str, &str)], empty: &str) {
+pub(crate) fn list(items: &impl Serialize, columns: &[(&str, &str)], empty: &str) {
+    let items = serde_json::json!(items);
     let Some(items) = items.as_array().filter(|items| !items.is_empty()) else {
         line(empty);
         return;
@@ -97,6 +100,36 @@ pub(crate) fn cell(value: &Value) -> String {
     }
 }
 
+/// Replaces control characters, so that a user's text stays on its line and cannot control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Notes that a result lacks the part of these hosts.
+pub(crate) fn missing_hosts(hosts: &[String]) {
+    if !hosts.is_empty() {
+        note(format!("this is incomplete, because {} did not answer", hosts.join(", ")));
+    }
+}
+
+/// Formats a duration that is given in milliseconds, with two or three digits.
+pub(crate) fn millis(millis: f64) -> String {
+    let (number, unit) = match millis {
+        ..1.0 => (millis * 1e3, "µs"),
+        ..1000.0 => (millis, "ms"),
+        ..120_000.0 => (millis / 1e3, "s"),
+        _ => return span(millis as u64 / 1000),
+    };
+    if number < 10.0 { format!("{number:.1} {unit}") } else { format!("{number:.0} {unit}") }
+}
+
+/// Formats milliseconds since 1970 as in RFC 3339.
+pub(crate) fn utc(millis: u64) -> String {
+    let Ok(at) = time::OffsetDateTime::from_unix_timestamp((millis / 1000) as i64) else { return millis.to_string() };
+    let (month, (hour, minute, second)) = (u8::from(at.month()), at.to_hms());
+    format!("{}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", at.year(), at.day(), millis % 1000)
+}
+
 /// Formats a duration in a unit that suits its length.
 pub(crate) fn span(seconds: u64) -> String {
     match seconds {
@@ -116,6 +149,15 @@ mod tests {
         for (seconds, expected) in [(0, "0 s"), (119, "119 s"), (120, "2 min"), (7200, "2 h"), (172_800, "2 days")] {
             assert_eq!(span(seconds), expected);
         }
+    }
+
+    #[test]
+    fn times_have_a_suitable_unit() {
+        assert_eq!(
+            [0.0042, 0.42, 4.2, 4200.0, 420_000.0].map(millis),
+            ["4.2 µs", "420 µs", "4.2 ms", "4.2 s", "7 min"]
+        );
+        assert_eq!(utc(1_798_368_153_042), "2026-12-27T10:42:33.042Z");
     }
 
     #[test]

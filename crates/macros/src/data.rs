@@ -3,6 +3,7 @@
 use crate::{
     attribute::{FieldOptions, take_field_options, value, values},
     errors::Errors,
+    json_notes,
     renames::Names,
     serde_rules,
 };
@@ -85,6 +86,8 @@ pub(crate) fn derive(
         owner: &name,
         has_default,
         is_transparent,
+        rename_all: serde_rules::text_of(&input.attrs, "rename_all"),
+        rename_all_fields: serde_rules::text_of(&input.attrs, "rename_all_fields"),
         opaque: opaque.is_some(),
         generic,
         errors,
@@ -148,11 +151,12 @@ impl Described {
             let owes = &described.owes;
             quote! { #(#conditions)* let owes = owes | #owes; }
         });
-        let shapes = parts.iter().map(|Part { conditions, names, is_named, described, default, .. }| {
+        let shapes = parts.iter().map(|Part { conditions, names, is_named, described, default, note, .. }| {
             let (name, shape) = (&names[0], &described.shape);
             let default = default.as_ref().map(|default| quote! { #(#conditions)* shape.default_of_next(#default); });
+            let note = note.as_ref().map(|note| quote! { #(#conditions)* #note });
             match is_named {
-                true => quote! { #default #(#conditions)* shape.named(parts, #name, |shape| { #shape }); },
+                true => quote! { #default #note #(#conditions)* shape.named(parts, #name, |shape| { #shape }); },
                 false => quote! { #(#conditions)* shape.item(parts, |shape| { #shape }); },
             }
         });
@@ -193,6 +197,8 @@ struct Part {
     described: Described,
     /// Its `FieldDefault`.
     default: Option<TokenStream>,
+    /// See [`json_notes::note`].
+    note: Option<TokenStream>,
 }
 
 impl Part {
@@ -208,7 +214,7 @@ impl Part {
         }
         let (name, names) = (own.oldest().to_owned(), own.in_shape(siblings));
         let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect();
-        Self { conditions, name, names, is_named, described, default: None }
+        Self { conditions, name, names, is_named, described, default: None, note: None }
     }
 }
 
@@ -220,6 +226,9 @@ struct Shape<'a> {
     /// `#[serde(default)]` stands on the type.
     has_default: bool,
     is_transparent: bool,
+    /// The serde options of these names.
+    rename_all: Option<String>,
+    rename_all_fields: Option<String>,
     errors: &'a mut Errors,
     /// The trait bounds of the fields.
     bounds: Vec<WherePredicate>,
@@ -228,7 +237,7 @@ struct Shape<'a> {
 impl Shape<'_> {
     fn read(&mut self, data: &mut Data) -> Described {
         match data {
-            Data::Struct(data) => self.fields("struct", &mut data.fields),
+            Data::Struct(data) => self.fields("struct", &mut data.fields, self.rename_all.clone().as_deref()),
             Data::Enum(data) => self.variants(data),
             // Refused by `parse_item`.
             Data::Union(_) => Described::opaque(&quote!(0)),
@@ -246,13 +255,15 @@ impl Shape<'_> {
         }
         for (variant, own) in data.variants.iter_mut().zip(&names) {
             serde_rules::check(&variant.attrs, self.opaque, self.errors);
-            let described = self.fields("variant", &mut variant.fields);
-            parts.push(Part::new(&mut variant.attrs, own, &names, true, described));
+            let rule = serde_rules::text_of(&variant.attrs, "rename_all").or(self.rename_all_fields.clone());
+            let described = self.fields("variant", &mut variant.fields, rule.as_deref());
+            let note = json_notes::note(own.current(), &variant.attrs, self.rename_all.as_deref());
+            parts.push(Part { note, ..Part::new(&mut variant.attrs, own, &names, true, described) });
         }
         Described::of("enum", &parts, &quote!(shape.begin_enum()))
     }
 
-    fn fields(&mut self, kind: &str, fields: &mut Fields) -> Described {
+    fn fields(&mut self, kind: &str, fields: &mut Fields, rename_all: Option<&str>) -> Described {
         let is_named = matches!(fields, Fields::Named(_));
         let (mut parts, mut names, mut options) = (Vec::new(), Vec::new(), Vec::new());
         for (at, field) in fields.iter_mut().enumerate() {
@@ -268,7 +279,8 @@ impl Shape<'_> {
                 described.shape = quote!(shape.was_opaque(#former, |shape| { #shape }););
             }
             let default = self.default_of(field);
-            parts.push(Part { default, ..Part::new(&mut field.attrs, own, &names, is_named, described) });
+            let note = json_notes::note(own.current(), &field.attrs, rename_all);
+            parts.push(Part { default, note, ..Part::new(&mut field.attrs, own, &names, is_named, described) });
         }
         let begin = if is_named { quote!(shape.begin_struct()) } else { quote!(shape.begin_tuple()) };
         let described = Described::of(kind, &parts, &begin);

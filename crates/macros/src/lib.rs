@@ -10,6 +10,7 @@ mod actor;
 mod attribute;
 mod data;
 mod errors;
+mod json_notes;
 mod message;
 mod renames;
 mod serde_rules;

@@ -4,6 +4,7 @@ use crate::{
     attribute::{check_name, value, values},
     data::{GeneratedType, derive, parse_item, with_item},
     errors::Errors,
+    json_notes,
 };
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -16,6 +17,7 @@ struct MessageOptions {
     name: Option<LitStr>,
     was: Vec<LitStr>,
     idempotent: bool,
+    internal: bool,
     opaque: Option<LitStr>,
 }
 
@@ -30,10 +32,11 @@ impl MessageOptions {
                 "name" => options.name = Some(value(&meta)?),
                 "was" => options.was.extend(values(&meta)?),
                 "idempotent" => options.idempotent = true,
+                "internal" => options.internal = true,
                 "opaque" => options.opaque = Some(value(&meta)?),
                 _ => {
                     return Err(meta.error(
-                        "`#[message]` takes `reply = Type`, `name = \"crate.Name\"`, `was = \"OldName\"`, `idempotent` and `opaque = \"v1\"`",
+                        "`#[message]` takes `reply = Type`, `name = \"crate.Name\"`, `was = \"OldName\"`, `idempotent`, `internal` and `opaque = \"v1\"`",
                     ));
                 }
             }
@@ -58,6 +61,12 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     }
     options.name.iter().chain(&options.was).for_each(|name| check_name(name, &mut errors));
     let ident = input.ident.clone();
+    let doc = json_notes::doc(&input.attrs).map(|doc| quote!(const DOC_COMMENT: &'static str = #doc;));
+    let internal = options.internal.then(|| {
+        quote!(
+            const INTERNAL: bool = true;
+        )
+    });
     let GeneratedType { item, schema, bounds } = derive(input, options.opaque.as_ref(), &options.was, &mut errors);
     let short = ident.unraw().to_string();
     let name = match &options.name {
@@ -87,6 +96,8 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
             const NAME: &'static str = #name;
             #former
             #idempotent
+            #internal
+            #doc
         }
         #errors
     }

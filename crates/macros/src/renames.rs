@@ -18,6 +18,11 @@ impl Names {
         Self { current, renamed: serde_rules::renamed(attributes), former: was.iter().map(LitStr::value).collect() }
     }
 
+    /// Returns its name in the code.
+    pub(crate) fn current(&self) -> &str {
+        &self.current
+    }
+
     /// Returns the name in the fingerprint. It is the oldest one, so that a rename does not change the fingerprint.
     pub(crate) fn oldest(&self) -> &str {
         self.former.first().or(self.renamed.as_ref()).unwrap_or(&self.current)

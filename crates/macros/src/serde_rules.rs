@@ -85,11 +85,16 @@ fn skip_value(meta: &ParseNestedMeta<'_>) -> syn::Result<()> {
 
 /// The name that a field or variant has on the wire, if `#[serde(rename = "..")]` gives it one.
 pub(crate) fn renamed(attributes: &[Attribute]) -> Option<String> {
+    text_of(attributes, "rename")
+}
+
+/// Returns the value of a serde option of the form `word = "value"`.
+pub(crate) fn text_of(attributes: &[Attribute], word: &str) -> Option<String> {
     let mut name = None;
     for attribute in &of_serde(attributes) {
         // Errors in the attribute are reported by `check` or by serde.
         let _ = attribute.parse_nested_meta(|meta| {
-            if meta.path.is_ident("rename") && meta.input.peek(Token![=]) {
+            if meta.path.is_ident(word) && meta.input.peek(Token![=]) {
                 name = Some(meta.value()?.parse::<syn::LitStr>()?.value());
                 return Ok(());
             }

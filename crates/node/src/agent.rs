@@ -10,6 +10,10 @@ use crate::{
     http,
     links::Backlog,
     metrics::Metrics,
+    observe::{
+        events::{self, EventLog},
+        traces::Tracer,
+    },
     queue::Queue,
     router,
     states::StateKeeper,
@@ -203,8 +207,11 @@ impl Agent {
         let (log_level, log_levels) = watch::channel(None);
         let config = Arc::new(config);
         let states = keep_states(&convention, &router, &metrics, &config).await?;
+        let tracer = Tracer::start(config.otlp_endpoint.clone(), config.trace_sample, &config.name);
         let parts = Parts {
+            tracer: tracer.clone(),
             states: states.clone(),
+            event_log: EventLog::open(&config.name, machine.has_files.then(|| config.data.join(events::FILE))),
             builds: BuildStore::new(&config.data, !machine.has_files),
             config: config.clone(),
             convention: convention.clone(),
@@ -226,6 +233,7 @@ impl Agent {
             events: &events,
             metrics: &metrics,
             convention: &handle.convention,
+            tracer: &tracer,
             stop: &stop,
         };
         let opened = if machine.has_files { outside.open().await } else { Ok((config.socket_path(), None)) };
@@ -308,7 +316,13 @@ impl Agent {
     /// Returns a `Refusal` with the reason if the command fails.
     pub async fn operate(&self, command: OperatorCommand) -> Result<serde_json::Value, Refusal> {
         let (reply, answer) = tokio::sync::oneshot::channel();
-        let ask = move |controller: &mut Controller| controller.admin(command, Box::new(|done| drop(reply.send(done))));
+        let ask = move |controller: &mut Controller| {
+            controller.admin(
+                command,
+                |_| "the program that embeds the agent".to_owned(),
+                Box::new(|done| drop(reply.send(done))),
+            )
+        };
         self.handle.kit.events.push(ControllerEvent::Done(Continuation(Box::new(ask))));
         answer.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent has stopped")))
     }
@@ -386,6 +400,7 @@ struct LocalInterfaces<'a> {
     events: &'a Arc<Queue<ControllerEvent>>,
     metrics: &'a Arc<Metrics>,
     convention: &'a convention::ConventionHandle,
+    tracer: &'a Tracer,
     stop: &'a CancellationToken,
 }
 
@@ -407,7 +422,10 @@ impl LocalInterfaces<'_> {
         let bound = listener.local_addr()?;
         info!(address = %bound, "HTTP");
         let (config, socket) = (self.config.clone(), self.handle.connect());
-        let (shared, stop) = ((self.events.clone(), self.metrics.clone(), self.convention.clone()), self.stop.clone());
+        let (shared, stop) = (
+            (self.events.clone(), self.metrics.clone(), self.convention.clone(), self.tracer.clone()),
+            self.stop.clone(),
+        );
         tokio::spawn(boxed(async move {
             if let Err(error) = http::serve((&config, token), listener, socket, shared, stop).await {
                 warn!("the HTTP server failed: {error}");

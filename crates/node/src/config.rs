@@ -79,6 +79,12 @@ pub struct AgentConfig {
     /// The IP address for workers' listeners that declare none. The default is `127.0.0.1`. Hosts that share a development machine each use
     /// their own loopback address.
     pub worker_host: Option<Ipv4Addr>,
+    /// The OpenTelemetry collector that receives this host's spans. If it is `None`, this host neither begins nor exports traces.
+    pub otlp_endpoint: Option<crate::OtlpEndpoint>,
+    /// The share of the HTTP asks without a `traceparent` header that begin a trace, from 0 to 1.
+    pub trace_sample: f64,
+    /// The lines that `odeon logs` shows for this host. The program that embeds the agent fills it.
+    pub recent_log: crate::RecentLog,
     /// The feature level that the agent announces. Only tests change it. See [`FEATURE_LEVEL`].
     #[doc(hidden)]
     pub feature_level: u16,
@@ -188,6 +194,9 @@ impl AgentConfig {
             rebalances: true,
             tiers: TierLimits::default(),
             worker_host: None,
+            otlp_endpoint: None,
+            trace_sample: 0.01,
+            recent_log: crate::RecentLog::default(),
             feature_level: FEATURE_LEVEL,
         }
     }

@@ -105,6 +105,8 @@ pub(crate) struct ProcessHello {
     pub(crate) keeps_states: bool,
     /// Whether its actors can decline a move.
     pub(crate) may_decline: bool,
+    /// Whether it reports its activity and answers queries.
+    pub(crate) reports_activity: bool,
 }
 
 /// The controller's reply to an accepted `Hello`.

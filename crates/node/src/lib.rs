@@ -13,6 +13,7 @@
 //! | `workers` | starts, admits and monitors worker processes |
 //! | `clients`, `http` | the Unix socket and the HTTP interface for operators and programs |
 //! | `metrics` | the agent's counters |
+//! | `observe` | statistics, events, logs and the details of actors, for the whole cluster |
 //! | `task` | helpers for spawning futures |
 //! | [`doctor`] | the agent's self-check |
 
@@ -33,6 +34,7 @@ pub mod identity;
 mod links;
 mod medium;
 mod metrics;
+mod observe;
 mod queue;
 pub mod recovery;
 mod router;
@@ -45,6 +47,7 @@ mod workers;
 
 pub use agent::{Agent, AgentEnd, StartError};
 pub use config::{AgentConfig, Bind, WorkerCommand};
+pub use observe::{OtlpEndpoint, RecentLog};
 pub use odeon_cluster::{capability, requirement};
 pub use states::{PostgresUrl, ReplicaStatus, StoreStatus};
 #[doc(hidden)]

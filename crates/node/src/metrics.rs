@@ -1,6 +1,9 @@
 //! The agent's counters, as `/metrics` shows them.
 
-use crate::states::{ReplicaStatus, StoreStatus};
+use crate::{
+    observe::activity::HostActivity,
+    states::{ReplicaStatus, StoreStatus},
+};
 use odeon_protocol::{Counts, Reason, state::UnsavedStates};
 use parking_lot::Mutex;
 use std::{
@@ -47,6 +50,8 @@ macro_rules! metrics {
             pub(crate) states: StatesByType,
             /// Durable actors of this host whose saves fail.
             pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
+            /// The figures of the handlers of this host's workers.
+            pub(crate) activity: Mutex<HostActivity>,
             /// Whether the agent has been ready since its start.
             pub(crate) has_started: AtomicBool,
         }
@@ -170,7 +175,7 @@ fn by_type<'a>(text: &mut String, name: &str, help: &str, values: impl Iterator<
 }
 
 /// Quotes the value of a label. Prometheus knows only these three escapes, and rejects the whole page if it finds another one.
-fn label(value: &str) -> String {
+pub(crate) fn label(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 

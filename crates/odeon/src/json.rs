@@ -1,11 +1,12 @@
 //! JSON support: free-form data inside messages, and messages that arrive as JSON from the command line or over HTTP.
 
 use crate::{
+    core::clock,
     schema::{Fingerprint, Schema},
     shape::ShapeWriter,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
-use std::{fmt, ops::Deref};
+use std::{cell::Cell, fmt, ops::Deref};
 
 /// A free-form JSON value that can be a field of a message.
 ///
@@ -89,7 +90,18 @@ impl From<serde_json::Value> for Json {
 ///
 /// Returns an error that describes the mismatch and its position.
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::Error> {
-    let error = match serde_json::from_slice(body) {
+    let (value, unknown) = decode_noting_unknown(body)?;
+    if let Some(field) = unknown {
+        warn_of_unknown(std::any::type_name::<T>(), &field);
+    }
+    Ok(value)
+}
+
+/// Does the same as [`decode`], and returns the path of the first unknown field instead of logging it.
+pub(crate) fn decode_noting_unknown<T: DeserializeOwned>(
+    body: &[u8],
+) -> Result<(T, Option<String>), serde_json::Error> {
+    let error = match parse(body) {
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
@@ -98,10 +110,36 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::
     }
     let error = if body.trim_ascii().is_empty() { None } else { Some(error) };
     // A unit is serialized as `null` and an empty struct as `{}`. For a struct with fields, the second error names the missing field.
-    match (serde_json::from_str("null"), error) {
+    match (parse(b"null"), error) {
         (Ok(value), _) => Ok(value),
-        (Err(_), None) => serde_json::from_str("{}"),
-        (Err(_), Some(error)) => serde_json::from_str("{}").map_err(|_| error),
+        (Err(_), None) => parse(b"{}"),
+        (Err(_), Some(error)) => parse(b"{}").map_err(|_| error),
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(T, Option<String>), serde_json::Error> {
+    let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
+    let value = serde_ignored::deserialize(&mut json, |path| _ = unknown.get_or_insert_with(|| path.to_string()))?;
+    json.end()?;
+    Ok((value, unknown))
+}
+
+/// Logs at most one warning in ten seconds for each thread, because a client usually repeats its mistake in every request.
+#[cold]
+fn warn_of_unknown(type_name: &str, field: &str) {
+    const PAUSE_NANOS: u64 = 10_000_000_000;
+    thread_local! {
+        static QUIET_UNTIL: Cell<u64> = const { Cell::new(0) };
+    }
+    let now = clock::coarse();
+    if now >= QUIET_UNTIL.get() {
+        QUIET_UNTIL.set(now + PAUSE_NANOS);
+        let field = &field[..field.floor_char_boundary(200)];
+        tracing::warn!(
+            r#type = type_name,
+            field,
+            "ignoring an unknown JSON field. Over HTTP, `?strict=true` makes this an error"
+        );
     }
 }
 

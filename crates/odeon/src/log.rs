@@ -3,6 +3,7 @@
 //! The reader can stall, for example if a terminal is paused, a pipe is not read or a log driver hangs. Lines are then buffered in
 //! memory, and lines beyond 1 MiB are dropped. The number of dropped lines is logged as soon as the reader resumes.
 
+use crate::core::current;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -20,9 +21,12 @@ use std::{
 };
 use tracing::{Event, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{
-    EnvFilter, Registry,
-    fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
-    layer::SubscriberExt,
+    EnvFilter, Layer, Registry,
+    fmt::{
+        FmtContext, FormatEvent, FormatFields,
+        format::{DefaultFields, Writer},
+    },
+    layer::{self, SubscriberExt},
     registry::LookupSpan,
     reload,
     util::SubscriberInitExt,
@@ -65,6 +69,16 @@ static RUNNING: OnceLock<RunningLog> = OnceLock::new();
 /// The filter is `filter` if given, otherwise `RUST_LOG`, otherwise `default`. Records of the `log` crate are logged too, unless the
 /// program has installed its own logger for them.
 pub fn start(filter: Option<&str>, default: &'static str, format: Format) {
+    start_with_tap(filter, default, format, None);
+}
+
+/// Receives the level, the target and the text of each event that passes the filter.
+#[doc(hidden)]
+pub type Tap = Box<dyn Fn(Level, &str, String) + Send + Sync>;
+
+/// Does the same as [`start`], and also passes each event to `tap`.
+#[doc(hidden)]
+pub fn start_with_tap(filter: Option<&str>, default: &'static str, format: Format, tap: Option<Tap>) {
     let (filter, wrong) = parse(filter, default);
     let (filter, handle) = reload::Layer::new(filter);
     let Ok(output) = Output::of_stderr(format) else { return };
@@ -77,7 +91,7 @@ pub fn start(filter: Option<&str>, default: &'static str, format: Format) {
             .log_internal_errors(false)
             .with_ansi(is_coloured)
     };
-    let registry = tracing_subscriber::registry().with(filter);
+    let registry = tracing_subscriber::registry().with(filter).with(tap.map(TapLayer));
     let started = match format {
         Format::Text => registry.with(lines).try_init(),
         Format::Json => registry.with(lines.json()).try_init(),
@@ -166,12 +180,39 @@ where
     }
 }
 
+struct TapLayer(Tap);
+
+impl<S: Subscriber> Layer<S> for TapLayer {
+    fn on_event(&self, event: &Event<'_>, _: layer::Context<'_, S>) {
+        let mut text = String::new();
+        if DefaultFields::new().format_fields(Writer::new(&mut text), event).is_ok() {
+            (self.0)(*event.metadata().level(), event.metadata().target(), text);
+        }
+    }
+}
+
+/// Adds the field `actor` to a line, unless the line already has it.
+fn with_actor(line: &[u8], actor: &str, format: Format) -> Vec<u8> {
+    let line = String::from_utf8_lossy(line);
+    let line = line.trim_end();
+    let field = format!("actor={}", actor.replace(char::is_control, " "));
+    match line.strip_suffix('}').filter(|_| format == Format::Json) {
+        Some(fields) => format!("{fields},\"actor\":{}}}\n", serde_json::Value::from(actor)),
+        None if format!("{line} ").contains(&format!("{field} ")) => format!("{line}\n"),
+        None => format!("{line} {field}\n"),
+    }
+    .into_bytes()
+}
+
 /// The writer for one log line.
 struct Line(Arc<Output>);
 
 impl Write for Line {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.push(bytes);
+        match current::actor() {
+            Some(actor) => self.0.push(&with_actor(bytes, &actor, self.0.format)),
+            None => self.0.push(bytes),
+        }
         Ok(bytes.len())
     }
 
@@ -322,6 +363,18 @@ mod tests {
             output.push(b"on\n");
             assert_eq!(lines.next().unwrap().unwrap(), "on");
             output.flush(Duration::from_secs(5));
+        }
+    }
+
+    #[test]
+    fn a_line_of_a_handler_names_its_actor_once() {
+        for (line, format, expected) in [
+            ("<6>paid\n", Format::Prefixed, "<6>paid actor=cart/a\n"),
+            ("<3>panicked actor=cart/a during=Pay\n", Format::Prefixed, "<3>panicked actor=cart/a during=Pay\n"),
+            ("told actor=cart/ann\n", Format::Text, "told actor=cart/ann actor=cart/a\n"),
+            ("{\"level\":\"INFO\"}\n", Format::Json, "{\"level\":\"INFO\",\"actor\":\"cart/a\"}\n"),
+        ] {
+            assert_eq!(String::from_utf8(with_actor(line.as_bytes(), "cart/a", format)).unwrap(), expected);
         }
     }
 

@@ -38,4 +38,9 @@ pub trait Message: Schema + Send + 'static {
     const TYPE_ID: u64 = fnv1a(if let [oldest, ..] = Self::FORMER_NAMES { oldest } else { Self::NAME });
     /// Whether it is safe to handle the message twice. Odeon itself never delivers a message twice, even if this is `true`.
     const IDEMPOTENT: bool = false;
+    /// Whether HTTP, the dashboard and the command line refuse the message, so that only Rust code can send it.
+    const INTERNAL: bool = false;
+    /// The doc comment, for `odeon types`.
+    #[doc(hidden)]
+    const DOC_COMMENT: &'static str = "";
 }

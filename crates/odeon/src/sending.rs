@@ -242,7 +242,24 @@ impl<A, M: Message> Ask<A, M> {
         if let Some(envelope) = self.unsent.as_mut().and_then(|unsent| unsent.envelope.take()) {
             send_ask(&self.to, envelope, &mut self.unsent, cx)?;
         }
-        self.slot.as_ref().map_or(Poll::Pending, |slot| slot.poll(cx))
+        let reply = self.slot.as_ref().map_or(Poll::Pending, |slot| slot.poll(cx));
+        if reply.is_pending() {
+            answer_probe(&self.to, M::NAME);
+        }
+        reply
+    }
+}
+
+/// Reports that the running handler awaits this ask, if an inspection wants to know.
+#[cold]
+fn answer_probe(to: &RawRef, message: &str) {
+    if let Some(system) = to.system().filter(|system| system.activity.is_probing())
+        && let Some(serial) = current::handler_serial(system)
+    {
+        let to = to.address();
+        system.activity.awaits(serial, || {
+            format!("{message} to {}", to.name().map_or_else(|| to.to_string(), ToString::to_string))
+        });
     }
 }
 

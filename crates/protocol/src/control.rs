@@ -222,6 +222,16 @@ pub enum ToAgent {
         /// The actor.
         serial: Serial,
     },
+    /// An [`Activity`](crate::activity::Activity) as JSON. This and the next message need
+    /// [`REPORTS_ACTIVITY`](crate::frame::flags::REPORTS_ACTIVITY).
+    Activity(String),
+    /// The answer to [`FromAgent::Query`].
+    QueryAnswer {
+        /// Copied from the request.
+        request: u64,
+        /// The answer as JSON. It is `null` if the worker does not know the query.
+        json: String,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -401,6 +411,13 @@ pub enum FromAgent {
     ListMovable {
         /// Echoed in the reply.
         request: u64,
+    },
+    /// Asks for details on behalf of an operator. It needs [`REPORTS_ACTIVITY`](crate::frame::flags::REPORTS_ACTIVITY).
+    Query {
+        /// Echoed in the reply.
+        request: u64,
+        /// A [`WorkerQuery`](crate::activity::WorkerQuery) as JSON.
+        json: String,
     },
 }
 

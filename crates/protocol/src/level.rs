@@ -34,6 +34,9 @@ pub const LINK_CALLS_LEVEL: u16 = 6;
 /// The level that added [`ReplicaRequest::Differences`](crate::replica::ReplicaRequest::Differences).
 pub const RANGE_DIGESTS_LEVEL: u16 = 7;
 
+/// The level that added [`HostOrder::Query`](crate::peer::HostOrder::Query).
+pub const QUERIES_LEVEL: u16 = 7;
+
 /// What a joining host says beside its name and address: the `details` of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinDetails {

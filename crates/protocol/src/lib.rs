@@ -22,21 +22,28 @@
 //! | [`ring`] | a set of a flow's sequence numbers |
 //! | [`limits`] | all limits of the runtime |
 //! | [`operator`] | operator requests to an agent |
+//! | [`activity`], [`histogram`] | the figures that workers report about their handlers |
+//! | [`trace`] | traces of asks across processes |
+//! | [`api`] | the replies to those requests |
 //! | [`level`] | compatibility between agents of different builds |
 
+pub mod activity;
 pub mod address;
+pub mod api;
 pub mod capability;
 pub mod control;
 pub mod counts;
 pub mod dead_letter;
 pub mod deployment;
 pub mod directory;
+mod failure;
 pub mod fast_hash;
 pub mod frame;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 pub mod hash;
+pub mod histogram;
 pub mod host;
 pub mod id;
 pub mod level;
@@ -54,10 +61,12 @@ pub mod shape;
 pub mod simulated;
 pub mod state;
 pub mod time;
+pub mod trace;
 
 pub use address::{Address, Direct, ParseAddressError};
 pub use counts::Counts;
 pub use dead_letter::DeadLetter;
+pub use failure::Failure;
 pub use host::HostInfo;
 pub use id::{Boot, ConventionId, NodeId, Serial, WorkerId};
 pub use reason::{ExitCause, Reason};

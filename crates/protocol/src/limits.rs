@@ -278,3 +278,10 @@ pub const LARGE_LANE_BYTES_MAX: usize = AGENT_BYTES_MAX;
 ///
 /// If twice [`HELD_BYTES`] are waiting for that peer as well, further replies to it are dropped and counted in `answers_dropped`.
 pub const LANE_BYTES_MAX: usize = 2 * (LANE_KEPT_BYTES + LANE_QUEUE_BYTES);
+
+/// A handler that has run for this long is logged and reported as stuck.
+pub const HANDLER_STUCK: Duration = Duration::from_secs(10);
+/// The most entries in one page of a list, or in one reply with events or log lines.
+pub const PAGE_ENTRIES_MAX: usize = 10_000;
+/// The pairs of actor type and message for which an agent keeps figures. Further pairs are counted together.
+pub const HANDLER_SERIES_MAX: usize = 500;

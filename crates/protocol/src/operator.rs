@@ -1,7 +1,8 @@
 //! The requests that operators send to an agent from the `odeon` command, over HTTP or from a program.
 //!
-//! Each request is one line of JSON, for example `{"command": "hosts"}`.
+//! Each request is one line of JSON, for example `{"command": "hosts"}`. It may also have a `user`, which events record.
 
+use crate::api::{ListKind, ListQuery, RecentQuery};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -63,6 +64,39 @@ pub enum OperatorCommand {
         #[serde(default)]
         forget: bool,
     },
+    /// End an actor at once, without its running handler, its queued messages and `stopping`.
+    Kill {
+        /// Its address, or its global name.
+        target: String,
+    },
+    /// A [`Page`](crate::api::Page) of a list.
+    List {
+        /// Which list.
+        list: ListKind,
+        /// Which part of it.
+        #[serde(default)]
+        query: ListQuery,
+    },
+    /// The [`Stats`](crate::api::Stats) of all hosts.
+    Stats,
+    /// The [`ActorDetail`](crate::api::ActorDetail) of one actor.
+    Inspect {
+        /// Its address, or its global name.
+        target: String,
+    },
+    /// A list of [`TypeDetail`](crate::api::TypeDetail)s.
+    #[serde(rename = "types describe")]
+    DescribeTypes {
+        /// Only this type.
+        name: Option<String>,
+    },
+    /// A page of the recent log lines of all hosts.
+    Logs(RecentQuery),
+    /// A page of the recent events of all hosts.
+    Events(RecentQuery),
+    /// The dead letters of all hosts that this agent has recorded. It records them for ten minutes after each such request.
+    #[serde(rename = "dead-letters")]
+    DeadLetters,
     /// Make a join token.
     #[serde(rename = "token create")]
     CreateToken {

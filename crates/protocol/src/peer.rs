@@ -227,6 +227,8 @@ pub enum HostOrder {
         /// Whether to begin these moves, even if the host does not rebalance automatically.
         begins: bool,
     },
+    /// Answer a part of an operator's question, which is given as JSON. It needs [`QUERIES_LEVEL`](crate::level::QUERIES_LEVEL).
+    Query(String),
 }
 
 /// A name to be started on the asked host.

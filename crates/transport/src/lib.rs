@@ -6,6 +6,7 @@
 //! | [`busy_poll`] | deciding when a thread polls for more work instead of sleeping |
 //! | [`lending`] | a runtime whose thread runs actors between two turns of its tasks |
 //! | [`socket`] | one end of a link between a process and its agent, over [`unix`] or [`memory`] |
+//! | [`json_client`] | a client of an agent for JSON messages and control requests |
 //! | [`shared`] | carrying the bytes of such a link through shared memory |
 //! | [`tls`] | keys, certificates and the cluster's certificate authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
@@ -21,6 +22,7 @@ pub mod fuzz;
 mod halves;
 #[cfg(feature = "quic")]
 pub mod join;
+pub mod json_client;
 pub mod lending;
 mod link_end;
 pub mod memory;

@@ -74,6 +74,12 @@ pub(crate) struct AgentArgs {
     /// this number [default: 20000].
     #[arg(long, value_name = "COUNT", env = "ODEON_DORMANT_MAX")]
     pub(crate) dormant_max: Option<usize>,
+    /// Export traces of asks to this OpenTelemetry collector, for example `http://127.0.0.1:4318` [default: no traces].
+    #[arg(long, value_name = "URL", env = "ODEON_OTLP_ENDPOINT")]
+    pub(crate) otlp_endpoint: Option<String>,
+    /// The share of HTTP asks without a `traceparent` header that begin a trace, from 0 to 1 [default: 0.01].
+    #[arg(long, value_name = "SHARE", env = "ODEON_TRACE_SAMPLE")]
+    pub(crate) trace_sample: Option<f64>,
     /// Vote, but run no actors. It needs a voter's token.
     #[arg(
         long,

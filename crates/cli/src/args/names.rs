@@ -10,8 +10,12 @@ impl Command {
             Self::Ask { target, .. }
             | Self::Tell { target, .. }
             | Self::Stop { target, .. }
+            | Self::Inspect { target }
             | Self::Move { target, .. }
             | Self::State(StateCommand::Show { target } | StateCommand::Forget { target }) => vec![target],
+            Self::Names(list) | Self::Actors(list) | Self::Troupes(list) => list.type_name.iter_mut().collect(),
+            Self::Logs { recent, .. } | Self::Events(recent) => recent.actor.iter_mut().collect(),
+            Self::Types { name } => name.iter_mut().collect(),
             _ => Vec::new(),
         }
     }

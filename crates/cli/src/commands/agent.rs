@@ -11,7 +11,7 @@ use crate::{
     orphans, signals,
     systemd::Systemd,
 };
-use odeon_node::{Agent, AgentConfig, AgentEnd, StartError, convention};
+use odeon_node::{Agent, AgentConfig, AgentEnd, RecentLog, StartError, convention};
 use odeon_protocol::operator::OperatorCommand;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
@@ -43,14 +43,14 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     // Install the handlers first, because a signal can arrive as soon as the process is known to run.
     let mut stops = signals::StopSignals::new()?;
     let mut habits = settings::habits(&args)?;
-    odeon::log::start(habits.log.as_deref(), LOGGED, habits.log_format);
+    let recent_log = start_log(&habits);
     log_panics();
     tokio::spawn(orphans::reap());
     open_more_files();
     let mut input_ended = pin!(end_of_input(args.stop_on_eof)?);
     let embed = args.embed.clone();
     let mut hangups = signals::Hangups::new(args.config.is_some())?;
-    let mut config = settings::read(args.clone())?;
+    let mut config = AgentConfig { recent_log, ..settings::read(args.clone())? };
     // The backoff between automatic restarts. It is `None` for the first start, which is not retried.
     let mut pause = None;
     let mut systemd = Systemd::default();
@@ -107,6 +107,15 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
             ended => return ended.map_err(|why| failure_of_end(&why)),
         }
     }
+}
+
+/// Starts logging, and returns the copy of the recent lines.
+fn start_log(habits: &settings::Habits) -> RecentLog {
+    let recent = RecentLog::default();
+    let copy = recent.clone();
+    let tap: odeon::log::Tap = Box::new(move |level, target, text| copy.push(level, target, text));
+    odeon::log::start_with_tap(habits.log.as_deref(), LOGGED, habits.log_format, Some(tap));
+    recent
 }
 
 /// Starts an agent. After a failure that should be retried, sleeps for `pause` and returns `None`.

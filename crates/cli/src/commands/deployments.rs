@@ -6,74 +6,76 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::operator::OperatorCommand;
-use serde_json::{Value, json};
+use odeon_protocol::{
+    api::{Deployment, Rollout, RolloutSettings},
+    operator::OperatorCommand,
+};
+use serde_json::json;
 use std::time::SystemTime;
 
 pub(crate) async fn list(client: &AgentClient, name: Option<String>, as_json: bool) -> CommandOutcome {
-    let (all, mut lines) = (client.admin(OperatorCommand::Deployments).await?, Vec::new());
+    let mut all: Vec<Deployment> = client.get(OperatorCommand::Deployments).await?;
     // A deployment that has never had a version is shown only when it is named.
-    let is_shown = |one: &&Value| match &name {
-        Some(name) => one["name"] == **name,
-        None => !one["version"].is_null() || !one["next"].is_null() || one["stopped_on"].get(0).is_some(),
-    };
-    let all: Vec<_> = all.as_array().into_iter().flatten().filter(is_shown).collect();
+    all.retain(|one| match &name {
+        Some(name) => one.name == *name,
+        None => one.version.is_some() || one.next.is_some() || !one.stopped_on.is_empty(),
+    });
     if let Some(name) = name.filter(|_| all.is_empty()) {
         return Err(CommandFailure::new(
             ExitStatus::NotFound,
             format!("{name}: there is no such deployment. See `odeon deployments`"),
         ));
     }
-    for one in &all {
-        let known = ["version", "build", "previous", "next", "requires"]
-            .into_iter()
-            .filter(|key| !one[key].is_null() && one[key] != "");
-        lines.push(
-            known.fold(output::cell(&one["name"]), |line, key| format!("{line}  {key} {}", output::cell(&one[key]))),
-        );
-        let hosts = one["hosts"].as_array().into_iter().flatten();
-        lines.extend(hosts.map(|host| format!("  {}: {}", output::cell(&host["host"]), output::cell(&host["detail"]))));
-        lines.extend(one["error"].as_str().map(|why| format!("  the last rollout failed: {why}")));
-        if one["stopped_on"].get(0).is_some() {
-            lines.push(format!(
-                "  a stopped version stays on {} until you deploy or roll back",
-                output::cell(&one["stopped_on"])
-            ));
-        }
-    }
-    print_done(&json!(all), as_json, &if all.is_empty() { "nothing is deployed".to_owned() } else { lines.join("\n") });
+    let lines: Vec<_> = all.iter().flat_map(describe).collect();
+    print_done(&all, as_json, &if all.is_empty() { "nothing is deployed".to_owned() } else { lines.join("\n") });
     Ok(())
 }
 
-pub(crate) async fn history(client: &AgentClient, name: String, as_json: bool) -> CommandOutcome {
-    let mut entries = client.admin(OperatorCommand::History { name }).await?;
-    if as_json {
-        output::json(&entries);
-        return Ok(());
-    }
-    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs());
-    for entry in entries.as_array_mut().into_iter().flatten() {
-        entry["time"] =
-            entry["time"].as_u64().map(|time| format!("{} ago", output::span(now.saturating_sub(time)))).into();
-        let is_set = |value: &Value| *value != 0 && !output::cell(value).is_empty();
-        let settings = entry["settings"].as_object().into_iter().flatten().filter(|(_, value)| is_set(value));
-        entry["settings"] = Some(Value::Object(settings.map(|(key, value)| (key.clone(), value.clone())).collect()))
-            .filter(is_set)
-            .into();
-        let flags = [("rollback", "a rollback"), ("force", "--force"), ("allow_data_loss", "--allow-data-loss")];
-        let flags = flags.into_iter().filter(|(key, _)| entry[key] == true).map(|(_, text)| text);
-        let words: Vec<_> =
-            entry["outcome"].as_str().into_iter().chain(flags).chain(entry["detail"].as_str()).collect();
-        entry["outcome"] = words.join(", ").into();
-    }
-    let columns = [
-        ("VERSION", "version"),
-        ("BUILD", "build"),
-        ("TIME", "time"),
-        ("WHO", "who"),
-        ("SETTINGS", "settings"),
-        ("OUTCOME", "outcome"),
+fn describe(one: &Deployment) -> Vec<String> {
+    let number = |version: Option<u64>| version.map(|version| version.to_string());
+    let facts = [
+        ("version", number(one.version)),
+        ("build", one.build.clone()),
+        ("previous", number(one.previous)),
+        ("next", number(one.next)),
+        ("requires", one.requires.clone().filter(|requires| !requires.is_empty())),
     ];
-    output::list(&entries, &columns, "this deployment has had no rollouts");
+    let facts: String = facts.into_iter().filter_map(|(key, value)| Some(format!("  {key} {}", value?))).collect();
+    let mut lines = vec![format!("{}{facts}", one.name)];
+    lines.extend(one.hosts.iter().map(|host| format!("  {}: {}", host.host, host.detail)));
+    lines.extend(one.error.iter().map(|why| format!("  the last rollout failed: {why}")));
+    if !one.stopped_on.is_empty() {
+        lines.push(format!("  a stopped version stays on {} until you deploy or roll back", one.stopped_on.join(", ")));
+    }
+    lines
+}
+
+pub(crate) async fn history(client: &AgentClient, name: String, as_json: bool) -> CommandOutcome {
+    let rollouts: Vec<Rollout> = client.get(OperatorCommand::History { name }).await?;
+    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs());
+    let rows: Vec<_> = rollouts.iter().map(|rollout| history_row(rollout, now)).collect();
+    if as_json || rows.is_empty() {
+        print_done(&rollouts, as_json, "this deployment has had no rollouts");
+    } else {
+        output::table(&["VERSION", "BUILD", "TIME", "WHO", "SETTINGS", "OUTCOME"], &rows);
+    }
     Ok(())
+}
+
+fn history_row(rollout: &Rollout, now: u64) -> Vec<String> {
+    let flags =
+        [(rollout.rollback, "a rollback"), (rollout.force, "--force"), (rollout.allow_data_loss, "--allow-data-loss")];
+    let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text);
+    let outcome: Vec<_> = [&*rollout.outcome].into_iter().chain(flags).chain(rollout.detail.as_deref()).collect();
+    let time = rollout.time.map(|time| format!("{} ago", output::span(now.saturating_sub(time))));
+    let [time, who, settings] =
+        [time, rollout.who.clone(), settings(&rollout.settings)].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+    vec![rollout.version.to_string(), rollout.build.clone(), time, who, settings, outcome.join(", ")]
+}
+
+/// Describes the settings that differ from the defaults.
+fn settings(settings: &RolloutSettings) -> Option<String> {
+    let mut set = json!(settings);
+    set.as_object_mut()?.retain(|_, value| *value != 0 && !output::cell(value).is_empty());
+    Some(output::cell(&set)).filter(|text| !text.is_empty())
 }

@@ -1,96 +1,18 @@
-//! `odeon status | hosts | names | actors | troupes | workers | types | links`: prints the agent's view as tables or JSON.
+//! `odeon hosts | names | actors | troupes | workers | types | links`: prints the agent's lists as tables or JSON.
 
-use super::store;
 use crate::{
     args::{LinksCommand, WorkersCommand},
     client::AgentClient,
-    commands::doctor::convention::FAR_US,
-    failure::CommandOutcome,
+    failure::{CommandFailure, CommandOutcome},
     output,
 };
-use odeon_node::StoreStatus;
-use odeon_protocol::{limits::ARCHIVED_LISTED_MAX, operator::OperatorCommand};
-use serde::Deserialize;
+use odeon_protocol::{
+    api::{HostRow, ListKind, ListQuery, NameRow, Page},
+    limits::ARCHIVED_LISTED_MAX,
+    operator::OperatorCommand,
+};
+use serde::Serialize;
 use serde_json::Value;
-
-/// `odeon status`
-pub(crate) async fn status(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    let status = client.admin(OperatorCommand::Status).await?;
-    if as_json {
-        output::json(&status);
-        return Ok(());
-    }
-    let hosts = client.admin(OperatorCommand::Hosts).await?;
-    let failover = match status["failover"] == true {
-        true => "yes".to_owned(),
-        false => no_failover(&status["voters"], &hosts),
-    };
-    let row = |head: &str, text: String| output::line(format!("{head:<12}{text}"));
-    row("convention", output::cell(&status["convention"]));
-    row("leader", output::cell(&status["leader"]));
-    row("voters", output::cell(&status["voters"]));
-    if status["stand_bys"].as_array().is_some_and(|hosts| !hosts.is_empty()) {
-        row("standbys", output::cell(&status["stand_bys"]));
-    }
-    row("hosts", format!("{} ({} up)", output::cell(&status["hosts"]), output::cell(&status["up"])));
-    row("names", output::cell(&status["names"]));
-    row("actors", output::cell(&status["actors"]));
-    row("failover", failover);
-    match (status["states"]["database"].as_str(), StoreStatus::deserialize(&status["states"])) {
-        (Some(database), _) => match status["states"]["fault"].as_str() {
-            Some(fault) => row("states", format!("in {database}: UNAVAILABLE: {fault}")),
-            None => row("states", format!("in {database}")),
-        },
-        (None, Ok(mut store)) => {
-            // An agent of the previous release does not observe the replicas.
-            store.available |= status["states"]["available"].is_null();
-            store.recoverable |= store.available;
-            row("states", store::summary(&store));
-            store.replicas.iter().filter_map(store::problem).for_each(|problem| row("replica", problem));
-            store::advice(&store).into_iter().for_each(|advice| row("", advice));
-        }
-        (None, Err(_)) => row("states", "none stored".to_owned()),
-    }
-    if let Some(far) = far_voter(&status["voters"], &hosts) {
-        row("distance", far);
-    }
-    missing_links(&status).into_iter().for_each(|link| row("link", link));
-    Ok(())
-}
-
-/// Describes the farthest voter, if its latency is high enough to delay or prevent grants of global names.
-fn far_voter(voters: &Value, hosts: &Value) -> Option<String> {
-    let voters: &[Value] = voters.as_array().map_or(&[], Vec::as_slice);
-    let is_voter = |host: &&Value| voters.contains(&host["name"]);
-    let far =
-        hosts.as_array()?.iter().filter(is_voter).filter_map(|host| Some((host, host["round_trip_ms"].as_f64()?)));
-    let (host, time) = far.max_by(|(_, one), (_, other)| one.total_cmp(other))?;
-    if time * 1e3 <= FAR_US as f64 {
-        return None;
-    }
-    Some(format!("voter {} has a round-trip time of {time:.0} ms. See `odeon doctor`", output::cell(&host["name"])))
-}
-
-/// Describes the pairs of hosts that cannot reach each other, although other hosts reach both.
-fn missing_links(status: &Value) -> Vec<String> {
-    let link = |link: &Value| {
-        let [from, to] = ["from", "to"].map(|end| output::cell(&link[end]));
-        format!("{from} cannot reach {to} (for {})", output::span(link["seconds"].as_u64().unwrap_or_default()))
-    };
-    status["missing_links"].as_array().into_iter().flatten().map(link).collect()
-}
-
-/// Explains why the cluster cannot currently tolerate the failure of a host.
-fn no_failover(voters: &Value, hosts: &Value) -> String {
-    let voters: &[Value] = voters.as_array().map_or(&[], Vec::as_slice);
-    let up = |host: &&Value| (host["state"] == "up" || host["state"] == "draining") && voters.contains(&host["name"]);
-    match (hosts.as_array().into_iter().flatten().filter(up).count(), voters.len()) {
-        (_, 1) => "no (1 voter)".to_owned(),
-        (up, all) if up >= all / 2 + 2 => "no (the states are not fully replicated)".to_owned(),
-        (up, all) if up > all / 2 => format!("no ({up} of {all} voters are up)"),
-        (up, all) => format!("no ({up} of {all} voters are up, so no global name can be granted)"),
-    }
-}
 
 /// A table: the command that fetches its rows, its columns, and the text to print if it is empty.
 struct List {
@@ -171,46 +93,83 @@ async fn show(client: &AgentClient, list: &List, as_json: bool) -> CommandOutcom
 
 /// `odeon hosts`
 pub(crate) async fn hosts(client: &AgentClient, all: bool, as_json: bool) -> CommandOutcome {
-    let mut hosts = client.admin(HOSTS.command.clone()).await?;
+    let mut hosts: Vec<HostRow> = client.get(HOSTS.command.clone()).await?;
     if as_json {
         output::json(&hosts);
         return Ok(());
     }
-    if let Some(hosts) = hosts.as_array_mut().filter(|_| !all) {
-        hosts.retain(|host| host["state"] != "left");
-    }
+    hosts.retain(|host| all || host.state != "left");
     output::list(&hosts, HOSTS.columns, HOSTS.empty);
-    let unreached = |host: &Value| Some((output::cell(&host["name"]), host["unreached"].as_array()?.clone()));
-    for (host, unreached) in hosts.as_array().into_iter().flatten().filter_map(unreached) {
-        unreached.iter().for_each(|other| output::note(format!("{host} cannot reach {}", output::cell(other))));
+    for host in &hosts {
+        host.unreached.iter().for_each(|other| output::note(format!("{} cannot reach {other}", host.name)));
     }
     Ok(())
 }
 
+/// Prints the part of a list that a query selects.
+async fn show_page(
+    client: &AgentClient,
+    table: &List,
+    (list, query): (ListKind, ListQuery),
+    as_json: bool,
+) -> CommandOutcome {
+    query.check(list).map_err(CommandFailure::usage)?;
+    let mut page: Page<Value> = client.get(OperatorCommand::List { list, query: query.clone() }).await?;
+    // A page of names can be short although more names match.
+    while let Some(limit) = query.limit.and_then(|limit| limit.checked_sub(page.items.len())).filter(|left| *left > 0)
+        && let Some(after) = page.next.take()
+    {
+        let query = ListQuery { after: Some(after), limit: Some(limit), ..query.clone() };
+        let more: Page<Value> = client.get(OperatorCommand::List { list, query }).await?;
+        page.items.extend(more.items);
+        page.missing.extend(more.missing.into_iter().filter(|host| !page.missing.contains(host)).collect::<Vec<_>>());
+        page.next = more.next;
+    }
+    if as_json {
+        output::json(&page.items);
+    } else {
+        output::list(&page.items, table.columns, &format!("{} match", table.empty));
+    }
+    if let Some(next) = page.next {
+        output::note(format!("more may follow. Continue with --after {next:?}"));
+    }
+    output::missing_hosts(&page.missing);
+    Ok(())
+}
+
 /// `odeon names`
-pub(crate) async fn names(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    let names = client.admin(NAMES.command.clone()).await?;
+pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
+    if let Some(query) = query {
+        return show_page(client, &NAMES, (ListKind::Names, query), as_json).await;
+    }
+    let names: Vec<NameRow> = client.get(NAMES.command.clone()).await?;
     if as_json {
         output::json(&names);
     } else {
         output::list(&names, NAMES.columns, NAMES.empty);
     }
-    if names.as_array().into_iter().flatten().filter(|name| name["archived"] == true).count() >= ARCHIVED_LISTED_MAX {
+    if names.iter().filter(|name| name.archived).count() >= ARCHIVED_LISTED_MAX {
         output::note(format!(
-            "only the first {ARCHIVED_LISTED_MAX} archived actors are listed. `odeon state list` lists all states"
+            "only the first {ARCHIVED_LISTED_MAX} archived actors are listed. Use --limit and --after to get the others"
         ));
     }
     Ok(())
 }
 
 /// `odeon actors`
-pub(crate) async fn actors(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    show(client, &ACTORS, as_json).await
+pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
+    match query {
+        Some(query) => show_page(client, &ACTORS, (ListKind::Actors, query), as_json).await,
+        None => show(client, &ACTORS, as_json).await,
+    }
 }
 
 /// `odeon troupes`
-pub(crate) async fn troupes(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    show(client, &TROUPES, as_json).await
+pub(crate) async fn troupes(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
+    match query {
+        Some(query) => show_page(client, &TROUPES, (ListKind::Troupes, query), as_json).await,
+        None => show(client, &TROUPES, as_json).await,
+    }
 }
 
 /// `odeon types`
@@ -242,30 +201,10 @@ pub(crate) async fn links(client: &AgentClient, command: Option<LinksCommand>, a
 }
 
 /// Prints the reply to an operator command as JSON if `as_json` is set, and `line` otherwise.
-pub(crate) fn print_done(answer: &Value, as_json: bool, line: &str) {
+pub(crate) fn print_done(answer: &impl Serialize, as_json: bool, line: &str) {
     if as_json {
         output::json(answer);
     } else {
         output::line(line);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn a_voter_that_is_far_away_is_said() {
-        let hosts = json!([
-            { "name": "h1", "round_trip_ms": null },
-            { "name": "h2", "round_trip_ms": 450.2 },
-            { "name": "h3", "round_trip_ms": 900.0 },
-        ]);
-        assert!(
-            far_voter(&json!(["h1", "h2"]), &hosts)
-                .is_some_and(|text| text.starts_with("voter h2 has a round-trip time of 450 ms"))
-        );
-        assert_eq!(far_voter(&json!(["h1"]), &hosts), None);
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
+use odeon_protocol::api::Health;
 use odeon_protocol::operator::OperatorCommand;
 use std::path::Path;
 
@@ -62,9 +63,9 @@ pub(crate) async fn note(client: &AgentClient, text: Option<String>, as_json: bo
 
 /// Succeeds if the agent is ready.
 pub(crate) async fn health(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    let health = client.admin(OperatorCommand::Health).await?;
-    if health["ready"] != true {
-        let why = output::cell(&health["waiting_for"]);
+    let health: Health = client.get(OperatorCommand::Health).await?;
+    if !health.ready {
+        let why = health.waiting_for.unwrap_or_default();
         return Err(CommandFailure::failed(format!("health: not ready: {why}. Wait, or check the agent's log")));
     }
     print_done(&health, as_json, "ready");

@@ -1,4 +1,4 @@
-//! `odeon create | ask | tell | stop`. Input and output are JSON, which is decoded by the worker that knows the type.
+//! `odeon create | ask | tell`. Input and output are JSON, which is decoded by the worker that knows the type.
 
 use crate::{
     args::CreateArgs,
@@ -59,19 +59,6 @@ pub(crate) async fn tell(
     let settled = client.tell(target, message, fields.as_deref().unwrap_or("null"), until_settled).await?;
     if as_json {
         output::json(&json!({ "accepted": true, "settled": settled }));
-    }
-    Ok(())
-}
-
-/// `odeon stop TARGET`
-pub(crate) async fn stop(client: &AgentClient, target: &str, forget: bool, as_json: bool) -> CommandOutcome {
-    if forget {
-        client.forget(target).await?
-    } else {
-        client.end(target).await?
-    }
-    if as_json {
-        output::json(&json!({ (if forget { "forgotten" } else { "stopping" }): target }));
     }
     Ok(())
 }

@@ -49,6 +49,10 @@ struct File {
     archive_after: Option<String>,
     #[serde(alias = "dormant-max")]
     dormant_max: Option<usize>,
+    #[serde(alias = "otlp-endpoint")]
+    otlp_endpoint: Option<String>,
+    #[serde(alias = "trace-sample")]
+    trace_sample: Option<f64>,
     witness: Option<bool>,
     #[serde(alias = "leave-on-stop")]
     leave_on_stop: Option<bool>,
@@ -166,6 +170,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
             duration(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
     }
     config.tiers.dormant_max = args.dormant_max.or(file.dormant_max).unwrap_or(config.tiers.dormant_max);
+    read_tracing(&mut config, args.otlp_endpoint.or(file.otlp_endpoint), args.trace_sample.or(file.trace_sample))?;
     config.advertise = args.advertise.or(file.advertise);
     config.socket = args.socket.or(file.socket).map(at_home);
     config.bootstrap = args.bootstrap.or(file.bootstrap).unwrap_or(false);
@@ -199,6 +204,16 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     Ok(config)
 }
 
+fn read_tracing(config: &mut AgentConfig, endpoint: Option<String>, share: Option<f64>) -> Result<(), CommandFailure> {
+    let endpoint = endpoint.map(|url| url.parse()).transpose();
+    config.otlp_endpoint = endpoint.map_err(|why| CommandFailure::usage(format!("agent: --otlp-endpoint: {why}")))?;
+    config.trace_sample = share.unwrap_or(config.trace_sample);
+    if !(0.0..=1.0).contains(&config.trace_sample) {
+        return Err(CommandFailure::usage("agent: --trace-sample: expected a number from 0 to 1"));
+    }
+    Ok(())
+}
+
 /// Returns the changed settings that take effect only after a restart.
 pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
     let same = [
@@ -220,6 +235,8 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
         ("rebalance", now.rebalances == new.rebalances),
         ("archive_after", now.tiers.archive_after == new.tiers.archive_after),
         ("dormant_max", now.tiers.dormant_max == new.tiers.dormant_max),
+        ("otlp_endpoint", now.otlp_endpoint == new.otlp_endpoint),
+        ("trace_sample", now.trace_sample == new.trace_sample),
         ("witness", now.witness == new.witness),
     ];
     same.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect()

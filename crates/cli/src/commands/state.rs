@@ -4,7 +4,7 @@ use super::{recovery::NOT_EXACTLY_ONCE, state_file};
 use crate::{
     args::StateCommand,
     client::AgentClient,
-    commands::{doctor::convention::many, lists::print_done, messages},
+    commands::{doctor::convention::many, lists::print_done, stop},
     failure::{CommandFailure, CommandOutcome},
     output,
 };
@@ -41,7 +41,7 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             Ok(())
         }
         StateCommand::Adopt { store } => adopt_replica(client, &store, as_json).await,
-        StateCommand::Forget { target } => messages::stop(client, &target, true, as_json).await,
+        StateCommand::Forget { target } => stop::forget(client, &target, as_json).await,
     }
 }
 
@@ -104,7 +104,7 @@ async fn list(client: &AgentClient, as_json: bool) -> CommandOutcome {
         }
     }
     if as_json {
-        output::json(&states.into());
+        output::json(&states);
         return Ok(());
     }
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs());
@@ -113,7 +113,7 @@ async fn list(client: &AgentClient, as_json: bool) -> CommandOutcome {
         state["saved"] = format!("{} ago", output::span(age)).into();
     }
     let columns = [("NAME", "name"), ("TYPE", "type"), ("BYTES", "bytes"), ("SAVED", "saved")];
-    output::list(&states.into(), &columns, "no stored states");
+    output::list(&states, &columns, "no stored states");
     Ok(())
 }
 

@@ -8,6 +8,7 @@
 //! | `probe.saved`, `probe.careful` | counters whose state survives the loss of their host |
 //! | `probe.board` | a leaderboard in two versions: the workers `probe board-v1` and `probe board-v2` |
 //! | `probe.account` | a balance in many versions, for schema changes |
+//! | `probe.desk` | gets stuck, floods other actors and fails on request: the worker `probe incidents` |
 //! | `probe.players` | sends scores to boards and tracks the outcome of each |
 //! | `probe.crasher` | exits or crashes in every possible way |
 //! | `probe.parent` | creates children and is notified when they exit |
@@ -30,6 +31,7 @@ mod crowd;
 mod diary;
 mod echo;
 pub mod flawed;
+pub mod incident;
 mod namer;
 mod pace;
 mod parent;

@@ -9,6 +9,7 @@ fn main() -> odeon::Result {
         Some("board-v2") => probe::board::v2::worker().run(),
         Some("board-flawed") => probe::flawed::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("account") => probe::account::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
+        Some("incidents") => probe::incident::worker().run(),
         Some("sleepers") => probe::sleeper::worker().run(),
         Some("updater") => odeon::worker![probe::updater::Updater].run(),
         _ => probe::worker().run(),

@@ -1,47 +1,55 @@
 //! Handles operator requests, for example for lists, tokens and workers. The command line and HTTP use the same JSON requests and replies.
 
 use super::{
-    CALL_WAIT, Controller,
+    Controller,
     drain::{drain_host, move_name, order_host},
-    name_list::name_list,
     rebalance::rebalance_all,
     refusal,
 };
 use crate::{
     config::WorkerCommand,
-    convention::{HostState, ProposeError},
+    convention::ProposeError,
     deployments::{operator::Operator, report},
-    doctor,
+    observe::commands::event_of,
     recovery::{BackupRequest, take_backup},
-    states::{KnownName, StateKeeper, StoreStatus},
-    task::boxed,
+    states::{KnownName, StateKeeper},
     workers::UnitOrder,
 };
-use odeon_cluster::Liveness;
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason, WorkerId,
-    control::{ActorInfo, FromAgent, Refusal, Value as Fact},
+    Address, Reason, WorkerId,
+    api::Event,
+    control::{FromAgent, Refusal},
     directory::{Answer, Command, Denied, NameRecord, Role, TokenId},
     operator::OperatorCommand,
-    peer::{HostOrder, PeerReply, PeerRequest},
+    peer::HostOrder,
 };
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{
-    collections::BTreeSet,
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The maximum wait for the local view of the name directory to catch up. It rarely lags this far behind.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
 
-/// A host that gossip believes to be down gets only this long to list its actors.
-const CALL_WAIT_IF_DOWN: Duration = Duration::from_millis(200);
-
 /// The default lifetime of a join token.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
+
+/// Events keep this much of a user's name.
+const USER_BYTES_MAX: usize = 64;
+
+/// How an operator ends an actor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Stop,
+    Kill,
+    Forget,
+}
+
+/// The part of a request that names its author.
+#[derive(Deserialize)]
+struct Author {
+    user: String,
+}
 
 /// Called once with the reply.
 pub(crate) type AdminReply = Box<dyn FnOnce(Result<Value, Refusal>) + Send>;
@@ -54,32 +62,69 @@ impl Controller {
             router.control(process, &FromAgent::Admin { request, result });
         });
         match serde_json::from_str(json) {
-            Ok(command) => self.admin(command, reply),
+            Ok(command) => self.admin(command, |controller| controller.author(process, json), reply),
             Err(error) => reply(Err(refusal(Reason::Protocol, format!("the operator request is not valid: {error}")))),
         }
     }
 
-    /// Executes an operator's command.
-    pub(crate) fn admin(&mut self, command: OperatorCommand, reply: AdminReply) {
+    /// Describes who has sent a request. The name of a user is the client's own claim.
+    fn author(&self, process: WorkerId, json: &str) -> String {
+        let host = &self.parts.config.name;
+        match (serde_json::from_str(json), self.workers.get(&process)) {
+            (Ok(Author { user }), _) => format!("{}@{host}", &user[..user.floor_char_boundary(USER_BYTES_MAX)]),
+            (_, Some(worker)) => format!("the worker {} on {host}", worker.name),
+            (_, None) => format!("a client on {host}"),
+        }
+    }
+
+    /// Executes an operator's command. If it changes something, an event records that and its `author`.
+    pub(crate) fn admin(&mut self, command: OperatorCommand, author: impl FnOnce(&Self) -> String, reply: AdminReply) {
+        let Some(event) = event_of(&command, &self.parts.config.name) else { return self.execute(command, reply) };
+        let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author(self)), ..event });
+        let record = move |result: Result<Value, Refusal>| {
+            // A name that is held or unknown was not forgotten.
+            if result.as_ref().is_ok_and(|answer| answer["free"] != false && answer["unknown"] != true) {
+                log.record(event);
+            }
+            reply(result);
+        };
+        self.execute(command, Box::new(record));
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
+    fn execute(&mut self, command: OperatorCommand, reply: AdminReply) {
         let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
         let operator =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
         match command {
             OperatorCommand::Status => self.status(reply),
-            OperatorCommand::Hosts => reply(Ok(self.host_list())),
-            OperatorCommand::Names => self.answer(reply, name_list(convention, states)),
-            OperatorCommand::Actors => self.actor_list(reply),
-            OperatorCommand::Troupes => reply(Ok(self.troupe_list().into())),
-            OperatorCommand::Workers => reply(Ok(self.worker_list())),
-            OperatorCommand::Types => reply(Ok(self.type_list())),
-            OperatorCommand::Links => reply(Ok(self.link_list())),
+            OperatorCommand::Hosts => reply(Ok(json!(self.host_list()))),
+            OperatorCommand::Names => self.answer(reply, self.observer().all_names()),
+            OperatorCommand::Actors => {
+                let all = self.all_actors();
+                self.answer(reply, async move { Ok(all.await.items) });
+            }
+            OperatorCommand::List { list, query } => self.list(list, query, reply),
+            OperatorCommand::Stats => self.answer(reply, self.observer().stats()),
+            OperatorCommand::Inspect { target } => self.answer(reply, self.observer().inspect(target)),
+            OperatorCommand::DescribeTypes { name } => self.answer(reply, self.observer().describe_types(name)),
+            OperatorCommand::Logs(query) => self.answer(reply, self.observer().logs(query)),
+            OperatorCommand::Events(query) => self.answer(reply, self.observer().events(query)),
+            OperatorCommand::DeadLetters => reply(Ok(json!(self.recent_letters()))),
+            OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
+            OperatorCommand::Troupes => reply(Ok(json!(self.troupe_list()))),
+            OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
+            OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
+            OperatorCommand::Links => reply(Ok(json!(self.link_list()))),
             OperatorCommand::CloseLink { host } => reply(self.close_link(&host)),
-            OperatorCommand::Health => reply(Ok(self.health())),
+            OperatorCommand::Health => reply(Ok(json!(self.health()))),
             OperatorCommand::Doctor => self.doctor(reply),
             OperatorCommand::Run { path, args } => reply(self.run_worker(path, args)),
             OperatorCommand::StopWorker { id } => reply(self.tell_worker(&id, UnitOrder::Stop)),
             OperatorCommand::RestartWorker { id } => reply(self.tell_worker(&id, UnitOrder::Restart)),
-            OperatorCommand::Stop { target, forget } => self.stop_actor(&target, forget, reply),
+            OperatorCommand::Stop { target, forget } => {
+                self.stop_actor(&target, if forget { Ending::Forget } else { Ending::Stop }, reply)
+            }
             OperatorCommand::CreateToken { role, ttl_ms, uses } => {
                 self.create_token(role.as_deref(), (ttl_ms, uses), reply);
             }
@@ -109,7 +154,7 @@ impl Controller {
             OperatorCommand::Undeploy { name } => self.answer(reply, operator().undeploy(name)),
             OperatorCommand::Deployments => self.answer(reply, report::list(convention)),
             OperatorCommand::History { name } => {
-                reply(convention.directory(|directory| report::history(directory, &name)))
+                reply(convention.directory(|directory| report::history(directory, &name)).map(|all| json!(all)))
             }
             OperatorCommand::StoredName { name } => {
                 reply(Ok(json!(convention.directory(|directory| directory.stored_name(&name)))))
@@ -132,12 +177,12 @@ impl Controller {
     }
 
     /// Runs a command in the background, and answers with its result.
-    pub(super) fn answer(
+    pub(super) fn answer<T: Serialize>(
         &self,
         reply: AdminReply,
-        command: impl Future<Output = Result<Value, Refusal>> + Send + 'static,
+        command: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) {
-        self.begin(command, |_, result| reply(result));
+        self.begin(async move { command.await.map(|result| json!(result)) }, |_, result| reply(result));
     }
 
     /// Runs a command of the state store in the background, and answers with its result.
@@ -147,198 +192,6 @@ impl Controller {
         command: impl FnOnce(StateKeeper) -> F,
     ) {
         self.answer(reply, command(self.parts.states.clone()));
-    }
-}
-
-/// Lists.
-impl Controller {
-    fn status(&self, reply: AdminReply) {
-        let states = self.parts.states.clone();
-        let observed = async move { tokio::join!(states.status(), states.database_fault_now()) };
-        self.begin(observed, |controller, (store, fault)| {
-            reply(Ok(controller.status_with(store.as_ref(), fault.as_deref())))
-        });
-    }
-
-    fn status_with(&self, store: Option<&StoreStatus>, database_fault: Option<&str>) -> Value {
-        let states = match self.parts.states.database() {
-            Some(database) => json!({
-                "database": database,
-                "available": database_fault.is_none(),
-                "fault": database_fault,
-                "hosts": [],
-                "moving_to": [],
-                "replicas": [],
-            }),
-            None => json!(store),
-        };
-        let status = self.parts.convention.status();
-        let actors: u64 = self.parts.convention.hosts().iter().map(|host| host.load.actors).sum();
-        json!({
-            "convention": status.convention.to_string(),
-            "leader": status.leader,
-            "voters": status.voters,
-            "stand_bys": status.stand_bys,
-            "hosts": status.hosts,
-            "up": status.up,
-            "names": status.names,
-            "actors": actors,
-            "failover": status.failover && store.is_none_or(|store| store.may_lose > 0),
-            "states": states,
-            "suspicions": self.parts.convention.suspicions(),
-            "missing_links": self.missing_links(),
-            "host": self.parts.config.name,
-            "messages": self.message_totals(),
-        })
-    }
-
-    fn host_list(&self) -> Value {
-        let mut members = self.parts.convention.members();
-        members.sort_by(|one, other| one.name.cmp(&other.name));
-        // A host that has rejoined under its old name is listed only once.
-        let here: BTreeSet<String> =
-            members.iter().filter(|host| host.state != HostState::Left).map(|host| host.name.clone()).collect();
-        members.retain(|host| host.state != HostState::Left || !here.contains(&host.name));
-        let missing = self.parts.convention.missing_links();
-        let entries = members.into_iter().map(|host| {
-            let unreached: Vec<_> = missing.iter().filter(|link| link.from == host.name).map(|link| &link.to).collect();
-            let (load, capabilities) = if host.node == self.me() {
-                (self.own_load(), self.capabilities().clone())
-            } else {
-                ((host.load.actors, host.load.workers as usize), host.capabilities)
-            };
-            json!({
-                "name": host.name,
-                "id": host.node.to_string(),
-                "boot": host.boot.to_string(),
-                "state": host.state.word(),
-                "role": host.role.word(),
-                "address": host.address,
-                "capabilities": capabilities.into_iter().map(|(key, value)| (key, fact(&value))).collect::<serde_json::Map<_, _>>(),
-                "actors": load.0,
-                "workers": load.1,
-                "unreached": unreached,
-                "round_trip_ms": host.round_trip.map(|time| time.as_secs_f64() * 1e3),
-            })
-        });
-        entries.collect()
-    }
-
-    /// Returns the pairs of hosts that cannot reach each other, although other hosts reach both.
-    fn missing_links(&self) -> Value {
-        json!(self.parts.convention.missing_links())
-    }
-
-    fn own_load(&self) -> (u64, usize) {
-        (self.workers.values().map(|worker| worker.actors).sum(), self.workers.len())
-    }
-
-    /// Lists the actors of all hosts that respond.
-    fn actor_list(&mut self, reply: AdminReply) {
-        let own = self.list_actors();
-        let (me, boot) = (self.me(), self.parts.convention.boot());
-        let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && host.load.workers > 0).collect();
-        let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
-        let asked = others.into_iter().map(|host| {
-            let convention = convention.clone();
-            let is_down = matches!(host.liveness, Liveness::Suspect | Liveness::Down);
-            let within = if is_down { CALL_WAIT_IF_DOWN } else { CALL_WAIT };
-            tokio::spawn(boxed(async move {
-                match convention.call(host.node, PeerRequest::Actors, within).await {
-                    Ok(PeerReply::Actors(actors)) => actor_entries((host.node, host.boot), &host.name, &actors),
-                    _ => Vec::new(),
-                }
-            }))
-        });
-        let asked: Vec<_> = asked.collect();
-        let gathered = async move {
-            let mut all = actor_entries((me, boot), &own_name, &own.await.unwrap_or_default());
-            for host in asked {
-                all.extend(host.await.unwrap_or_default());
-            }
-            all
-        };
-        self.begin(gathered, move |_, all| reply(Ok(all.into())));
-    }
-
-    fn worker_list(&self) -> Value {
-        let entries = self.units.iter().map(|(id, unit)| {
-            let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
-            json!({
-                "id": WorkerId(*id).to_string(),
-                "name": worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
-                "path": unit.launch.command.path,
-                "state": unit.state.word(),
-                "pid": (unit.pid != 0).then_some(unit.pid),
-                "actors": worker.map_or(0, |worker| worker.actors),
-                "restarts": unit.starts.saturating_sub(1),
-                "types": unit.types,
-                "listeners": self.listeners.of(*id).into_iter().map(|(name, address)| (name, address.into())).collect::<serde_json::Map<_, _>>(),
-                "why": unit.why.as_ref().or(unit.outdated.as_ref()),
-                "own_process": unit.dedicated,
-                "messages": worker.map(|worker| worker.said.to_json()),
-            })
-        });
-        entries.collect()
-    }
-
-    fn type_list(&self) -> Value {
-        let entries = self.types.infos().into_iter().map(|info| {
-            let takes: Vec<_> = info.messages.iter().map(|message| message.name.clone()).collect();
-            json!({ "type": info.name, "takes": takes, "requires": info.policy.requires })
-        });
-        entries.collect()
-    }
-
-    fn link_list(&self) -> Value {
-        let entries = self.parts.convention.links().into_iter().map(|link| {
-            json!({
-                "host": self.host_name(link.node),
-                "id": link.node.to_string(),
-                "boot": link.boot.to_string(),
-                "state": if link.connected { "up" } else { "down" },
-                "queued": link.queued,
-            })
-        });
-        entries.collect()
-    }
-
-    fn doctor(&self, reply: AdminReply) {
-        let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
-        let states = self.parts.states.clone();
-        let medium = self.parts.convention.states_medium();
-        self.begin(
-            async move { tokio::join!(looked, states.database_fault(), states.status()) },
-            move |controller, (facts, database_fault, store)| {
-                let facts = doctor::DoctorFacts {
-                    database: controller.parts.states.database(),
-                    database_fault,
-                    state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
-                    store,
-                    set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
-                    unsaved: controller.unsaved(),
-                    ..facts
-                };
-                let facts = serde_json::to_value(facts);
-                reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
-            },
-        );
-    }
-
-    fn health(&self) -> Value {
-        let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
-        let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
-        let looping =
-            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(crate::convention::now()));
-        let waiting = match has_started {
-            true => looping
-                .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))
-                .or(replica),
-            false if !self.parts.convention.is_ready() => workers.or_else(|| Some("cluster membership".to_owned())),
-            false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),
-        };
-        let ready = waiting.is_none();
-        json!({ "ready": ready, "waiting_for": waiting, "missing_links": self.missing_links() })
     }
 }
 
@@ -387,7 +240,8 @@ impl Controller {
         if self.order(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
     }
 
-    fn stop_actor(&mut self, target: &str, forget: bool, reply: AdminReply) {
+    fn stop_actor(&mut self, target: &str, ending: Ending, reply: AdminReply) {
+        let (forget, kill) = (ending == Ending::Forget, ending == Ending::Kill);
         let target: Address = match target.parse() {
             Ok(target) => target,
             Err(error) => {
@@ -396,7 +250,7 @@ impl Controller {
             }
         };
         let Address::Named { name, .. } = &target else {
-            self.end(&target, false);
+            self.end(&target, kill);
             return reply(Ok(json!({ "stopping": target.to_string() })));
         };
         let (name, asked) = (name.clone(), name.clone());
@@ -412,7 +266,7 @@ impl Controller {
             Ok(Some(known)) => {
                 // Stopping a dormant actor has no effect.
                 if matches!(known, KnownName::Recorded(record) if record.holder.is_some()) {
-                    controller.end(&target, false);
+                    controller.end(&target, kill);
                 }
                 reply(Ok(json!({ "stopping": target.to_string() })));
             }
@@ -535,39 +389,4 @@ impl Controller {
         }
         Err(refusal(Reason::Unreachable, format!("{host}: no data connection is open. See `odeon links`")))
     }
-}
-
-pub(super) fn fact(value: &Fact) -> Value {
-    match value {
-        Fact::Bool(value) => json!(value),
-        Fact::Micros(micros) if micros % 1_000_000 == 0 => json!(micros / 1_000_000),
-        Fact::Micros(micros) => json!(*micros as f64 / 1e6),
-        Fact::Text(text) => json!(text),
-    }
-}
-
-fn actor_entries(
-    (node, boot): (NodeId, odeon_protocol::Boot),
-    host: &str,
-    actors: &[(WorkerId, ActorInfo)],
-) -> Vec<Value> {
-    let entries = actors.iter().map(|(worker, actor)| {
-        let place = Direct { node, boot, serial: actor.serial };
-        json!({
-            "address": match &actor.global_name {
-                Some(name) => Address::named(name.as_str(), false).to_string(),
-                None => Address::Direct(place).to_string(),
-            },
-            "place": Address::Direct(place).to_string(),
-            "type": actor.type_name,
-            "name": actor.global_name,
-            "host": host,
-            "worker": worker.to_string(),
-            "parent": actor.parent.some().map(|parent| Address::Direct(parent).to_string()),
-            "mailbox": actor.mailbox,
-            "handled": actor.handled,
-            "epoch": actor.epoch,
-        })
-    });
-    entries.collect()
 }

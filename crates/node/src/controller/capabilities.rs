@@ -4,7 +4,7 @@
 //! - **K-2.** The latest change wins: a new configuration discards the runtime values of the keys that it changes.
 //! - **K-3.** Every change is atomic.
 
-use super::{Controller, admin::fact, refusal};
+use super::{Controller, lists::fact, refusal};
 use odeon_cluster::capability::{self, CapabilityError, Map};
 use odeon_protocol::{
     Reason,

@@ -44,6 +44,7 @@ impl Controller {
             }
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
+            HostOrder::Query(query) => return self.answer_query(&query, reply),
             HostOrder::DrainReport => {}
             HostOrder::Drain { within_ms } => {
                 info!("draining this host");

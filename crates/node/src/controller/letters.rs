@@ -10,9 +10,11 @@
 //! - **L-3.** Each dead letter carries the number of letters that were skipped for that listener since the previous one.
 
 use super::{CALL_WAIT, Controller};
+use crate::{convention::now, observe::letters::RecentLetters};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     DeadLetter, NodeId, WorkerId,
+    api::DeadLetterRow,
     control::FromAgent,
     frame::Frame,
     limits::DEAD_LETTERS_KEPT,
@@ -29,6 +31,9 @@ pub(super) struct LetterForwarding {
     there: BTreeMap<NodeId, OutgoingLetters>,
     /// Whether all processes have been notified that there is a listener.
     wanted: bool,
+    /// Whether the other hosts have been notified that this host has a listener.
+    hears: bool,
+    recent: RecentLetters,
 }
 
 /// The dead letters that are queued for another host.
@@ -60,8 +65,14 @@ impl Controller {
         } else if self.letters.here.remove(&process).is_none() {
             return;
         }
-        self.parts.convention.set_hears_dead_letters(!self.letters.here.is_empty());
         self.want_letters();
+    }
+
+    /// Returns the recorded dead letters, and keeps recording for a while.
+    pub(super) fn recent_letters(&mut self) -> Vec<DeadLetterRow> {
+        let letters = self.letters.recent.request(now());
+        self.want_letters();
+        letters
     }
 
     /// Asks a newly admitted process to report its dead letters if there is a listener.
@@ -88,7 +99,11 @@ impl Controller {
     }
 
     fn want_letters(&mut self) {
-        let wanted = !self.letters.here.is_empty() || !self.letters.there.is_empty();
+        let hears = !self.letters.here.is_empty() || self.letters.recent.is_recording(now());
+        if std::mem::replace(&mut self.letters.hears, hears) != hears {
+            self.parts.convention.set_hears_dead_letters(hears);
+        }
+        let wanted = hears || !self.letters.there.is_empty();
         if std::mem::replace(&mut self.letters.wanted, wanted) != wanted {
             self.parts.router.want_letters(wanted);
         }
@@ -122,6 +137,7 @@ impl Controller {
     /// Sends a dead letter to the local listeners.
     fn hear(&mut self, letter: DeadLetter) {
         let letter = self.with_name(letter);
+        self.letters.recent.record(&letter, now());
         for (process, before) in &mut self.letters.here {
             let missed = std::mem::take(before).saturating_add(letter.missed);
             let message = FromAgent::DeadLetter(Box::new(DeadLetter { missed, ..letter.clone() }));

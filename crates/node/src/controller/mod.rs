@@ -21,12 +21,13 @@ mod drain;
 mod ends;
 mod hosts;
 mod letters;
+mod lists;
 mod losses;
 mod moves;
-mod name_list;
 mod names;
 #[cfg(feature = "next-level")]
 mod note;
+mod observe;
 mod peers;
 mod pending_notices;
 mod processes;
@@ -49,6 +50,10 @@ use crate::{
     doctor,
     event::{Continuation, ControllerEvent},
     metrics::Metrics,
+    observe::{
+        events::{EventLog, event},
+        traces::Tracer,
+    },
     queue::Queue,
     router,
     states::{Operations, StateKeeper},
@@ -68,6 +73,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time, WorkerId,
+    api::EventKind,
     control::{Placed, Policy, Refusal, Spec, ToAgent, WireCodec, decode},
     shape::strip_shape,
 };
@@ -107,6 +113,8 @@ pub(crate) struct Parts {
     pub(crate) builds: crate::builds::BuildStore,
     pub(crate) kit: workers::Kit,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) event_log: EventLog,
+    pub(crate) tracer: Tracer,
     /// The number of CPU cores of this machine.
     pub(crate) cores: u32,
     /// Cancelled to stop the agent.
@@ -150,6 +158,7 @@ pub(crate) struct Controller {
     recent: RecentPlacements,
     seen_hosts: choosing::HostsSeen,
     letters: letters::LetterForwarding,
+    observing: observe::Observing,
     watchers: hosts::Watchers,
     watched: watch::Watched,
     /// Held while the disk is being checked.
@@ -243,6 +252,8 @@ impl Controller {
         let own = capabilities::Own::new(parts.config.capabilities.clone());
         let deployments = deployments::Deployments::start(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
+        let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
+        parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
             parts,
             events,
@@ -273,6 +284,7 @@ impl Controller {
             recent: RecentPlacements::default(),
             seen_hosts: choosing::HostsSeen::default(),
             letters: letters::LetterForwarding::default(),
+            observing: observe::Observing::default(),
             watchers: hosts::Watchers::default(),
             watched,
             disk: doctor::DiskTurn::default(),
@@ -423,6 +435,8 @@ impl Controller {
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)
             }
+            ToAgent::Activity(json) => self.on_activity(process, &json),
+            ToAgent::QueryAnswer { request, .. } => self.observing.questions.answered(process, request, message),
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "ignoring an unknown control message"),
         }

@@ -7,6 +7,7 @@ use crate::{convention::CallError, router::Why};
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
+    api::TroupeRow,
     control::{Placed, Policy, Refusal, Signal, Spec, decode, encode},
     limits::TROUPE_MEMBERS_MAX,
     peer::{PeerReply, PeerRequest},
@@ -536,18 +537,19 @@ impl Controller {
     }
 
     /// Lists the troupes that this agent keeps.
-    pub(super) fn troupe_list(&self) -> Vec<serde_json::Value> {
+    pub(super) fn troupe_list(&self) -> Vec<TroupeRow> {
         let entries = self.troupes.kept.iter().map(|(serial, troupe)| {
             let members: BTreeSet<_> =
                 troupe.places().into_iter().map(|place| Address::Direct(place).to_string()).collect();
-            serde_json::json!({
-                "address": Address::Troupe(self.place(*serial)).to_string(),
-                "type": troupe.spec.type_name,
-                "name": troupe.name,
-                "max": troupe.max,
-                "idle": troupe.idle,
-                "members": members,
-            })
+            TroupeRow {
+                address: Address::Troupe(self.place(*serial)).to_string(),
+                type_name: troupe.spec.type_name.to_string(),
+                name: troupe.name.as_deref().map(str::to_owned),
+                host: self.parts.config.name.clone(),
+                max: troupe.max,
+                idle: troupe.idle,
+                members: members.into_iter().collect(),
+            }
         });
         entries.collect()
     }

@@ -465,6 +465,7 @@ impl Controller {
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
         self.recent.keep_only(&hosts);
         self.say_who_is_down(&hosts);
+        self.record_changes();
         self.sum_messages();
         *self.parts.metrics.unsaved.lock() = self.unsaved();
         self.reconcile_troupes();

@@ -5,6 +5,7 @@ use crate::{controller::refusal, convention::ConventionHandle};
 use odeon_cluster::{Directory, rollout::HostStatus};
 use odeon_protocol::{
     Reason,
+    api::{Deployment, DeploymentHost, Rollout, RolloutSettings},
     control::Refusal,
     deployment::{DeploymentRecord, RolloutStage},
     level::STATES_LEVEL,
@@ -12,7 +13,7 @@ use odeon_protocol::{
     rollout::{HistoryEntry, PlanItem, RolloutOutcome},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The key under which a host's report has its plans. No deployment can have this name.
@@ -26,56 +27,56 @@ pub(crate) struct HostPlan {
 }
 
 /// Returns one host's entry for a deployment.
-pub(crate) fn host_entry(host: &str, status: &HostStatus, is_rolling_out: bool) -> Value {
-    json!({
-        "host": host,
-        "version": status.version,
-        "state": status.state,
-        "detail": status.detail,
-        "settled": !is_rolling_out && matches!(status.state, "running" | "failed"),
-        "moved": status.moved,
-        "silence_p50_ms": status.downtime.map(|(p50, _)| p50),
-        "silence_p99_ms": status.downtime.map(|(_, p99)| p99),
-    })
+pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -> DeploymentHost {
+    DeploymentHost {
+        host: host.to_owned(),
+        version: status.version,
+        state: status.state.to_owned(),
+        detail: status.detail,
+        settled: !is_rolling_out && matches!(status.state, "running" | "failed"),
+        moved: status.moved,
+        silence_p50_ms: status.downtime.map(|(p50, _)| p50),
+        silence_p99_ms: status.downtime.map(|(_, p99)| p99),
+    }
 }
 
-pub(crate) async fn list(convention: ConventionHandle) -> Result<Value, Refusal> {
+pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>, Refusal> {
     // The directory is read first, so that the hosts' plans are at least as new as the stages in it.
     let directory = convention.directory(Directory::without_secrets);
     let reports = ask_hosts(&convention, HostOrder::DeploymentReport, STATES_LEVEL).await;
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
-        let mut entry = deployment_entry(name, record, &reports);
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
-        entry["stopped_on"] = stopped.map(|host| convention.host_name(*host)).collect();
-        entry
+        let stopped_on = stopped.map(|host| convention.host_name(*host)).collect();
+        Deployment { stopped_on, ..deployment_entry(name, record, &reports) }
     };
     Ok(directory.deployments().iter().map(entry).collect())
 }
 
-fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) -> Value {
+fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) -> Deployment {
     let plans = reports.iter().filter_map(|report| HostPlan::deserialize(&report[PLANS][name]).ok());
     let plans: Vec<_> = plans.filter(|plan| plan.attempt == record.attempts).collect();
     let plan: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.items).collect();
     let (current, rollout) = (record.current.as_ref(), record.rollout.as_ref());
-    json!({
-        "name": name,
-        "version": current.map(|version| version.number),
-        "build": current.map(|version| version.build.to_string()),
-        "requires": current.map(|version| &version.settings.requires),
-        "previous": record.previous.as_ref().map(|version| version.number),
-        "next": rollout.map(|rollout| rollout.version.number),
-        "checking": rollout.is_some_and(|rollout| rollout.hosts.iter().any(|host| host.stage == RolloutStage::Preparing)),
-        "attempt": record.attempts,
-        "types": record.types.keys().collect::<Vec<_>>(),
-        "error": record.error,
-        "plan": (!plans.is_empty()).then_some(plan),
-        "hosts": reports.iter().filter_map(|report| report.get(name)).collect::<Vec<_>>(),
-    })
+    Deployment {
+        name: name.to_owned(),
+        version: current.map(|version| version.number),
+        build: current.map(|version| version.build.to_string()),
+        requires: current.map(|version| version.settings.requires.clone()),
+        previous: record.previous.as_ref().map(|version| version.number),
+        next: rollout.map(|rollout| rollout.version.number),
+        checking: rollout.is_some_and(|rollout| rollout.hosts.iter().any(|host| host.stage == RolloutStage::Preparing)),
+        attempt: record.attempts,
+        types: record.types.keys().map(ToString::to_string).collect(),
+        error: record.error.clone(),
+        plan: (!plans.is_empty()).then(|| plan.into_iter().cloned().collect()),
+        hosts: reports.iter().filter_map(|report| DeploymentHost::deserialize(report.get(name)?).ok()).collect(),
+        stopped_on: Vec::new(),
+    }
 }
 
 /// Returns the recent rollouts of a deployment, the oldest first.
-pub(crate) fn history(directory: &Directory, name: &str) -> Result<Value, Refusal> {
+pub(crate) fn history(directory: &Directory, name: &str) -> Result<Vec<Rollout>, Refusal> {
     let unknown =
         || refusal(Reason::NoSuchActor, format!("{name}: there is no such deployment. See `odeon deployments`"));
     let record = directory.deployments().get(name).ok_or_else(unknown)?;
@@ -89,7 +90,7 @@ pub(crate) fn history(directory: &Directory, name: &str) -> Result<Value, Refusa
     Ok(entries.iter().map(history_entry).collect())
 }
 
-fn history_entry(HistoryEntry { version, terms, outcome, .. }: &HistoryEntry) -> Value {
+fn history_entry(HistoryEntry { version, terms, outcome, .. }: &HistoryEntry) -> Rollout {
     let (outcome, detail) = match outcome {
         RolloutOutcome::Running => ("running", None),
         RolloutOutcome::Deployed => ("deployed", None),
@@ -99,23 +100,22 @@ fn history_entry(HistoryEntry { version, terms, outcome, .. }: &HistoryEntry) ->
         RolloutOutcome::Stopped(by) => ("stopped", Some(format!("by {by}"))),
     };
     let settings = &version.settings;
-    json!({
-        "version": version.number,
-        "build": version.build.to_string(),
-        "time": Some(terms.time).filter(|time| *time > 0),
-        "who": Some(&terms.by).filter(|by| !by.is_empty()),
-        // The values of the environment may be secrets.
-        "settings": {
-            "requires": settings.requires,
-            "args": settings.args,
-            "env": settings.env.keys().collect::<Vec<_>>(),
-            "listen": settings.listen,
-            "memory": settings.memory,
+    Rollout {
+        version: version.number,
+        build: version.build.to_string(),
+        time: Some(terms.time).filter(|time| *time > 0),
+        who: Some(terms.by.clone()).filter(|by| !by.is_empty()),
+        settings: RolloutSettings {
+            requires: settings.requires.clone(),
+            args: settings.args.clone(),
+            env: settings.env.keys().cloned().collect(),
+            listen: settings.listen.clone(),
+            memory: settings.memory,
         },
-        "rollback": terms.is_rollback,
-        "force": terms.force,
-        "allow_data_loss": terms.allow_data_loss,
-        "outcome": outcome,
-        "detail": detail,
-    })
+        rollback: terms.is_rollback,
+        force: terms.force,
+        allow_data_loss: terms.allow_data_loss,
+        outcome: outcome.to_owned(),
+        detail,
+    }
 }

@@ -1,12 +1,11 @@
 //! The format of HTTP errors: `{"error": {"kind", "message", "may_have_run"}}`.
 
-use super::gateway::GatewayFailure;
 use axum::{
     Json,
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use odeon_protocol::{Reason, control::Refusal, rollout::KEY_REJECTED};
+use odeon_protocol::{Failure, Reason, control::Refusal, rollout::KEY_REJECTED};
 use serde_json::json;
 
 /// An error response.
@@ -24,8 +23,8 @@ impl HttpError {
     }
 }
 
-impl From<GatewayFailure> for HttpError {
-    fn from(failed: GatewayFailure) -> Self {
+impl From<Failure> for HttpError {
+    fn from(failed: Failure) -> Self {
         let (status, kind) = match status_of(failed.reason) {
             (_, kind) if failed.reason == Reason::StartFailed && failed.text.contains(KEY_REJECTED) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, kind)
@@ -38,7 +37,7 @@ impl From<GatewayFailure> for HttpError {
 
 impl From<Refusal> for HttpError {
     fn from(refusal: Refusal) -> Self {
-        GatewayFailure::from(refusal).into()
+        Failure::from(refusal).into()
     }
 }
 

@@ -36,7 +36,9 @@ impl AccessRules {
             let text = format!("the Host header {host:?} does not match this agent. Use its IP address or its name");
             return Some(HttpError::new(StatusCode::MISDIRECTED_REQUEST, "unknown_host", text));
         }
-        if !open && !self.token.as_ref().is_none_or(|token| bears(headers, token)) {
+        // The files of the dashboard contain no data, and include its login page.
+        let is_static = method == Method::GET && (matches!(path, "/" | "/ui") || path.starts_with("/ui/"));
+        if !open && !is_static && !self.token.as_ref().is_none_or(|token| bears(headers, token)) {
             let text = "a valid bearer token is required. See --http-token-file";
             return Some(HttpError::new(StatusCode::UNAUTHORIZED, "token", text));
         }
@@ -138,6 +140,10 @@ mod tests {
         assert_eq!(get("/v1/status", &[("authorization", "Bearer secret")]), None);
         assert_eq!(get("/v1/status", &[("authorization", "bearer secret")]), None);
         assert_eq!(get("/healthz", &[]), None);
+        assert_eq!(
+            ["/", "/ui/", "/ui/app.js", "/uix", "/openapi.json"].map(|path| get(path, &[])),
+            [None, None, None, Some(401), Some(401)]
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use odeon_protocol::{
-    Direct, Reason,
+    Direct, Failure,
     frame::{self, Class, Extension, Frame, FrameError, Header, Kind, flags},
 };
 
@@ -10,23 +10,10 @@ use odeon_protocol::{
 pub(crate) const BOUNCES_MAX: u16 = 8;
 
 /// The reason why a message is returned or an ask fails.
-#[derive(Clone, Debug)]
-pub(crate) struct Why {
-    pub(crate) reason: Reason,
-    pub(crate) text: String,
-    /// Whether the handler may have run.
-    pub(crate) may_have_run: bool,
-}
+pub(crate) type Why = Failure;
 
-impl Why {
-    /// Creates the reason for a message whose handler has certainly not started.
-    pub(crate) fn not_run(reason: Reason, text: impl Into<String>) -> Self {
-        Self { reason, text: text.into(), may_have_run: false }
-    }
-
-    fn flag(&self) -> u16 {
-        if self.may_have_run { flags::MAY_HAVE_RUN } else { 0 }
-    }
+const fn flag(why: &Why) -> u16 {
+    if why.may_have_run { flags::MAY_HAVE_RUN } else { 0 }
 }
 
 /// Builds the frame that returns a message to its sender. It swaps `to` and `from`, adds the reason and keeps the body.
@@ -38,7 +25,7 @@ pub(crate) fn returned(message: &Frame, why: &Why) -> BytesMut {
         from: message.header.to,
         to_epoch: message.header.from_epoch,
         from_epoch: message.header.to_epoch,
-        flags: message.header.flags & !flags::MAY_HAVE_RUN | why.flag(),
+        flags: message.header.flags & !flags::MAY_HAVE_RUN | flag(why),
         ..message.header
     };
     with_reason(&header, message, Some(why))
@@ -80,7 +67,7 @@ pub(crate) fn failure((asker, correlation): (Direct, u64), of: Direct, why: &Why
         to: asker,
         from: of,
         correlation,
-        flags: why.flag(),
+        flags: flag(why),
         ..Header::new(Kind::Failure)
     };
     let mut bytes = BytesMut::new();
@@ -124,6 +111,7 @@ fn with_reason(header: &Header, original: &Frame, why: Option<&Why>) -> BytesMut
 #[cfg(test)]
 mod tests {
     use super::*;
+    use odeon_protocol::Reason;
     use odeon_protocol::{Boot, NodeId, Serial};
 
     fn place(serial: u64) -> Direct {

@@ -58,7 +58,7 @@ impl StateKeeper {
     }
 
     /// Returns the latest save of a name, which may be a tombstone. It fences no instance.
-    pub(super) async fn read(&self, name: Arc<str>) -> Result<Option<StateSave>, Refusal> {
+    pub(crate) async fn read(&self, name: Arc<str>) -> Result<Option<StateSave>, Refusal> {
         if self.is_unused() {
             return Ok(None);
         }

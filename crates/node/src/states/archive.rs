@@ -62,12 +62,9 @@ impl StateKeeper {
     /// Returns the last saves of the first [`ARCHIVED_LISTED_MAX`] archived actors, without their states.
     pub(crate) async fn archived(&self) -> Result<Vec<StateSave>, Refusal> {
         let (mut archived, mut after) = (Vec::new(), None);
-        while self.convention.directory(Directory::has_archive) && archived.len() < ARCHIVED_LISTED_MAX {
-            self.check_backend()?;
-            let (states, next) = self.backend.page(after, false).await?;
-            let saves = states.into_iter().map(|listed| listed.save).filter(belongs_to_its_name);
-            self.convention
-                .directory(|directory| archived.extend(saves.filter(|save| directory.name(&save.name).is_none())));
+        while archived.len() < ARCHIVED_LISTED_MAX {
+            let (saves, next) = self.archived_page(after).await?;
+            archived.extend(saves);
             after = next;
             if after.is_none() {
                 break;
@@ -75,6 +72,20 @@ impl StateKeeper {
         }
         archived.truncate(ARCHIVED_LISTED_MAX);
         Ok(archived)
+    }
+
+    /// Returns the archived actors among one page of the states, and the name after which the next page begins.
+    pub(crate) async fn archived_page(
+        &self,
+        after: Option<Arc<str>>,
+    ) -> Result<(Vec<StateSave>, Option<Arc<str>>), Refusal> {
+        if !self.convention.directory(Directory::has_archive) {
+            return Ok((Vec::new(), None));
+        }
+        let (states, next) = self.page(after, false).await?;
+        let saves = states.into_iter().map(|listed| listed.save).filter(belongs_to_its_name);
+        let archived = |directory: &Directory| saves.filter(|save| directory.name(&save.name).is_none()).collect();
+        Ok((self.convention.directory(archived), next))
     }
 
     /// Starts the task that archives dormant records while this agent leads and there are more than `dormant_max`.

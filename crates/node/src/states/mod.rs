@@ -35,7 +35,7 @@ pub(crate) use admin::Import;
 pub(crate) use archive::KnownName;
 pub(crate) use backend::StateCut;
 pub(crate) use client::StateReplyTo;
-pub use observe::{ReplicaStatus, StoreStatus};
+pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
 pub(crate) use postgres::PostgresRestore;
 pub use postgres::PostgresUrl;
 pub(crate) use progress::{Operations, Progress};

@@ -7,58 +7,16 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     NodeId,
+    api::{ReplicaStatus, StoreStatus},
     level::REPLICAS_LEVEL,
     peer::{PeerReply, PeerRequest},
 };
-use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::task::JoinSet;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A host that gossip believes to be down is asked too, because it may have just restarted. It delays nothing noticeably.
 const REPORT_TIMEOUT_IF_DOWN: Duration = Duration::from_millis(100);
-
-/// The observed condition of the built-in state store.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct StoreStatus {
-    /// The hosts of the replica set.
-    pub hosts: Vec<String>,
-    /// The hosts of the next replica set, during a move.
-    pub moving_to: Vec<String>,
-    /// The members of both sets.
-    pub replicas: Vec<ReplicaStatus>,
-    /// How many hosts can be lost now without losing a committed save.
-    pub may_lose: usize,
-    /// Whether durable actors can start and save now.
-    pub available: bool,
-    /// Whether the replicas that are up have every committed save between them.
-    pub recoverable: bool,
-    /// Whether the cluster was restored without its states and waits for an operator.
-    pub awaits_import: bool,
-}
-
-/// The observed condition of one replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ReplicaStatus {
-    /// Its host.
-    pub host: String,
-    /// Whether it answered.
-    pub up: bool,
-    /// Whether it counts toward quorums.
-    pub complete: bool,
-    /// How many states it is known to lack, or `None` if it did not answer.
-    pub behind: Option<u64>,
-    /// Whether its files were removed, damaged or replaced by an old copy.
-    pub lost_data: bool,
-    /// Why its disk does not take writes.
-    pub fault: Option<String>,
-    /// The number of its states.
-    pub states: u64,
-    /// Their size.
-    pub bytes: u64,
-}
 
 /// Returns whether a replica can be merged under this number.
 pub(super) const fn is_source(report: &ReplicaReport, number: u64) -> bool {

@@ -384,9 +384,9 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), S
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
             let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
-            let [keeps_states, may_decline] =
-                [flags::KEEPS_STATES, flags::DEACTIVATES].map(|flag| frame.header.has(flag));
-            Ok((ProcessHello { hello, keeps_states, may_decline }, memory))
+            let [keeps_states, may_decline, reports_activity] =
+                [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY].map(|flag| frame.header.has(flag));
+            Ok((ProcessHello { hello, keeps_states, may_decline, reports_activity }, memory))
         }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \
@@ -411,7 +411,7 @@ fn control_frame(message: &FromAgent) -> Frame {
     Frame::new(
         Header {
             class: Class::Urgent,
-            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES,
+            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY,
             ..Header::new(Kind::Control)
         },
         NONE,

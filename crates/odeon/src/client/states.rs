@@ -2,18 +2,19 @@
 
 use crate::{
     error::{Error, Result},
-    shape::{Postcard, Shape, json},
+    shape::Shape,
     state::{SavedField, read_fields},
 };
 use odeon_protocol::{
-    shape::{append_field, begin_state},
+    shape::{
+        append_field, begin_state,
+        json::{self, BYTES},
+    },
     state::{hex, unhex},
 };
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// A field whose type is opaque is shown as its bytes.
-const BYTES: &str = "bytes";
 /// The entry among the shapes that lists the fields in their saved order, each with its name and aliases. The order tells which version
 /// wrote the state last.
 const FIELDS: &str = "#fields";
@@ -30,17 +31,11 @@ pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
         let names = |field: &SavedField| Value::from([std::slice::from_ref(&field.name), &field.aliases].concat());
         shapes.insert(FIELDS.to_owned(), fields.iter().map(names).collect());
     }
-    for SavedField { name, shape, value, .. } in fields {
-        values.insert(name.clone(), shown(&shape, &value));
-        shapes.insert(name, hex(&shape).into());
+    for field in fields {
+        values.insert(field.name.clone(), json::of_field(&field));
+        shapes.insert(field.name, hex(&field.shape).into());
     }
     Ok((values.into(), shapes.into()))
-}
-
-fn shown(shape: &[u8], value: &[u8]) -> Value {
-    let mut from = Postcard::from_bytes(value);
-    let read = Shape::read(shape).and_then(|shape| json::read(&shape, &mut from).ok());
-    read.unwrap_or_else(|| Value::Object([(BYTES.to_owned(), hex(value).into())].into_iter().collect()))
 }
 
 /// Builds a saved state from JSON field values and their schemas.

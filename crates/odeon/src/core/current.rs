@@ -106,6 +106,16 @@ pub(crate) fn serial(system: &Arc<SystemInner>) -> Option<Serial> {
     head().filter(|head| Arc::ptr_eq(&head.system, system)).map(|head| head.serial)
 }
 
+/// Like [`serial`], but returns `None` in a task that the actor has spawned.
+pub(crate) fn handler_serial(system: &Arc<SystemInner>) -> Option<Serial> {
+    serial(system).filter(|_| RUNNING.get().handler)
+}
+
+/// Returns the global name or the address of the running actor.
+pub(crate) fn actor() -> Option<String> {
+    head().map(Head::target)
+}
+
 /// Records that the running actor stops a troupe. If the troupe is its child, it is removed here because no exit is reported for it.
 pub(crate) fn ends_troupe(system: &Arc<SystemInner>, troupe: Direct) {
     if let Some(parent) = head().filter(|head| Arc::ptr_eq(&head.system, system))
@@ -154,7 +164,7 @@ unsafe fn waiting_for(head: &Head) -> (Option<Arc<Chain>>, u64) {
         return (unsafe { head.awaits_start() }, clock::NEVER);
     };
     let ask = slot.facts();
-    (ask.asker.some().map(|place| Arc::new(Chain { place, up: ask.chain.clone() })), ask.deadline)
+    (ask.inherited(), ask.deadline)
 }
 
 /// Returns a `Fenced` error if the running actor has a global name and the gate is closed.

@@ -7,6 +7,7 @@
 //!   `start` or `drop`, or [`Envelope::into_message`], has taken the value. The envelope is then forgotten rather than dropped.
 
 use super::{
+    activity::HandlerKey,
     cell::Cell,
     reply::{AnySlot, ReplyHandle},
     scratch::{PollStep, Scratch},
@@ -39,6 +40,8 @@ pub(crate) type Payload = [MaybeUninit<u64>; INLINE_WORDS];
 pub(crate) enum MailboxEntry {
     /// A message for a handler.
     Message(Envelope),
+    /// A message whose time in the mailbox is measured, with the time at which it was queued.
+    Timed(Box<(Envelope, u64)>),
     /// Stop when this is reached.
     Stop,
     /// A returned message.
@@ -47,6 +50,25 @@ pub(crate) enum MailboxEntry {
     ChildExited(Box<ChildExited>),
     /// A timer of this actor is due.
     Tick(u64),
+}
+
+impl MailboxEntry {
+    /// Returns the envelope if the entry is a message.
+    pub(crate) fn envelope(&self) -> Option<&Envelope> {
+        match self {
+            Self::Message(envelope) => Some(envelope),
+            Self::Timed(timed) => Some(&timed.0),
+            Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
+        }
+    }
+
+    pub(crate) fn envelope_mut(&mut self) -> Option<&mut Envelope> {
+        match self {
+            Self::Message(envelope) => Some(envelope),
+            Self::Timed(timed) => Some(&mut timed.0),
+            Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
+        }
+    }
 }
 
 const _: () = assert!(size_of::<Envelope>() == 88, "this size determines the memory use of every mailbox");
@@ -182,6 +204,7 @@ pub(crate) struct MessageTable {
     /// The actor type that `start` is for, or `None` if it is not known yet.
     pub(crate) actor: Option<TypeId>,
     pub(crate) message: TypeId,
+    pub(crate) key: HandlerKey,
     pub(crate) type_id: u64,
     pub(crate) fingerprint: u64,
     /// Those of the message and of its reply.
@@ -423,6 +446,7 @@ struct Tables<A, M>(PhantomData<(A, M)>);
 impl<A: Handler<M>, M: Message> Tables<A, M> {
     const TELL: MessageTable = MessageTable {
         actor: Some(TypeId::of::<A>()),
+        key: HandlerKey::new(A::TYPE, M::TYPE_ID),
         reads: A::READS,
         awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
@@ -433,6 +457,7 @@ impl<A: Handler<M>, M: Message> Tables<A, M> {
     };
     const ASK: MessageTable = MessageTable {
         actor: Some(TypeId::of::<A>()),
+        key: HandlerKey::new(A::TYPE, M::TYPE_ID),
         reads: A::READS,
         awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
@@ -454,6 +479,7 @@ impl<M: Message> Unaddressed<M> {
     const TELL: MessageTable = MessageTable {
         actor: None,
         message: TypeId::of::<M>(),
+        key: HandlerKey::new("", M::TYPE_ID),
         type_id: M::TYPE_ID,
         fingerprint: M::FINGERPRINT,
         shapes: || vec![ShapeWriter::named_shape::<M>(), ShapeWriter::named_shape::<M::Reply>()],
@@ -499,6 +525,7 @@ struct FencePayload;
 static FENCE: MessageTable = MessageTable {
     actor: None,
     message: TypeId::of::<FencePayload>(),
+    key: HandlerKey::new("", 0),
     type_id: 0,
     fingerprint: 0,
     shapes: Vec::new,

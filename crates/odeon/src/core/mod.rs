@@ -16,6 +16,7 @@
 //! | `deadlines` | orders timers by deadline |
 //! | `registry` | maps serial numbers to cells |
 //! | `saves` | saves the state of durable actors, and holds replies until the commit |
+//! | `activity` | counts and times handlers, and describes actors for operators |
 //! | `current` | tracks which actor the current thread is running |
 //! | `types` | runtime metadata of actor types |
 //! | `serde_check` | checks whether a type can be sent between processes |
@@ -29,6 +30,7 @@
     reason = "polling futures in place and storing messages unboxed was measured to be four times as fast as boxing"
 )]
 
+pub(crate) mod activity;
 pub(crate) mod cell;
 pub(crate) mod clock;
 pub(crate) mod current;

@@ -22,7 +22,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use super::{clock, current, saves::HeldSlot, spin::SpinLock, wire};
+use super::{activity::span::OpenSpan, clock, current, saves::HeldSlot, spin::SpinLock, wire};
 
 /// The metadata of an ask.
 pub(crate) struct AskFacts {
@@ -38,13 +38,34 @@ pub(crate) struct AskFacts {
 
 /// A linked list of actors that wait for one another, innermost first. It is used to detect ask cycles.
 pub(crate) struct Chain {
-    /// A waiting actor.
+    /// A waiting actor, or [`Direct::NONE`] if this link only holds a span.
     pub(crate) place: Direct,
     /// The actors that wait for the actor at `place`.
     pub(crate) up: Option<Arc<Self>>,
+    pub(crate) span: Option<Box<OpenSpan>>,
+}
+
+impl Chain {
+    pub(crate) fn link(place: Direct, up: Option<Arc<Self>>) -> Arc<Self> {
+        Arc::new(Self { place, up, span: None })
+    }
 }
 
 impl AskFacts {
+    /// Returns the chain for the asks that the handler of this ask makes.
+    #[inline]
+    pub(crate) fn inherited(&self) -> Option<Arc<Chain>> {
+        match self.asker.some() {
+            Some(place) => Some(Chain::link(place, self.chain.clone())),
+            None => self.chain.clone().filter(|first| first.span.is_some()),
+        }
+    }
+
+    /// Returns the innermost span, if the ask belongs to a trace.
+    pub(crate) fn span(&self) -> Option<&OpenSpan> {
+        std::iter::successors(self.chain.as_deref(), |link| link.up.as_deref()).find_map(|link| link.span.as_deref())
+    }
+
     /// Returns the asker and all actors that wait for it, innermost first.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = Direct> + '_ {
         let first = self.asker.some();
@@ -68,7 +89,7 @@ impl AskFacts {
 
 /// Returns the addresses of the actors in a chain.
 pub(crate) fn chain_places(chain: Option<&Chain>) -> impl Iterator<Item = Direct> + '_ {
-    std::iter::successors(chain, |link| link.up.as_deref()).map(|link| link.place)
+    std::iter::successors(chain, |link| link.up.as_deref()).filter_map(|link| link.place.some())
 }
 
 /// The destination of a slot's reply.
@@ -335,6 +356,9 @@ where
 
     fn send(&self, fingerprint: u64, result: Result<Vec<u8>>) {
         if self.open.swap(false, Ordering::AcqRel) {
+            if let Some(span) = self.facts.span() {
+                span.end(result.as_ref().err().map(ToString::to_string));
+            }
             let fingerprint = if self.codec == Codec::Json { 0 } else { fingerprint };
             let (to, correlation, codec) = (self.to, self.correlation, self.codec);
             self.system.answer(OutgoingAnswer { to, correlation, codec, fingerprint, result });
@@ -411,7 +435,7 @@ mod tests {
         let answered = |fingerprint| {
             let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: "test.Count" };
             let slot = LocalSlot::<u32>::new(facts, false, Waker::noop().clone());
-            slot.answer_wire(&WrittenAs { codec: Codec::Postcard, fingerprint, shape: None }, &[7]);
+            slot.answer_wire(&WrittenAs { fingerprint, ..WrittenAs::own(Codec::Postcard) }, &[7]);
             match slot.poll(&Context::from_waker(Waker::noop())) {
                 Poll::Ready(reply) => reply.map_err(|error| error.reason()),
                 Poll::Pending => panic!("it is not answered"),

@@ -5,8 +5,10 @@
 use super::ActorType;
 use crate::shape::{Conversion, Shape};
 use odeon_protocol::{
+    api::{MessageDetail, TypeDetail},
     control::encode,
     deployment::{DESCRIPTIONS, MessageDescription, SampleKind, ShapeSample, TypeDescription},
+    shape::json_schema::{doc_text, example},
 };
 
 impl ActorType {
@@ -16,6 +18,30 @@ impl ActorType {
         let described =
             ShapeSample { type_name: DESCRIPTIONS.into(), kind: SampleKind::Args, bytes: encode(&descriptions).into() };
         types.iter().flat_map(|kind| kind.samples()).chain([described]).collect()
+    }
+
+    /// Describes the type for operators.
+    pub(crate) fn detail(&self) -> TypeDetail {
+        let message = |entry: &super::HandlerEntry| {
+            let schema = (entry.shape)().into_json_schema();
+            MessageDetail {
+                name: entry.tell.name.to_owned(),
+                doc: doc_text(entry.doc),
+                internal: entry.is_internal,
+                example: example(&schema),
+                schema,
+                reply: (entry.reply_shape)().into_json_schema(),
+            }
+        };
+        let mut messages: Vec<_> = self.handlers().map(message).collect();
+        messages.sort_by(|one, other| one.name.cmp(&other.name));
+        TypeDetail {
+            type_name: self.name.to_owned(),
+            requires: self.options.requires.to_owned(),
+            durable: self.durable.is_some(),
+            args: (self.args_shape)().into_json_schema(),
+            messages,
+        }
     }
 
     fn describe(&self) -> TypeDescription {

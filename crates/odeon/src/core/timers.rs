@@ -254,6 +254,11 @@ impl ActorTimers {
         self.list.is_empty()
     }
 
+    /// Returns the next due time, the period and the message type of each timer.
+    pub(crate) fn schedule(&self) -> impl Iterator<Item = (u64, u64, u64)> {
+        self.list.iter().map(|timer| (timer.at, timer.period, timer.type_id))
+    }
+
     /// Cancels all timers. Their numbers are not reused, because a tick may still be in the mailbox.
     pub(crate) fn clear(&mut self) {
         self.list.clear();

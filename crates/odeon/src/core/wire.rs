@@ -177,6 +177,16 @@ pub(crate) fn read<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T>
     caught(|| read_unguarded(codec, bytes))
 }
 
+/// Deserializes JSON, and fails if it has a field that the type does not know.
+#[cold]
+pub(crate) fn read_strict_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    caught(|| match crate::json::decode_noting_unknown(bytes) {
+        Ok((value, None)) => Ok(value),
+        Ok((_, Some(field))) => Err(cannot::<T>("be deserialized from JSON", &format!("unknown field `{field}`"))),
+        Err(error) => Err(cannot::<T>("be deserialized from JSON", &error)),
+    })
+}
+
 /// Runs a value's own code, and converts a panic into an error.
 #[inline]
 pub(crate) fn caught<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {

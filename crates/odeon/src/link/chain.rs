@@ -41,7 +41,7 @@ impl WrittenChain {
 #[inline]
 pub(super) fn read(bytes: &[u8]) -> (Direct, Option<Arc<Chain>>) {
     let Some((asker, others)) = bytes.as_chunks().0.split_first() else { return (Direct::NONE, None) };
-    let others = others.iter().rev().fold(None, |up, place| Some(Arc::new(Chain { place: read_place(place), up })));
+    let others = others.iter().rev().fold(None, |up, place| Some(Chain::link(read_place(place), up)));
     (read_place(asker), others)
 }
 
@@ -58,7 +58,7 @@ mod tests {
     fn a_chain_is_read_back_in_order_as_far_as_it_fits() {
         for length in [0, 1, 2, 3, CHAIN_MAX + 5] {
             let place = |number| Direct { node: NodeId(1), boot: Boot(2), serial: Serial(number as u64 + 3) };
-            let chain = (1..length).rev().fold(None, |up, number| Some(Arc::new(Chain { place: place(number), up })));
+            let chain = (1..length).rev().fold(None, |up, number| Some(Chain::link(place(number), up)));
             let asker = if length == 0 { Direct::NONE } else { place(0) };
             let sent = AskFacts { asker, deadline: 0, chain, message: "" };
             let (asker, chain) = read(WrittenChain::of(&sent).bytes().unwrap_or_default());

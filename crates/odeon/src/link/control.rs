@@ -162,6 +162,7 @@ impl Link {
                 woken.into_iter().for_each(Waker::wake);
             }
             FromAgent::List { request } => self.list(request),
+            FromAgent::Query { request, json } => self.answer_query(request, &json),
             FromAgent::Stop => {
                 self.state.send_if_modified(|state| {
                     let up = matches!(state, LinkState::Up);

@@ -4,9 +4,10 @@ use crate::error::{Error, Result};
 use odeon_protocol::{
     PROTOCOL_VERSION, Reason,
     control::{self, FromAgent, Hello, Role, ToAgent, Welcome},
-    frame::{Class, Extension, Frame, Header, Kind, flags},
+    frame::{Frame, Header, flags},
     limits::HELLO_WAIT,
 };
+pub(crate) use odeon_transport::json_client::control_frame;
 use odeon_transport::{shared::MemoryOffer, socket::Socket};
 use std::os::fd::{AsFd, OwnedFd};
 use tokio::time::timeout;
@@ -23,6 +24,8 @@ pub(crate) struct Admitted {
     pub(crate) keeps_states: bool,
     /// See [`flags::DEACTIVATES`].
     pub(crate) deactivates: bool,
+    /// See [`flags::REPORTS_ACTIVITY`].
+    pub(crate) takes_activity: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
 }
@@ -42,13 +45,6 @@ pub(crate) fn hello(role: Role) -> Hello {
     }
 }
 
-/// Encodes a control message as a frame.
-pub(crate) fn control_frame(message: &ToAgent) -> Frame {
-    let header = Header { class: Class::Urgent, ..Header::new(Kind::Control) };
-    const NONE: &[Extension<'_>] = &[];
-    Frame::new(header, NONE, &control::encode(message))
-}
-
 /// Creates shared memory for a long-lived link. Returns `None` if the agent is in this process or the memory is unavailable.
 pub(crate) fn offer_memory(socket: &Socket) -> Option<MemoryOffer> {
     let offer = (!socket.is_inside()).then(MemoryOffer::new)?;
@@ -60,8 +56,10 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
     let exchange = async {
         let hello = control_frame(&ToAgent::Hello(hello));
         let shares = if offer.is_some() { flags::SHARES_MEMORY } else { 0 };
-        let hello =
-            hello.with_header(Header { flags: flags::KEEPS_STATES | flags::DEACTIVATES | shares, ..hello.header });
+        let hello = hello.with_header(Header {
+            flags: flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | shares,
+            ..hello.header
+        });
         let passed: Vec<_> = offer.iter().map(AsFd::as_fd).collect();
         socket.send_first(hello.bytes(), &passed).await?;
         socket.receive_first().await
@@ -91,7 +89,8 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
             let (deactivates, is_staged) = (frame.header.has(flags::DEACTIVATES), frame.header.has(flags::STAGED));
-            Ok(Admitted { welcome, listeners, is_wide, keeps_states, deactivates, is_staged })
+            let takes_activity = frame.header.has(flags::REPORTS_ACTIVITY);
+            Ok(Admitted { welcome, listeners, is_wide, keeps_states, deactivates, takes_activity, is_staged })
         }
         FromAgent::Welcome(welcome) => Err(wrong(format!(
             "the number of listeners announced ({}) differs from the number passed ({})",

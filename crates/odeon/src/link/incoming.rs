@@ -7,7 +7,9 @@ use super::{
 };
 use crate::{
     core::{
-        AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin, cell, clock, current,
+        AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin,
+        activity::span::OpenSpan,
+        cell, clock, current,
         envelope::{RemoteFlow, RemoteOrigin},
         reply::{AnySlot, AskFacts, ReplyHandle},
     },
@@ -242,6 +244,9 @@ impl Arrival<'_> {
         let origin = MessageOrigin::Remote(RemoteOrigin::new(self.origin.clone(), header.sequence));
         let mut written = self.link.shapes.written_as(header, entry.tell.fingerprint);
         written.codec = codec_of(header);
+        if header.type_id == 0 {
+            written.is_strict = frame.extensions().flatten().any(|extension| extension == Extension::Strict);
+        }
         match entry.read(&written, frame.body_slice(), origin, handle) {
             Ok(envelope) => {
                 // Messages from HTTP and the command line respect the mailbox limit. Each may come from a different client, so no flow
@@ -292,7 +297,7 @@ impl Arrival<'_> {
 
     fn reply_handle(&self, entry: &HandlerEntry) -> Result<ReplyHandle, Error> {
         let (frame, header) = (self.frame, &self.frame.header);
-        let facts = ask_facts(entry, frame);
+        let facts = ask_facts(self.cell.head(), entry, frame);
         if facts.is_waiting(header.to) {
             return Err(Error::Cycle(self.system.cycle(&facts, header.to)));
         }
@@ -343,12 +348,20 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
         let name = frame
             .message_name()
             .ok_or_else(|| Error::new(Reason::Protocol, "the frame does not specify a message type"))?;
-        return find_by_name(head, name);
+        return find_by_name(head, name).and_then(refuse_internal);
     }
     head.kind.find(header.type_id).ok_or_else(|| {
         let text = format!("{} has no handler for message type {:x}", head.label(), header.type_id);
         Error::new(Reason::Unsupported, text)
     })
+}
+
+fn refuse_internal(entry: &HandlerEntry) -> Result<&HandlerEntry, Error> {
+    if !entry.is_internal {
+        return Ok(entry);
+    }
+    let text = format!("{} is internal, so it cannot be sent over HTTP or from the command line", entry.tell.name);
+    Err(Error::new(Reason::Unsupported, text))
 }
 
 /// Finds the handler for a message name, which may omit the crate prefix.
@@ -380,15 +393,22 @@ fn find_by_name<'a>(head: &'a cell::Head, name: &str) -> Result<&'a HandlerEntry
     Err(Error::new(Reason::Unsupported, text))
 }
 
-fn ask_facts(entry: &HandlerEntry, frame: &Frame) -> AskFacts {
+fn ask_facts(receiver: &cell::Head, entry: &HandlerEntry, frame: &Frame) -> AskFacts {
     let deadline = match frame.header.remaining_ms {
         0 => clock::NEVER,
         left => clock::coarse().saturating_add(u64::from(left) * 1_000_000),
     };
-    let chain = frame.extensions().flatten().find_map(|extension| match extension {
-        Extension::Chain(bytes) => Some(bytes),
-        _ => None,
-    });
-    let (asker, chain) = chain::read(chain.unwrap_or_default());
+    let (mut chain, mut trace) = (&[][..], None);
+    for extension in frame.extensions().flatten() {
+        match extension {
+            Extension::Chain(bytes) => chain = bytes,
+            Extension::Trace(context) => trace = Some(context),
+            _ => {}
+        }
+    }
+    let (asker, mut chain) = chain::read(chain);
+    if let Some(parent) = trace {
+        chain = Some(OpenSpan::begin(receiver, entry.ask.name, parent, chain));
+    }
     AskFacts { asker, deadline, chain, message: entry.ask.name }
 }

@@ -16,6 +16,7 @@
 //! | `chain` | the wire format of the chain of actors that wait for an ask |
 //! | `control` | requests to the agent, and control messages from it |
 //! | `counts` | counts messages by outcome, and reports the counts to the agent |
+//! | `activity` | reports the figures of handlers, and answers queries about actors |
 //! | `pause_ack` | notifies the agent that named actors are paused |
 //! | `backend` | implements [`crate::backend::Backend`] on top of these modules |
 //!
@@ -27,6 +28,7 @@
 //! The exception is the `writing` lock of each shard. It is held while a message is serialized, and it is taken before all other locks
 //! when a receiver is lost.
 
+mod activity;
 pub(crate) mod asks;
 pub(crate) mod backend;
 mod chain;
@@ -143,6 +145,9 @@ pub(crate) struct Link {
     disowned: Mutex<HashSet<(Serial, Direct), RandomState>>,
     rest: pause_ack::PauseAck,
     counting: CountsChange,
+    observed: Mutex<activity::Observed>,
+    /// Whether this is a worker whose agent accepts reports of its activity.
+    reports_activity: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
@@ -179,6 +184,8 @@ impl Link {
             disowned: Mutex::default(),
             rest: pause_ack::PauseAck::default(),
             counting: CountsChange::default(),
+            observed: Mutex::default(),
+            reports_activity: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),
             is_wide: AtomicBool::new(true),

@@ -55,7 +55,7 @@ impl Numbered<'_> {
     /// Returns the extensions that carry the global names of the receiver and the sender.
     #[inline]
     fn extensions(&self) -> MessageExtensions<'_> {
-        let mut extensions = MessageExtensions { all: [const { Extension::Chain(&[]) }; 4], len: 0 };
+        let mut extensions = MessageExtensions { all: [const { Extension::Strict }; 5], len: 0 };
         if let FlowTarget::Name(name) = self.target {
             extensions.push(Extension::To(name));
         }
@@ -66,9 +66,9 @@ impl Numbered<'_> {
     }
 }
 
-/// The extensions of one message, stored without allocation: up to two names, the ask chain and the reply address.
+/// The extensions of one message, stored without allocation: up to two names, the ask chain, the trace and the reply address.
 struct MessageExtensions<'a> {
-    all: [Extension<'a>; 4],
+    all: [Extension<'a>; 5],
     len: usize,
 }
 
@@ -340,6 +340,9 @@ impl Link {
             header.remaining_ms = slot.facts().remaining_ms();
             if let Some(chain) = chain.as_ref().and_then(WrittenChain::bytes) {
                 extensions.push(Extension::Chain(chain));
+            }
+            if let Some(span) = slot.facts().span() {
+                extensions.push(Extension::Trace(span.context));
             }
             if let Some((to, correlation)) = forwarded {
                 extensions.push(Extension::ReplyTo { to, correlation });

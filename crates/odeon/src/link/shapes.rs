@@ -87,7 +87,7 @@ impl LinkShapes {
     /// Returns how a frame's body was serialized, including its schema if the reader's fingerprint `own` is different.
     #[inline]
     pub(super) fn written_as(&self, header: &Header, own: u64) -> WrittenAs {
-        let mut written = WrittenAs { codec: header.codec, fingerprint: header.fingerprint, shape: None };
+        let mut written = WrittenAs { fingerprint: header.fingerprint, ..WrittenAs::own(header.codec) };
         if written.differs_from(own) {
             written.shape = self.shape_of(header.fingerprint);
         }

@@ -12,7 +12,7 @@ use crate::{
 };
 use odeon_protocol::{
     Direct, Reason,
-    control::{Hello, ToAgent},
+    control::{Hello, Role, ToAgent},
 };
 use odeon_transport::{
     frame_io::{read_frames, write_frames},
@@ -32,6 +32,7 @@ use std::{
 use tokio::{
     runtime::Builder,
     sync::oneshot,
+    task::JoinHandle,
     time::{sleep, timeout},
 };
 
@@ -101,6 +102,7 @@ pub(crate) async fn greet(dial: AgentDial, hello: Hello) -> Result<Greeted> {
 }
 
 async fn keep(dial: AgentDial, hello: Hello, sender: oneshot::Sender<Result<Greeted>>) {
+    let is_worker = hello.role == Role::Worker;
     let greeting = async {
         let mut socket = dial.connect().await?;
         let offer = offer_memory(&socket);
@@ -114,6 +116,7 @@ async fn keep(dial: AgentDial, hello: Hello, sender: oneshot::Sender<Result<Gree
     let welcome = &admitted.welcome;
     let link = Link::new(Direct { node: welcome.node, boot: welcome.boot, serial: own_serial(welcome.block) });
     link.is_wide.store(admitted.is_wide, Ordering::Relaxed);
+    link.reports_activity.store(is_worker && admitted.takes_activity, Ordering::Relaxed);
     link.exchange_shapes(admitted.keeps_states);
     let (begin, begun) = oneshot::channel();
     if sender.send(Ok(Greeted { link: link.clone(), admitted, begin })).is_err() || begun.await.is_err() {
@@ -150,6 +153,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
     let reporting = tokio::spawn(report_lazily(link.clone()));
     let weighing = tokio::spawn(report_load(link.clone()));
     let counting = tokio::spawn(link.clone().report_counts());
+    let observing = link.reports_activity.load(Ordering::Relaxed).then(|| tokio::spawn(link.clone().report_activity()));
     let said = |end| match end {
         Ok(()) => "the agent closed the connection".to_owned(),
         Err(error) => format!("the connection to the agent failed: {error}"),
@@ -169,6 +173,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
     reporting.abort();
     weighing.abort();
     counting.abort();
+    observing.inspect(JoinHandle::abort);
     served.end(&why);
     if !writing.is_finished() {
         // Give the frames that are already queued a chance to be written.

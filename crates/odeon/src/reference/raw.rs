@@ -287,7 +287,7 @@ impl Far {
     fn cell(&self) -> Option<Arc<dyn AnyCell>> {
         let name = self.address.name()?;
         if let Some(cell) = &*self.cached.read()
-            && !cell.head().inbox.lock().closed
+            && !cell.head().inbox.lock().is_closed()
         {
             return Some(cell.clone());
         }

@@ -3,21 +3,25 @@
 //! [`odeon_protocol::shape`] defines the format.
 
 pub(crate) mod args;
-pub(crate) mod json;
-mod library;
+#[cfg(test)]
+mod json_tests;
 #[cfg(test)]
 mod versions;
 mod written;
 
 pub use odeon_protocol::shape::FieldDefault;
-pub(crate) use odeon_protocol::shape::{Conversion, Plain, Postcard, Shape, ShapeField, Unfit, unfit};
+pub(crate) use odeon_protocol::shape::{Conversion, Plain, Shape, ShapeField};
 pub(crate) use written::{WrittenAs, WrittenShape};
 
 use crate::schema::Schema;
 use odeon_protocol::{
     deployment::DescribedShape,
     limits::SHAPE_BYTES_MAX,
-    shape::{NamedShape, tag},
+    shape::{
+        NamedShape,
+        json_schema::{self, FieldNote, FieldNotes},
+        tag,
+    },
 };
 use std::collections::BTreeMap;
 
@@ -29,6 +33,7 @@ pub struct ShapeWriter {
     bytes: Vec<u8>,
     /// The field defaults, keyed by the offset of the field's name. They are used when reading and are not part of `bytes`.
     defaults: FieldDefaults,
+    notes: FieldNotes,
 }
 
 type FieldDefaults = BTreeMap<usize, FieldDefault>;
@@ -58,6 +63,12 @@ impl ShapeWriter {
     /// Returns `None` if the shape is too deep.
     pub(crate) fn into_shape(self) -> Option<Shape> {
         Shape::read_with_defaults(&self.bytes, &mut |offset| self.defaults.get(&offset).copied())
+    }
+
+    /// Returns the JSON Schema of the type.
+    pub(crate) fn into_json_schema(mut self) -> serde_json::Value {
+        let notes = std::mem::take(&mut self.notes);
+        json_schema::schema(&self.into_shape().unwrap_or(Shape::Opaque(0)), &notes)
     }
 
     /// Returns the shape of one of this program's types, with the defaults of its fields.
@@ -219,6 +230,12 @@ impl ShapeWriter {
     /// Sets the default for the next field. It is used when a value was written by a version that did not have the field.
     pub fn default_of_next(&mut self, default: FieldDefault) {
         self.defaults.insert(self.bytes.len(), default);
+    }
+
+    /// Sets the name in JSON and the doc comment of the next field or variant.
+    #[doc(hidden)]
+    pub fn note_of_next(&mut self, json_name: &'static str, doc: &'static str) {
+        self.notes.insert(self.bytes.len(), FieldNote { json_name, doc });
     }
 
     /// Adds an unnamed field to `parts`. The `shape` closure writes its type.

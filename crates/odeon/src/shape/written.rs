@@ -21,6 +21,8 @@ pub(crate) struct WrittenAs {
     pub(crate) fingerprint: u64,
     /// The shape that the fingerprint identifies, if it is known and may be needed.
     pub(crate) shape: Option<Arc<WrittenShape>>,
+    /// Whether the value is JSON in which an unknown field is an error.
+    pub(crate) is_strict: bool,
 }
 
 /// The shape of a writer's type.
@@ -34,7 +36,7 @@ pub(crate) struct WrittenShape {
 impl WrittenAs {
     /// Describes a value that was serialized by the same type that reads it.
     pub(crate) const fn own(codec: Codec) -> Self {
-        Self { codec, fingerprint: 0, shape: None }
+        Self { codec, fingerprint: 0, shape: None, is_strict: false }
     }
 
     /// Returns `true` if a type with the fingerprint `own` needs the writer's shape to read the value.
@@ -45,6 +47,7 @@ impl WrittenAs {
     #[inline]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
         match &self.shape {
+            _ if self.is_strict => wire::read_strict_json(bytes),
             _ if !self.differs_from(T::FINGERPRINT) => wire::read(self.codec, bytes),
             Some(shape) => shape.read(bytes),
             None => Err(unsupported(

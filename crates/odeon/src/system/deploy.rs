@@ -7,6 +7,7 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
+    api::Deployment,
     deployment::DeployRequest,
     limits::{BUILD_BYTES_MAX, BUILD_CHUNK_BYTES},
     operator::OperatorCommand,
@@ -262,9 +263,9 @@ impl Rollout {
     /// Returns [`Error::StartFailed`] if the deployment was removed or deployed again in the meantime.
     pub async fn review(&mut self, mut progress: impl FnMut(&str, &str)) -> Result<&Deployed> {
         if self.attempt.is_some() && self.plan.rollback.is_none() && !self.plan.aborted {
-            let checked = self.poll_until(&mut progress, |now| now["checking"] != true, false).await?;
-            self.has_switched = !checked["next"].is_null();
-            if let Ok(items) = Vec::<PlanItem>::deserialize(&checked["plan"]) {
+            let checked = self.poll_until(&mut progress, |now| !now.checking, false).await?;
+            self.has_switched = checked.next.is_some();
+            if let Some(items) = checked.plan {
                 self.plan.add(&items);
             }
         }
@@ -282,19 +283,18 @@ impl Rollout {
             return Ok(self.plan);
         }
         self.review(&mut progress).await?;
-        let is_settled = |now: &Value| now["next"].is_null() && hosts_of(now).all(|host| host["settled"] == true);
+        let is_settled = |now: &Deployment| now.next.is_none() && now.hosts.iter().all(|host| host.settled);
         let (now, name) = (self.poll_until(&mut progress, is_settled, true).await?, &self.plan.name);
-        if let Some(host) = hosts_of(&now).find(|host| self.plan.aborted && host["state"] == "failed") {
-            let [host, detail] = ["host", "detail"].map(|key| host[key].as_str().unwrap_or_default());
+        if let Some(host) = now.hosts.iter().find(|host| self.plan.aborted && host.state == "failed") {
+            let (host, detail) = (&host.host, &host.detail);
             return Err(Error::StartFailed(format!(
                 "{name}: the rollout was aborted, but {host} cannot return to the old version and may still run \
                  the new one: {detail}"
             )));
         }
-        let Some(error) = now["error"].as_str().filter(|_| !self.plan.aborted) else { return Ok(self.plan) };
-        let runs =
-            now["version"].as_u64().map_or_else(|| "no version".to_owned(), |number| format!("version {number}"));
-        let stopped = Vec::<String>::deserialize(&now["stopped_on"]).unwrap_or_default();
+        let Some(error) = now.error.filter(|_| !self.plan.aborted) else { return Ok(self.plan) };
+        let runs = now.version.map_or_else(|| "no version".to_owned(), |number| format!("version {number}"));
+        let stopped = now.stopped_on;
         if stopped.is_empty() {
             let warning = match self.has_switched && self.plan.rollback.as_deref() == Some("conditional") {
                 true => {
@@ -302,7 +302,7 @@ impl Rollout {
                 }
                 false => "",
             };
-            let outcome = if now["version"].is_u64() {
+            let outcome = if now.version.is_some() {
                 format!("Currently, {runs} is running")
             } else {
                 "Nothing was deployed".to_owned()
@@ -321,22 +321,19 @@ impl Rollout {
     async fn poll_until(
         &mut self,
         progress: &mut impl FnMut(&str, &str),
-        is_done: impl Fn(&Value) -> bool,
+        is_done: impl Fn(&Deployment) -> bool,
         reports_last: bool,
-    ) -> Result<Value> {
+    ) -> Result<Deployment> {
         loop {
             let (all, name) = (self.system.operate(OperatorCommand::Deployments).await?, &self.plan.name);
-            let now = all
-                .as_array()
-                .into_iter()
-                .flatten()
-                .find(|one| one["name"] == **name && one["attempt"].as_u64() == self.attempt);
+            let all = Vec::<Deployment>::deserialize(all).map_err(Error::other)?;
+            let now = all.iter().find(|one| one.name == *name && Some(one.attempt) == self.attempt);
             let now = now.ok_or_else(|| {
                 Error::StartFailed(format!(
                     "{name} was removed, rolled back or redeployed in the meantime. See `odeon deployments`"
                 ))
             })?;
-            let reports = hosts_of(now).filter_map(|host| host["host"].as_str().zip(host["detail"].as_str()));
+            let reports = now.hosts.iter().map(|host| (&*host.host, &*host.detail));
             for (host, does) in reports.filter(|_| reports_last || !is_done(now)) {
                 if self.reported.insert(host.to_owned(), does.to_owned()).is_none_or(|before| before != does) {
                     progress(host, does);
@@ -349,10 +346,6 @@ impl Rollout {
             self.system.spawn(async { tokio::time::sleep(POLL_INTERVAL).await }).await.map_err(Error::other)?;
         }
     }
-}
-
-fn hosts_of(deployment: &Value) -> impl Iterator<Item = &Value> {
-    deployment["hosts"].as_array().into_iter().flatten()
 }
 
 impl Deployed {

@@ -4,7 +4,9 @@ use super::{Stats, blocks::OwnBlocks, hosts::SeenHosts, letters::LetterListeners
 use crate::{
     backend::{Backend, OutgoingAnswer},
     core::{
-        ActorType, AnyCell, cell, clock,
+        ActorType, AnyCell,
+        activity::ActivityLog,
+        cell, clock,
         gate::Gate,
         registry::Registry,
         replies::Replies,
@@ -97,6 +99,7 @@ pub(crate) struct SystemInner {
     pub(crate) replies: Replies,
     pub(crate) gate: Gate,
     pub(crate) counters: Counters,
+    pub(crate) activity: ActivityLog,
     pub(crate) tokio: tokio::runtime::Handle,
     pub(crate) restless: AtomicBool,
     pub(crate) capabilities: RwLock<BTreeMap<String, Value>>,
@@ -204,6 +207,7 @@ impl SystemInner {
             replies: Replies::default(),
             gate: Gate::default(),
             counters: Counters::default(),
+            activity: ActivityLog::default(),
             tokio,
             restless: AtomicBool::new(restless),
             capabilities: RwLock::default(),

@@ -1,7 +1,7 @@
 //! Frame extensions: optional, tagged fields that follow the header.
 
 use super::{FrameError, header::read_place};
-use crate::{address::Direct, limits::EXTENSION_TEXT_BYTES_MAX, reason::Reason};
+use crate::{address::Direct, limits::EXTENSION_TEXT_BYTES_MAX, reason::Reason, trace::TraceContext};
 use bytes::{Buf, BytesMut};
 
 /// One typed extension of a frame.
@@ -32,6 +32,10 @@ pub enum Extension<'a> {
     Troupe(Direct),
     /// The asks that wait for one another, outermost first: an ask to one of them is a cycle.
     Chain(&'a [u8]),
+    /// The receiver refuses a JSON body that has unknown fields.
+    Strict,
+    /// The ask belongs to a sampled trace, and this span has caused it.
+    Trace(TraceContext),
 }
 
 const CRITICAL: u8 = 0x80;
@@ -43,6 +47,8 @@ const TAG_MESSAGE: u8 = CRITICAL | 5;
 // 6 was to be of traces; nobody has sent it.
 const TAG_TROUPE: u8 = 7;
 const TAG_CHAIN: u8 = 8;
+const TAG_STRICT: u8 = 9;
+const TAG_TRACE: u8 = 10;
 
 impl<'a> Extension<'a> {
     #[inline]
@@ -67,6 +73,11 @@ impl<'a> Extension<'a> {
             }
             TAG_TROUPE => Self::Troupe(read_place(&mut sized(bytes, 24)?)),
             TAG_CHAIN => Self::Chain(short(bytes)?),
+            TAG_STRICT => Self::Strict,
+            TAG_TRACE => {
+                let mut at = sized(bytes, 24)?;
+                Self::Trace(TraceContext { trace: [at.get_u64_le(), at.get_u64_le()], span: at.get_u64_le() })
+            }
             unknown if unknown & CRITICAL != 0 => return Err(FrameError::Critical { tag: unknown }),
             _ => return Ok(None),
         }))
@@ -86,6 +97,10 @@ impl<'a> Extension<'a> {
             Self::ReplyTo { to, correlation } => put(TAG_REPLY_TO, &[&place_bytes(*to), &correlation.to_le_bytes()]),
             Self::Reason { reason, text } => put(TAG_REASON, &[&(*reason as u16).to_le_bytes(), cut(text).as_bytes()]),
             Self::Troupe(place) => put(TAG_TROUPE, &[&place_bytes(*place)]),
+            Self::Trace(TraceContext { trace: [high, low], span }) => {
+                put(TAG_TRACE, &[[*high, *low, *span].map(u64::to_le_bytes).as_flattened()])
+            }
+            Self::Strict => put(TAG_STRICT, &[]),
             Self::Chain(chain) => put(TAG_CHAIN, &[&chain[..chain.len().min(EXTENSION_TEXT_BYTES_MAX)]]),
         }
     }

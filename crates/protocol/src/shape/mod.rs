@@ -10,10 +10,15 @@
 //! | `conversion`, `read` | reading a value of another shape |
 //! | `changes`, `check` | listing the differences of two shapes, and testing one value against them |
 //! | `saved`, `state` | the format of a saved state, and the choice between reading and upgrading it |
+//! | `json`, `library` | showing a value as JSON, and reading it back |
+//! | `json_schema` | describing the JSON that a message accepts |
 
 mod changes;
 mod check;
 mod conversion;
+pub mod json;
+pub mod json_schema;
+mod library;
 mod names;
 mod read;
 mod saved;

@@ -136,6 +136,8 @@ pub struct ShapeField {
     pub shape: Shape,
     /// Its value if the writer did not have it. This is not part of the bytes.
     pub default: Option<FieldDefault>,
+    /// The position of its name in the bytes from which it was parsed.
+    pub offset: usize,
 }
 
 /// The value of a field that the writer did not have.
@@ -151,7 +153,7 @@ impl ShapeField {
     /// Creates a field with one name and no default.
     #[must_use]
     pub fn new(name: impl Into<String>, shape: Shape) -> Self {
-        Self { name: name.into(), aliases: Vec::new(), shape, default: None }
+        Self { name: name.into(), aliases: Vec::new(), shape, default: None, offset: 0 }
     }
 
     /// Returns its name in the code.
@@ -364,7 +366,8 @@ impl<'a> Parser<'a> {
     fn fields(&mut self, depth: usize) -> Option<Vec<ShapeField>> {
         let mut fields = Vec::<ShapeField>::new();
         for _ in 0..self.count()? {
-            let default = (self.default_at)(self.length - self.rest.len());
+            let offset = self.length - self.rest.len();
+            let default = (self.default_at)(offset);
             let length = self.count()?;
             let (name, shape) = (str::from_utf8(self.take(length.into())?).ok()?, self.shape(depth)?);
             match parse_names_entry(name).filter(|_| shape == Shape::Plain(Plain::Unit)) {
@@ -373,7 +376,7 @@ impl<'a> Parser<'a> {
                         field.aliases = aliases;
                     }
                 }
-                None => fields.push(ShapeField { default, ..ShapeField::new(name, shape) }),
+                None => fields.push(ShapeField { default, offset, ..ShapeField::new(name, shape) }),
             }
         }
         Some(fields)

@@ -217,7 +217,7 @@ pub(crate) mod tests {
         #![proptest_config(ProptestConfig::with_cases(24))]
         #[test]
         fn bytes_come_out_as_they_went_in(turns in prop::collection::vec((0..400_000_usize, 0..400_000_usize), 1..12)) {
-            let ((writer, reader), mut sent, mut got) = (ring(), Vec::new(), Vec::new());
+            let ((writer, reader), mut sent, mut got) = (ring(), Vec::<u8>::new(), Vec::<u8>::new());
             for (offered, wanted) in turns {
                 let bytes: Vec<_> = (sent.len()..sent.len() + offered).map(|at| (at % 251) as u8).collect();
                 let (written, _) = writer.write(&bytes).unwrap();

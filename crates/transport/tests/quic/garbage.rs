@@ -230,7 +230,7 @@ async fn a_request_that_was_cut_off_is_never_answered() {
     let (mut send, mut receive) = rogue.connection.open_bi().await.unwrap();
     send.write_all(&[1, 10, 0, 0, 0, 1, 2, 3]).await.unwrap();
     send.finish().unwrap();
-    assert_eq!(soon(receive.read_to_end(100)).await.unwrap(), []);
+    assert_eq!(soon(receive.read_to_end(100)).await.unwrap(), b"");
     let (mut send, mut receive) = rogue.connection.open_bi().await.unwrap();
     send.write_all(&[1, 3, 0, 0, 0, 1, 2, 3]).await.unwrap();
     assert_eq!(soon(receive.read_to_end(100)).await.unwrap(), [3, 3, 0, 0, 0, 1, 2, 3]);

@@ -5,6 +5,7 @@ use crate::{client::AgentClient, failure::CommandFailure, output};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
+use odeon_protocol::operator::OperatorCommand;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, task::JoinSet, time::Instant};
@@ -30,7 +31,7 @@ pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duratio
         );
     }
     let rate = times.len() as f64 / from.elapsed().as_secs_f64();
-    client.end(&echo).await?;
+    client.admin(OperatorCommand::Stop { target: echo, forget: false }).await?;
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e6;
     Ok(json!({ "rate": rate, "p50": at(0.5), "p99": at(0.99) }))

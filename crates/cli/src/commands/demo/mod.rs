@@ -213,6 +213,11 @@ impl Demo {
         for (host, url) in self.hosts.all.iter().zip(self.urls()) {
             output::note(format!("{}  {url}/analytics/vote%200  agent http://{}", host.name, host.http));
         }
+        self.hosts
+            .all
+            .iter()
+            .take(1)
+            .for_each(|host| output::note(format!("The dashboard is at {}", host.dashboard())));
         output::note(format!("odeon --agent {} hosts\nCtrl-C stops everything", root.join("h1/agent.sock").display()));
         signals::wait().await
     }

@@ -10,8 +10,9 @@ use crate::{
     signals::StopSignals,
 };
 use control::{Control, Request};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{api::WorkerRow, operator::OperatorCommand};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// Runs until SIGINT or SIGTERM, then stops everything it started.
 pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
@@ -82,15 +83,11 @@ fn prepare(root: &std::path::Path) -> CommandOutcome {
 async fn show(hosts: &LocalHosts, as_json: bool) -> CommandOutcome {
     let mut shown = Vec::new();
     for host in &hosts.all {
-        let workers = host.client().await?.admin(OperatorCommand::Workers).await?;
-        let listeners: serde_json::Map<String, Value> = workers
-            .as_array()
-            .into_iter()
-            .flatten()
-            .flat_map(|worker| worker["listeners"].as_object().cloned().unwrap_or_default())
-            .collect();
+        let workers: Vec<WorkerRow> = host.client().await?.get(OperatorCommand::Workers).await?;
+        let listeners: BTreeMap<_, _> = workers.into_iter().flat_map(|worker| worker.listeners).collect();
         shown.push(json!({
             "name": host.name, "pid": host.pid(), "http": format!("http://{}", host.http), "serves": listeners,
+            "dashboard": host.dashboard(),
         }));
     }
     let shown = Value::Array(shown);
@@ -99,9 +96,8 @@ async fn show(hosts: &LocalHosts, as_json: bool) -> CommandOutcome {
         return Ok(());
     }
     output::list(&shown, &[("HOST", "name"), ("PID", "pid"), ("HTTP", "http"), ("LISTENERS", "serves")], "no hosts");
-    output::line(
-        "\nIn another terminal, try `odeon --host h1 hosts` or `odeon dev --kill h1`.\nCtrl-C stops everything",
-    );
+    hosts.all.iter().take(1).for_each(|host| output::line(format!("\nThe dashboard is at {}", host.dashboard())));
+    output::line("In another terminal, try `odeon --host h1 hosts` or `odeon dev --kill h1`.\nCtrl-C stops everything");
     Ok(())
 }
 

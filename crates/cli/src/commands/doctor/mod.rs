@@ -13,7 +13,10 @@ use crate::{
     output,
 };
 use odeon_node::doctor::DoctorFacts;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{
+    api::{Stats, StuckHandler, WorkerRow},
+    operator::OperatorCommand,
+};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -65,28 +68,26 @@ fn print(findings: &[Finding], as_json: bool) {
 }
 
 async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
-    let answer = client.admin(OperatorCommand::Doctor).await?;
-    let facts: DoctorFacts = serde_json::from_value(answer).map_err(|error| {
-        CommandFailure::failed(format!(
-            "doctor: cannot parse the agent's reply: {error}. Use the same Odeon version as the agent"
-        ))
-    })?;
+    let facts: DoctorFacts = client.get(OperatorCommand::Doctor).await?;
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
-    findings.splice(1..1, workers(&client.admin(OperatorCommand::Workers).await?));
+    findings.splice(1..1, workers(&client.get::<Vec<_>>(OperatorCommand::Workers).await?));
+    // An older agent has no statistics.
+    let stats: Stats = client.get(OperatorCommand::Stats).await.unwrap_or_default();
+    findings.extend(stats.stuck.iter().map(stuck));
     Ok(findings)
 }
 
+fn stuck(StuckHandler { actor, host, running, .. }: &StuckHandler) -> Finding {
+    let advice = "See `odeon inspect`, or end the actor with `odeon stop --kill`";
+    Finding::look("stuck handler", format!("{actor} on {host} takes no messages, because {running}. {advice}"))
+}
+
 /// Reports each worker that is not running, with the cause.
-fn workers(list: &Value) -> Vec<Finding> {
-    let all: &[Value] = list.as_array().map_or(&[], Vec::as_slice);
-    let fault = |worker: &Value| {
-        let (name, why) = (output::cell(&worker["name"]), worker["why"].as_str()?);
-        let starts = match worker["restarts"].as_u64() {
-            Some(0) | None => String::new(),
-            Some(more) => format!(", started {} times", more + 1),
-        };
-        Some(Finding::look("worker", format!("{name} is {}{starts}: {why}", output::cell(&worker["state"]))))
+fn workers(all: &[WorkerRow]) -> Vec<Finding> {
+    let fault = |WorkerRow { name, state, restarts, why, .. }: &WorkerRow| {
+        let starts = if *restarts == 0 { String::new() } else { format!(", started {} times", restarts + 1) };
+        Some(Finding::look("worker", format!("{name} is {state}{starts}: {}", why.as_ref()?)))
     };
     let faults: Vec<_> = all.iter().filter_map(fault).collect();
     match (faults.is_empty(), all.len()) {
@@ -112,12 +113,12 @@ mod tests {
 
     #[test]
     fn a_worker_that_starts_again_and_again_is_a_finding() {
-        let fine = json!({ "name": "poll", "state": "running", "restarts": 1, "why": null });
-        let bad = json!({ "name": "false", "state": "waiting", "restarts": 3, "why": "it ended before it said hello" });
-        assert!(workers(&json!([])).is_empty());
-        let found = workers(&json!([fine]));
+        let fine = WorkerRow { state: "running".into(), restarts: 1, ..WorkerRow::default() };
+        let bad = WorkerRow { restarts: 3, why: Some("it ended before it said hello".into()), ..WorkerRow::default() };
+        assert!(workers(&[]).is_empty());
+        let found = workers(std::slice::from_ref(&fine));
         assert!(found.len() == 1 && found[0].ok && found[0].text == "1 running", "{found:?}");
-        let found = workers(&json!([fine, bad]));
+        let found = workers(&[fine, bad]);
         assert_eq!(found.len(), 1);
         assert!(!found[0].ok && found[0].text.contains("started 4 times: it ended before"), "{found:?}");
     }

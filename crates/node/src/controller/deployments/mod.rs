@@ -197,12 +197,19 @@ impl Controller {
                     ("waiting", "waiting for a quorum of voters. See `odeon hosts`".to_owned());
             } else if let (Some(progress), "checking") = (&review.progress, status.state) {
                 status.detail = format!("{}: {progress}", status.detail);
+            } else if let (Some(stuck), "moving" | "stopping") =
+                (self.parts.metrics.activity.lock().stuck().next(), status.state)
+            {
+                status.detail = format!(
+                    "{}. {} is stuck in {}. See `odeon inspect`",
+                    status.detail, stuck.actor, stuck.running.message
+                );
             }
             let is_rolling_out = |directory: &Directory| {
                 directory.deployments().get(name).is_some_and(|record| record.rollout.is_some())
             };
             report[name] =
-                host_entry(&self.parts.config.name, &status, self.parts.convention.directory(is_rolling_out));
+                json!(host_entry(&self.parts.config.name, status, self.parts.convention.directory(is_rolling_out)));
         }
         report
     }

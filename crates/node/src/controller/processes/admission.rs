@@ -5,6 +5,7 @@ use crate::{
     controller::{Controller, types::Types},
     convention::now,
     event::{HelloAnswer, ProcessGreeting, ProcessHello},
+    observe::events::event,
     workers::Build,
 };
 use odeon_cluster::{
@@ -13,6 +14,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Serial, WorkerId,
+    api::EventKind,
     control::{FromAgent, Role, Value, Welcome},
     limits::{BLOCKS_MAX, CLIENTS_MAX, WORKERS_MAX},
 };
@@ -23,7 +25,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { mut hello, keeps_states, may_decline }: ProcessHello,
+        ProcessHello { mut hello, keeps_states, may_decline, reports_activity }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
@@ -50,12 +52,12 @@ impl Controller {
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
                 let worker = WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, ..worker });
+                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, ..worker });
             }
             (Role::Worker, ProcessGreeting::Embedded) => {
                 Types::check(&hello.types)?;
                 let worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, ..worker });
+                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, ..worker });
             }
             (Role::Worker, _) => {
                 return Err("workers must be started by their agent. Use `odeon run PATH` or --worker".to_owned());
@@ -94,6 +96,8 @@ impl Controller {
         worker.admitted = true;
         let shown = if worker.unit == EMBEDDED { id } else { WorkerId(worker.unit) };
         info!(worker = worker.name, id = %shown, pid = worker.pid, types = worker.types.len(), "worker registered");
+        let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
+        self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));
         let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
         self.tell_lease(id, *self.parts.convention.lease().borrow());
         self.deployments.broadcast(&RolloutEvent::Process(unit, ProcessState::Running));

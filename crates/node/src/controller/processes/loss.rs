@@ -3,10 +3,12 @@
 use super::{EMBEDDED, END_WAIT, LINK_WAIT};
 use crate::{
     controller::Controller,
+    observe::events::event,
     workers::{ProcessEnd, UnitOrder},
 };
 use odeon_protocol::{
     ExitCause, Time, WorkerId,
+    api::{Event, EventKind},
     control::{Signal, encode},
 };
 use std::collections::BTreeSet;
@@ -67,8 +69,13 @@ impl Controller {
         admitted: bool,
         end: ProcessEnd,
     ) {
+        let id = WorkerId(unit);
         if let Some(unit) = self.units.get_mut(&unit) {
             unit.worker = None;
+            let how = if end.asked { "stopped".to_owned() } else { format!("failed: {}", end.cause) };
+            let event =
+                event(EventKind::WorkerExited, &unit.launch.name, format!("{id} on {} {how}", self.parts.config.name));
+            self.parts.event_log.record(Event { by: end.asked.then(|| "its agent".to_owned()), ..event });
         }
         if admitted && !end.asked {
             self.parts.metrics.workers_lost.add(1);
@@ -92,6 +99,7 @@ impl Controller {
         self.messages.end(process, (&worker.name, worker.pid), worker.said);
         self.types.remove(process);
         self.count_processes();
+        self.parts.metrics.activity.lock().forget_worker(process);
         self.forget_listing(process);
         self.actors_lost(process, cause);
         self.capabilities_changed();

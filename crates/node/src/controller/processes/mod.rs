@@ -116,6 +116,8 @@ pub(super) struct WorkerProcess {
     pub(super) keeps_states: bool,
     /// Whether its actors can decline a move.
     pub(super) may_decline: bool,
+    /// Whether it reports its activity and answers queries.
+    pub(super) reports_activity: bool,
     pub(super) dedicated: bool,
     /// The expiry of the lease since which its named actors have been paused.
     rests_since: Option<Time>,
@@ -167,6 +169,7 @@ impl WorkerProcess {
             admitted: false,
             keeps_states: false,
             may_decline: false,
+            reports_activity: false,
             dedicated,
             rests_since: None,
             closed: false,

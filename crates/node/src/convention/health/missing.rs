@@ -5,8 +5,8 @@
 use crate::convention::{health::status, shared::ConventionCore};
 use odeon_cluster::{HostView, Liveness};
 use odeon_protocol::NodeId;
+pub use odeon_protocol::api::MissingLink;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -15,18 +15,6 @@ use tokio::time::Instant;
 
 /// Dials must fail for this long before they are reported, because short failures are normal when hosts start and stop.
 const FAILING_FOR: Duration = Duration::from_secs(5);
-
-/// A pair of hosts in which one cannot reach the other.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct MissingLink {
-    /// The name of the host that cannot reach `to`.
-    pub from: String,
-    /// The name of the unreachable host.
-    pub to: String,
-    /// How long this agent has known of the problem.
-    pub seconds: u64,
-}
 
 /// The `(from, to)` pairs in which `from` cannot reach `to`, each with the time at which this agent learned of it.
 #[derive(Debug, Default)]

@@ -28,7 +28,7 @@ use std::{
     future::Future,
     pin::Pin,
     ptr,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     task::{self, Poll, Wake, Waker},
 };
 
@@ -326,6 +326,6 @@ impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, 
 
 #[cold]
 fn fail_ask(head: &Head, handle: ReplyHandle, text: &str) {
-    head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
+    head.note_failure(handle.slot().map_or("", |slot| slot.facts().message), text);
     handle.held().fail(Error::Handler(format!("{}: {text}", head.label())));
 }

@@ -100,6 +100,10 @@ impl Entries {
         }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &MailboxEntry> {
+        self.0.iter().flat_map(|buffer| &buffer.slots[buffer.first..]).map(|slot| &**slot)
+    }
+
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut MailboxEntry> {
         self.0.iter_mut().flat_map(|buffer| &mut buffer.slots[buffer.first..]).map(|slot| &mut **slot)
     }

@@ -3,6 +3,7 @@
 use super::{AnyCell, CellState, Entries, Head, KILLED, entries::VacantEntry};
 use crate::{
     core::{
+        clock,
         envelope::{Envelope, MailboxEntry, MessageTable},
         scheduler,
         spin::SpinGuard,
@@ -23,10 +24,43 @@ use std::{
 pub(crate) struct Mailbox {
     pub(crate) queue: Entries,
     pub(crate) state: CellState,
-    /// Takes no messages any more, though hooks may still run.
-    pub(crate) closed: bool,
+    pub(crate) intake: Intake,
     /// Senders that wait for room.
     pub(crate) waiters: Option<Box<Waiters>>,
+}
+
+/// How a mailbox takes the next message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Intake {
+    Open,
+    /// It is open, and measures how long the next message waits.
+    Timed,
+    /// It takes no more messages, although hooks may still run.
+    Closed,
+}
+
+impl Mailbox {
+    pub(crate) fn is_closed(&self) -> bool {
+        self.intake == Intake::Closed
+    }
+
+    pub(crate) fn time_next_message(&mut self) {
+        if self.intake == Intake::Open {
+            self.intake = Intake::Timed;
+        }
+    }
+
+    #[cold]
+    fn push_timed(&mut self, entry: MailboxEntry) {
+        let entry = match entry {
+            MailboxEntry::Message(envelope) if !envelope.is_fence() => {
+                self.intake = Intake::Open;
+                MailboxEntry::Timed(Box::new((envelope, clock::fine())))
+            }
+            other => other,
+        };
+        self.queue.vacant().fill(entry);
+    }
 }
 
 /// Senders that wait for room, in order.
@@ -96,7 +130,7 @@ pub(crate) fn push_or_wait(
         return Err(NotTaken::Refused(Box::new((entry, error))));
     }
     let mut inbox = head.inbox.lock();
-    if inbox.closed {
+    if inbox.is_closed() {
         return Err(NotTaken::Closed(entry));
     }
     let full = inbox.queue.len() >= head.kind.options.mailbox;
@@ -106,7 +140,11 @@ pub(crate) fn push_or_wait(
         }
         return Err(NotTaken::Full(entry));
     }
-    inbox.queue.vacant().fill(entry);
+    if inbox.intake == Intake::Timed {
+        inbox.push_timed(entry);
+    } else {
+        inbox.queue.vacant().fill(entry);
+    }
     OpenMailbox { cell, inbox }.deliver();
     Ok(())
 }
@@ -126,7 +164,7 @@ impl<'a> OpenMailbox<'a> {
             return None;
         }
         let inbox = head.inbox.lock();
-        (!inbox.closed && inbox.queue.len() < head.kind.options.mailbox).then_some(Self { cell, inbox })
+        (inbox.intake == Intake::Open && inbox.queue.len() < head.kind.options.mailbox).then_some(Self { cell, inbox })
     }
 
     #[inline(always)]

@@ -6,11 +6,11 @@ mod mailbox;
 
 pub(crate) use actor::{Cell, CellPtr};
 pub(crate) use entries::Entries;
-pub(crate) use mailbox::{Mailbox, NotTaken, OpenMailbox, end, forget_waiter, push, push_or_wait, signal};
+pub(crate) use mailbox::{Intake, Mailbox, NotTaken, OpenMailbox, end, forget_waiter, push, push_or_wait, signal};
 
 use super::{
     current::CurrentMessage,
-    envelope::{MailboxEntry, MessageTable},
+    envelope::MessageTable,
     handoff::Handoff,
     reply::Chain,
     restarts::Restarts,
@@ -99,6 +99,8 @@ pub(crate) struct CellBody {
     pub(crate) quantum: u16,
     /// Whether the next turn is to be measured.
     pub(crate) timed: bool,
+    /// Whether the parked handler is being timed.
+    pub(crate) is_sampled: bool,
     /// Whether the actor was told to stop. It has either begun to stop, or would have done so next.
     pub(crate) told_to_stop: bool,
     /// Flags about saves and moves that are checked between two messages.
@@ -184,7 +186,7 @@ impl Head {
             inbox: SpinLock::new(Mailbox {
                 queue: Entries::default(),
                 state: CellState::Idle,
-                closed: false,
+                intake: Intake::Open,
                 waiters: None,
             }),
             system,
@@ -203,6 +205,7 @@ impl Head {
                 phase: CellPhase::Fresh,
                 quantum: 32,
                 timed: false,
+                is_sampled: false,
                 told_to_stop: false,
                 looks: if durable.is_some_and(|policy| policy.always) { WAITS_FOR_SAVES } else { 0 },
             }),
@@ -247,8 +250,20 @@ impl Head {
         }
     }
 
+    /// Returns the string by which an operator addresses the actor: its global name, or else its address.
+    pub(crate) fn target(&self) -> String {
+        self.identity.as_ref().map_or_else(|| self.address().to_string(), |identity| identity.name.to_string())
+    }
+
+    /// Counts a handler that has returned an error.
+    pub(crate) fn note_failure(&self, message: &'static str, error: &str) {
+        self.system.counters.failed.fetch_add(1, Ordering::Relaxed);
+        self.system.activity.failed(self, message, error, false);
+    }
+
     /// Counts and logs a panic in the actor's code.
-    pub(crate) fn note_panic(&self, during: &str, panic: &str) {
+    pub(crate) fn note_panic(&self, during: &'static str, panic: &str) {
+        self.system.activity.failed(self, during, panic, true);
         self.system.counters.panics.fetch_add(1, Ordering::Relaxed);
         tracing::error!(actor = %self.label(), during, %panic, "an actor panicked");
     }
@@ -271,7 +286,7 @@ impl Head {
     /// Closes the mailbox. Returns the senders that were waiting.
     pub(crate) fn close(&self) -> (Entries, Vec<(u64, Waker)>) {
         let mut inbox = self.inbox.lock();
-        inbox.closed = true;
+        inbox.intake = Intake::Closed;
         let waiters = inbox.waiters.take().map(|mut waiters| waiters.take(usize::MAX)).unwrap_or_default();
         (std::mem::take(&mut inbox.queue), waiters)
     }
@@ -290,10 +305,9 @@ impl Head {
             return None;
         }
         self.inbox.lock().queue.iter_mut().find_map(|entry| {
-            let MailboxEntry::Message(envelope) = entry else { return None };
-            let slot = envelope.slot()?;
+            let slot = entry.envelope_mut()?.slot()?;
             let facts = slot.facts();
-            facts.asker.some().map(|place| Arc::new(Chain { place, up: facts.chain.clone() }))
+            facts.asker.some().map(|place| Chain::link(place, facts.chain.clone()))
         })
     }
 

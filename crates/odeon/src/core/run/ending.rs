@@ -93,7 +93,7 @@ impl RunningCell<'_> {
 
     /// Closes the mailbox. The remaining messages go to the backend or are returned (L-2). The error is only built if it is needed.
     fn shut(&self, why: impl FnOnce() -> Error) {
-        if self.head.inbox.lock().closed {
+        if self.head.inbox.lock().is_closed() {
             return;
         }
         let mut close = || self.close();
@@ -117,6 +117,7 @@ impl RunningCell<'_> {
         for entries in [mem::take(&mut self.body().batch), queue] {
             entries.drain(|entry| match entry {
                 MailboxEntry::Message(envelope) => left.push(envelope),
+                MailboxEntry::Timed(timed) => left.push(timed.0),
                 MailboxEntry::Stop => self.body().told_to_stop = true,
                 MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_) | MailboxEntry::Tick(_) => {}
             });
@@ -193,6 +194,9 @@ impl RunningCell<'_> {
     /// Drops the actor and its context, and notifies the backend and the parent.
     pub(super) fn finish(&mut self, cause: ExitCause, failure: Option<Error>) -> NextStep {
         drop(self.body().parked.take());
+        if self.body().is_sampled {
+            self.end_sample();
+        }
         if let Some(table) = self.body().doing.take().filter(|table| !table.is_ask) {
             self.give_consumed_back(table, Reason::ActorStopped, &format!("{cause} while handling {}", table.name));
         }

@@ -6,6 +6,8 @@
 
 mod deactivation;
 mod ending;
+mod sampling;
+mod saving;
 
 pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
@@ -15,7 +17,7 @@ use super::{
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
     handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     reply::{self, ReplyHandle},
-    saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
+    saves::{IDLE_DUE, SAVE_DUE},
     scheduler::{self, RunnerSeat, Task, schedule_last},
     scratch::{PollStep, Scratch, StepEnd, panic_text},
     timers,
@@ -64,6 +66,7 @@ pub(crate) fn run(task: Task, seat: Option<&RunnerSeat>) -> bool {
         let _here = current::enter_handler(head);
         if let Some(seat) = seat {
             seat.serial.store(head.serial.0, Ordering::Relaxed);
+            seat.counters.refresh();
         }
         let mut running = RunningCell { task: &task, head, waker: &waker, scratch, seat };
         let turn = running.turn();
@@ -199,7 +202,12 @@ impl RunningCell<'_> {
         let Some(parked) = self.body().parked.take() else { return NextStep::Go };
         self.publish_handler(self.body().doing);
         match parked.poll(&mut Context::from_waker(self.waker)) {
-            Ok(step) => self.after(step),
+            Ok(step) => {
+                if self.body().is_sampled {
+                    self.end_sample();
+                }
+                self.after(step)
+            }
             Err(parked) => {
                 self.body().parked = Some(parked);
                 self.suspend()
@@ -309,7 +317,7 @@ impl RunningCell<'_> {
             match &entry {
                 MailboxEntry::Returned(_) => self.before_hook(saves, self.head.kind.async_hooks.returned),
                 MailboxEntry::ChildExited(_) => self.before_hook(saves, self.head.kind.async_hooks.child_exited),
-                MailboxEntry::Message(_) | MailboxEntry::Tick(_) | MailboxEntry::Stop => {}
+                MailboxEntry::Message(_) | MailboxEntry::Timed(_) | MailboxEntry::Tick(_) | MailboxEntry::Stop => {}
             }
         }
         let step = match entry {
@@ -321,6 +329,10 @@ impl RunningCell<'_> {
                 return NextStep::Go;
             }
             MailboxEntry::Message(envelope) => return self.handle_made(envelope),
+            MailboxEntry::Timed(timed) => {
+                self.head.system.activity.dequeued((self.head.kind.name, timed.0.table().name), timed.1);
+                return self.handle_made(timed.0);
+            }
             MailboxEntry::Tick(id) => {
                 return timers::ring(self.task, id).map_or(NextStep::Go, |made| self.handle_made(made));
             }
@@ -356,18 +368,29 @@ impl RunningCell<'_> {
         if let Some(saves) = &self.head.saves {
             self.before_handler(saves, table);
         }
-        if let Some(seat) = self.seat {
-            seat.beats.store(seat.beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-            seat.message.store(ptr::from_ref(table).cast_mut(), Ordering::Relaxed);
-        }
         // Nobody has a reference to `current` while the handler runs: it makes its own.
         self.current().origin = mem::take(&mut envelope.origin);
+        if let Some(seat) = self.seat {
+            seat.message.store(ptr::from_ref(table).cast_mut(), Ordering::Relaxed);
+            if seat.counters.count(&table.key) {
+                // SAFETY: as the caller says.
+                return match unsafe { self.start_handler(place) } {
+                    PollStep::Done(StepEnd::Ok) => self.handled(),
+                    step => self.after(step),
+                };
+            }
+        }
+        // SAFETY: as the caller says.
+        unsafe { self.handle_sampled(place, table) }
+    }
+
+    /// # Safety
+    /// As for [`Self::handle`]. The origin must have been taken out of the envelope.
+    #[inline(always)]
+    unsafe fn start_handler(&mut self, place: *mut Envelope) -> PollStep {
         let cell = Arc::as_ptr(self.task).cast::<()>();
         // SAFETY: C-1, nothing is parked; `push` bound the envelope to this cell's type, and its owner has forgotten it.
-        match unsafe { Envelope::start(place, cell, self.scratch, &mut Context::from_waker(self.waker)) } {
-            PollStep::Done(StepEnd::Ok) => self.handled(),
-            step => self.after(step),
-        }
+        unsafe { Envelope::start(place, cell, self.scratch, &mut Context::from_waker(self.waker)) }
     }
 
     /// Fails an ask whose time ran out before its handler began.
@@ -412,7 +435,7 @@ impl RunningCell<'_> {
             (CellPhase::Live, StepEnd::Ok) => self.handled(),
             (CellPhase::Live, StepEnd::Failed(text)) => match self.body().doing.take() {
                 Some(table) => {
-                    self.head.system.counters.failed.fetch_add(1, Ordering::Relaxed);
+                    self.head.note_failure(table.name, &text.0);
                     self.give_failed_back(table, &text.0);
                     self.settle();
                     self.save_if_due();
@@ -455,22 +478,6 @@ impl RunningCell<'_> {
         NextStep::Go
     }
 
-    /// Saves the actor, unless the next message can share that save (SV-6).
-    #[cold]
-    fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
-        let is_quick_change = |entry: &MailboxEntry| match entry {
-            MailboxEntry::Message(next) => !next.is_fence() && !next.table().awaits && !next.table().reads,
-            _ => false,
-        };
-        let shares = handler.is_some_and(|handler| handler.is_ask)
-            && !self.head.kind.options.blocking
-            && self.body().batch.first().is_some_and(is_quick_change)
-            && saves.may_share_save();
-        if !shares {
-            self.save(saves);
-        }
-    }
-
     /// A handler has ended.
     #[inline(always)]
     fn settle(&self) {
@@ -496,63 +503,6 @@ impl RunningCell<'_> {
             _ => drop(origin),
         }
         drop(mem::take(&mut self.current().reply));
-    }
-
-    #[cold]
-    fn before_handler(&self, saves: &ActorSaves, table: &MessageTable) {
-        self.capture_if_slow(saves, table.awaits);
-        if !table.reads {
-            saves.may_change();
-        }
-    }
-
-    fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
-        self.capture_if_slow(saves, awaits);
-        saves.may_change();
-    }
-
-    /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
-    fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
-        if awaits || self.head.kind.options.blocking {
-            // SAFETY: C-1; nothing is parked.
-            saves.capture(self.task, || unsafe { self.task.state() });
-        }
-    }
-
-    #[inline]
-    fn save_if_due(&self) {
-        if let Some(saves) = &self.head.saves {
-            self.save(saves);
-        }
-    }
-
-    #[cold]
-    fn save(&self, saves: &ActorSaves) {
-        if saves.has_changed() {
-            // SAFETY: C-1; nothing is parked.
-            saves.save_if_due(self.task, || unsafe { self.task.state() });
-        }
-    }
-
-    /// Between two messages: saves the actor, deactivates it if it is idle, or lets it wait for its saves.
-    #[cold]
-    fn reconcile_saves(&mut self) -> Option<NextStep> {
-        let looks = self.body().looks;
-        self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF;
-        let saves = self.head.saves.as_ref()?;
-        if looks & SAVE_DUE != 0 {
-            // SAFETY: C-1; nothing is parked.
-            saves.save_if_due(self.task, || unsafe { self.task.state() });
-        }
-        if looks & IDLE_DUE != 0 {
-            let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
-            let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
-            if is_quiet && !has_messages && self.head.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing()) {
-                return Some(self.deactivate(saves));
-            }
-            saves.look_for_idleness(self.task);
-        }
-        saves.holds_messages().then(|| self.suspend())
     }
 
     /// Returns a tell whose handler returned an error. Under `durable = "always"` that waits for the commit (SV-3).

@@ -26,12 +26,13 @@ pub(crate) use guest::Guest;
 pub(crate) use seat::RunnerSeat;
 
 use super::{
+    activity::HandlerName,
     cell::{AnyCell, CellState},
     run,
     scratch::Scratch,
 };
 use crossbeam_deque::{Injector, Worker};
-use odeon_protocol::limits::SPARE_RUNNERS_MAX;
+use odeon_protocol::{Serial, limits::SPARE_RUNNERS_MAX};
 use odeon_transport::busy_poll::BusyPoll;
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -240,6 +241,17 @@ impl Scheduler {
         RUNNER.set(ptr::null());
         *self.seats[seat].thread.lock() = None;
         runner.leave();
+    }
+
+    /// Returns the number of messages of each handler since the last call.
+    pub(crate) fn take_counts(&self) -> Vec<(HandlerName, u64)> {
+        self.used().iter().flat_map(|seat| seat.counters.take()).collect()
+    }
+
+    /// Returns the handler of this actor that a runner is polling now.
+    pub(crate) fn handler_of(&self, actor: Serial) -> Option<&'static str> {
+        let seat = self.used().iter().find(|seat| seat.serial.load(Ordering::Relaxed) == actor.0)?;
+        Some(seat.table().map_or("a hook", |table| table.name))
     }
 
     fn here(&self, seat: usize) -> &RunnerSeat {

@@ -14,7 +14,7 @@ use std::{
 #[derive(Clone, Copy)]
 struct SeenRunner {
     activations: u64,
-    beats: u64,
+    progress: (u64, u64),
     since: Instant,
 }
 
@@ -22,7 +22,7 @@ impl Scheduler {
     /// The monitor's thread.
     pub(super) fn watch(self: Arc<Self>) {
         let now = Instant::now();
-        let mut seen = vec![SeenRunner { activations: 0, beats: 0, since: now }; self.seats.len()];
+        let mut seen = vec![SeenRunner { activations: 0, progress: (0, 0), since: now }; self.seats.len()];
         let mut quiet = 0;
         while !self.stopped.load(Ordering::SeqCst) {
             quiet = if self.inspect(&mut seen) { 0 } else { quiet + 1 };
@@ -71,7 +71,7 @@ impl Scheduler {
                 }
                 continue;
             }
-            let (activations, beats) = (seat.activations.load(Ordering::Relaxed), seat.beats.load(Ordering::Relaxed));
+            let (activations, progress) = (seat.activations.load(Ordering::Relaxed), seat.progress());
             if seen.activations == activations {
                 // The runner has been running the same actor since the last tick.
                 seat.hurry.store(true, Ordering::Relaxed);
@@ -79,8 +79,8 @@ impl Scheduler {
                 self.relieve_guest(seat);
                 waiting |= seat.next.lock().is_some() || !seat.stealer.is_empty();
             }
-            if seen.beats != beats || seen.activations != activations {
-                *seen = SeenRunner { activations, beats, since: now };
+            if seen.progress != progress || seen.activations != activations {
+                *seen = SeenRunner { activations, progress, since: now };
             } else if now.duration_since(seen.since) >= HANDLER_BLOCKS && !seat.blocked.swap(true, Ordering::SeqCst) {
                 self.replace(seat);
             }
@@ -94,12 +94,11 @@ impl Scheduler {
     /// Adds a spare runner for one whose handler blocks its thread, and logs which handler that is.
     fn replace(self: &Arc<Self>, seat: &RunnerSeat) {
         // Read these first, because the handler may return at any moment and the runner then takes another actor.
-        let (serial, message) = (seat.serial.load(Ordering::Relaxed), seat.message.load(Ordering::Relaxed));
+        let (serial, message) = (seat.serial.load(Ordering::Relaxed), seat.table());
         self.blocked.fetch_add(1, Ordering::SeqCst);
         self.blocking_seen.fetch_add(1, Ordering::Relaxed);
         let actor = self.label.get().and_then(|label| label(serial)).unwrap_or_else(|| format!("actor {serial}"));
-        // SAFETY: only message tables, which are static, are stored there.
-        let message = unsafe { message.as_ref() }.map_or("a lifecycle hook", |table| table.name);
+        let message = message.map_or("a lifecycle hook", |table| table.name);
         tracing::warn!(
             %actor,
             handler = message,

@@ -1,7 +1,7 @@
 //! The part of a runner's state that other threads can see.
 
 use super::Task;
-use crate::core::{envelope::MessageTable, spin::SpinLock};
+use crate::core::{activity::HandlerCounters, envelope::MessageTable, spin::SpinLock};
 use crossbeam_deque::{Stealer, Worker};
 use parking_lot::Mutex;
 use std::{
@@ -20,7 +20,7 @@ pub(crate) struct RunnerSeat {
     pub(super) next: SpinLock<Option<Task>>,
     /// Counts activations; stands still while one lasts.
     pub(super) activations: AtomicU64,
-    /// Counts messages; stands still while one handler is polled.
+    /// Counts the messages that [`HandlerCounters::count`] has not counted.
     pub(crate) beats: AtomicU64,
     /// The message that is handled now.
     pub(crate) message: AtomicPtr<MessageTable>,
@@ -42,12 +42,24 @@ pub(crate) struct RunnerSeat {
     pub(super) unsent: AtomicBool,
     pub(super) taken: AtomicBool,
     pub(super) thread: Mutex<Option<Thread>>,
+    pub(crate) counters: HandlerCounters,
 }
 
 impl RunnerSeat {
     /// Whether its runner has been at one actor for a while.
     pub(super) fn is_stuck(&self) -> bool {
         self.hurry.load(Ordering::Relaxed) || self.blocked.load(Ordering::Relaxed)
+    }
+
+    /// Returns the message that is being handled, or `None` while a hook or nothing runs.
+    pub(super) fn table(&self) -> Option<&'static MessageTable> {
+        // SAFETY: only message tables, which are static, are stored there.
+        unsafe { self.message.load(Ordering::Relaxed).as_ref() }
+    }
+
+    /// Returns a value that stays the same only while one handler is polled.
+    pub(super) fn progress(&self) -> (u64, u64) {
+        (self.beats.load(Ordering::Relaxed), self.table().map_or(0, |table| self.counters.progress(&table.key)))
     }
 
     /// Whether others may take from its queue.
@@ -80,6 +92,7 @@ impl RunnerSeat {
             unsent: AtomicBool::new(false),
             taken: AtomicBool::new(false),
             thread: Mutex::new(None),
+            counters: HandlerCounters::new(),
         }
     }
 }

@@ -4,14 +4,20 @@
 //! that maps its name to its contents. JSON has only one `null`, so an `Option` of a type that can itself be `null` becomes a list with
 //! zero or one items. Numbers that JSON cannot represent become strings.
 
-use super::{Plain, Postcard, Shape, ShapeField, Unfit, library, unfit};
-use odeon_protocol::shape::next;
+use super::{Plain, Postcard, SavedField, Shape, ShapeField, Unfit, library, next, unfit};
+use crate::state::hex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::str::FromStr;
 
+/// The key under which [`of_field`] shows bytes.
+pub const BYTES: &str = "bytes";
+
 /// Reads the next value.
-pub(crate) fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfit> {
+///
+/// # Errors
+/// Fails if the bytes do not match the shape, or if the type is opaque.
+pub fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfit> {
     let named = |from: &mut Postcard<'_>, fields: &[ShapeField]| -> Result<Value, Unfit> {
         fields
             .iter()
@@ -79,6 +85,13 @@ pub(crate) fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfi
     })
 }
 
+/// Returns the value of a saved field. A value that cannot be read, because its type is opaque, is shown as its bytes.
+#[must_use]
+pub fn of_field(field: &SavedField) -> Value {
+    let value = Shape::read(&field.shape).and_then(|shape| read(&shape, &mut Postcard::from_bytes(&field.value)).ok());
+    value.unwrap_or_else(|| serde_json::json!({ BYTES: hex(&field.value) }))
+}
+
 fn number(value: f64) -> Value {
     serde_json::Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
@@ -91,7 +104,10 @@ fn may_be_null(shape: &Shape) -> bool {
 }
 
 /// Appends a value in the encoding that its type would use. After an error, `out` may contain part of the value.
-pub(crate) fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+///
+/// # Errors
+/// Returns a description of the mismatch between the value and the shape.
+pub fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
     let wants = |what: &str| format!("{value} is not a {what}");
     let list = || value.as_array().ok_or_else(|| wants("list"));
     match shape {
@@ -207,47 +223,4 @@ fn put_text<T: FromStr + Serialize>(value: &Value, out: &mut Vec<u8>) -> Result<
         .and_then(|text| text.parse::<T>().ok())
         .ok_or_else(|| format!("{value} is not a string that contains a valid number"))?;
     append(&number, out)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{schema::Schema, shape::ShapeWriter};
-    use serde_json::json;
-    use std::collections::BTreeMap;
-
-    fn shown<T: Schema>(value: &T) -> Value {
-        let (bytes, shape) = (postcard::to_stdvec(value).unwrap(), Shape::read(&ShapeWriter::of::<T>()).unwrap());
-        let mut from = Postcard::from_bytes(&bytes);
-        let json = read(&shape, &mut from).unwrap();
-        assert_eq!(from.finalize().unwrap(), [0_u8; 0]);
-        let mut again = Vec::new();
-        write(&shape, &json, &mut again).unwrap();
-        assert_eq!(again, bytes, "{json}");
-        json
-    }
-
-    #[crate::data]
-    enum Choice {
-        No,
-        Yes { how: Option<Option<u8>> },
-    }
-
-    #[test]
-    fn every_value_is_shown_and_written_back() {
-        assert_eq!(shown(&vec![Choice::No, Choice::Yes { how: Some(None) }]), json!(["No", {"Yes": {"how": [null]}}]));
-        assert_eq!(shown(&BTreeMap::from([("a".to_owned(), 1_u8)])), json!({"a": 1}));
-        assert_eq!(shown(&BTreeMap::from([((1_u8, 'x'), u128::MAX)])), json!([[[1, "x"], u128::MAX.to_string()]]));
-        assert_eq!(shown(&(f64::INFINITY, -0.5_f32, (), [7_i64, i64::MIN])), json!(["inf", -0.5, null, [7, i64::MIN]]));
-        assert_eq!(shown(&crate::Json(json!({"free": [null]}))), json!({"free": [null]}));
-    }
-
-    #[test]
-    fn what_does_not_fit_is_named() {
-        let shape = Shape::read(&ShapeWriter::of::<Choice>()).unwrap();
-        let wrong = |value: Value| write(&shape, &value, &mut Vec::new()).unwrap_err();
-        assert_eq!(wrong(json!("Maybe")), "there is no variant `Maybe`");
-        assert_eq!(wrong(json!({"Yes": {}})), "`how` is missing");
-        assert!(wrong(json!({"Yes": {"how": [300]}})).starts_with("`how`: invalid value: integer `300`"));
-    }
 }

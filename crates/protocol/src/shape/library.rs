@@ -56,7 +56,7 @@ fn show_uuid(bytes: &[i64]) -> String {
 }
 
 fn parse_uuid(text: &str) -> Option<Vec<i64>> {
-    let bytes = odeon_protocol::state::unhex(&text.replace('-', "")).filter(|bytes| bytes.len() == 16)?;
+    let bytes = crate::state::unhex(&text.replace('-', "")).filter(|bytes| bytes.len() == 16)?;
     Some(bytes.into_iter().map(i64::from).collect())
 }
 

@@ -1,0 +1,82 @@
+//! `odeon inspect`: shows one actor.
+
+use crate::{
+    client::{AgentClient, address},
+    failure::CommandOutcome,
+    output,
+};
+use odeon_protocol::{api::ActorDetail, operator::OperatorCommand};
+use serde_json::Value;
+
+/// A longer value of a field is cut.
+const VALUE_CHARS_MAX: usize = 200;
+
+pub(crate) async fn run(client: &AgentClient, target: String, as_json: bool) -> CommandOutcome {
+    address(&target)?;
+    let actor: ActorDetail = client.get(OperatorCommand::Inspect { target }).await?;
+    if as_json {
+        output::json(&actor);
+        return Ok(());
+    }
+    for (head, lines) in sections(&actor) {
+        for (number, line) in lines.iter().enumerate() {
+            output::line(format!("{:<10}{}", if number == 0 { head } else { "" }, output::printable(line)));
+        }
+    }
+    Ok(())
+}
+
+fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
+    let host = actor.host.iter().map(|host| match &actor.worker {
+        Some(worker) => format!("{host}, worker {worker}"),
+        None => host.clone(),
+    });
+    // Only a worker knows these figures.
+    let figure = |number: u64| actor.worker.iter().map(|_| number.to_string()).collect();
+    let senders = actor.senders.iter().map(|queued| {
+        format!(
+            "{} of {} from {}",
+            queued.count,
+            queued.message,
+            queued.sender.as_deref().unwrap_or("code in its worker")
+        )
+    });
+    let timers = actor.timers.iter().map(|timer| {
+        let every =
+            timer.every_ms.map(|every| format!(", then every {}", output::millis(every as f64))).unwrap_or_default();
+        format!("{} in {}{every}", timer.message, output::millis(timer.due_in_ms as f64))
+    });
+    let failures = actor.last_failures.iter().map(|failure| {
+        let verb = if failure.panicked { "panicked" } else { "failed" };
+        format!("{}  {} {verb}: {}", output::utc(failure.time), failure.message, failure.error)
+    });
+    vec![
+        ("actor", vec![actor.name.clone().unwrap_or_else(|| actor.address.clone())]),
+        ("type", vec![actor.type_name.clone()]),
+        ("host", host.collect()),
+        ("epoch", actor.name.iter().map(|_| actor.epoch.to_string()).collect()),
+        ("status", vec![actor.status.describe().to_owned()]),
+        ("handler", actor.running.iter().map(ToString::to_string).collect()),
+        ("handled", figure(actor.handled)),
+        ("mailbox", figure(actor.mailbox)),
+        ("senders", senders.collect()),
+        ("timers", timers.collect()),
+        ("failures", failures.collect()),
+        ("state", actor.state.iter().flat_map(fields).collect()),
+        ("note", actor.notes.clone()),
+    ]
+}
+
+fn fields(state: &Value) -> Vec<String> {
+    let short = |value: &Value| {
+        let text = value.to_string();
+        match text.char_indices().nth(VALUE_CHARS_MAX) {
+            Some((end, _)) => format!("{}… (--json shows all)", &text[..end]),
+            None => text,
+        }
+    };
+    match state.as_object() {
+        Some(fields) => fields.iter().map(|(name, value)| format!("{name}: {}", short(value))).collect(),
+        None => vec![short(state)],
+    }
+}

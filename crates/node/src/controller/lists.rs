@@ -1,0 +1,233 @@
+//! Describes this agent's view of the cluster: its status, hosts, actors, workers, types and links.
+
+use super::{CALL_WAIT, Controller, admin::AdminReply, refusal};
+use crate::{convention::HostState, doctor, task::boxed};
+use odeon_cluster::Liveness;
+use odeon_protocol::{
+    Address, Boot, Direct, NodeId, Reason, WorkerId,
+    api::{
+        ActorRow, DatabaseStatus, Health, HostRow, LinkRow, Page, StateStore, Status, StoreStatus, TypeRow, WorkerRow,
+    },
+    control::{ActorInfo, Value as Fact},
+    peer::{PeerReply, PeerRequest},
+};
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+
+/// A host that gossip believes to be down gets only this long to list its actors.
+const CALL_WAIT_IF_DOWN: Duration = Duration::from_millis(200);
+
+impl Controller {
+    pub(super) fn status(&self, reply: AdminReply) {
+        let states = self.parts.states.clone();
+        let observed = async move { tokio::join!(states.status(), states.database_fault_now()) };
+        self.begin(observed, |controller, (store, fault)| reply(Ok(json!(controller.status_with(store, fault)))));
+    }
+
+    fn status_with(&self, store: Option<StoreStatus>, fault: Option<String>) -> Status {
+        let convention = &self.parts.convention;
+        let status = convention.status();
+        let failover = status.failover && store.as_ref().is_none_or(|store| store.may_lose > 0);
+        let states = match self.parts.states.database() {
+            Some(database) => Some(StateStore::Database(DatabaseStatus {
+                database,
+                available: fault.is_none(),
+                fault,
+                ..DatabaseStatus::default()
+            })),
+            None => store.map(StateStore::BuiltIn),
+        };
+        Status {
+            convention: status.convention.to_string(),
+            host: self.parts.config.name.clone(),
+            leader: status.leader,
+            voters: status.voters,
+            stand_bys: status.stand_bys,
+            hosts: status.hosts,
+            up: status.up,
+            names: status.names,
+            actors: convention.hosts().iter().map(|host| host.load.actors).sum(),
+            failover,
+            states,
+            suspicions: convention.suspicions(),
+            missing_links: convention.missing_links(),
+            messages: self.message_totals(),
+        }
+    }
+
+    pub(super) fn host_list(&self) -> Vec<HostRow> {
+        let mut members = self.parts.convention.members();
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        // A host that has rejoined under its old name is listed only once.
+        let here: BTreeSet<String> =
+            members.iter().filter(|host| host.state != HostState::Left).map(|host| host.name.clone()).collect();
+        members.retain(|host| host.state != HostState::Left || !here.contains(&host.name));
+        let missing = self.parts.convention.missing_links();
+        let rows = members.into_iter().map(|host| {
+            let ((actors, workers), capabilities) = if host.node == self.me() {
+                (self.own_load(), self.capabilities().clone())
+            } else {
+                ((host.load.actors, host.load.workers as usize), host.capabilities)
+            };
+            HostRow {
+                unreached: missing.iter().filter(|link| link.from == host.name).map(|link| link.to.clone()).collect(),
+                name: host.name,
+                id: host.node.to_string(),
+                boot: host.boot.to_string(),
+                state: host.state.word().to_owned(),
+                role: host.role.word().to_owned(),
+                address: host.address,
+                capabilities: capabilities.into_iter().map(|(key, value)| (key, fact(&value))).collect(),
+                actors,
+                workers,
+                round_trip_ms: host.round_trip.map(|time| time.as_secs_f64() * 1e3),
+            }
+        });
+        rows.collect()
+    }
+
+    fn own_load(&self) -> (u64, usize) {
+        (self.workers.values().map(|worker| worker.actors).sum(), self.workers.len())
+    }
+
+    /// Lists the actors of all hosts that respond.
+    pub(super) fn all_actors(&mut self) -> impl Future<Output = Page<ActorRow>> + use<> {
+        let own = self.list_actors();
+        let (me, boot) = (self.me(), self.parts.convention.boot());
+        let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && host.load.workers > 0).collect();
+        let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
+        let asked = others.into_iter().map(|host| {
+            let convention = convention.clone();
+            let is_down = matches!(host.liveness, Liveness::Suspect | Liveness::Down);
+            let within = if is_down { CALL_WAIT_IF_DOWN } else { CALL_WAIT };
+            tokio::spawn(boxed(async move {
+                match convention.call(host.node, PeerRequest::Actors, within).await {
+                    Ok(PeerReply::Actors(actors)) => Ok(actor_rows((host.node, host.boot), &host.name, actors)),
+                    _ => Err(host.name),
+                }
+            }))
+        });
+        let asked: Vec<_> = asked.collect();
+        async move {
+            let mut all = Page::whole(actor_rows((me, boot), &own_name, own.await.unwrap_or_default()));
+            for host in asked {
+                match host.await {
+                    Ok(Ok(actors)) => all.items.extend(actors),
+                    Ok(Err(host)) => all.missing.push(host),
+                    Err(_) => {}
+                }
+            }
+            all
+        }
+    }
+
+    pub(super) fn worker_list(&self) -> Vec<WorkerRow> {
+        let rows = self.units.iter().map(|(id, unit)| {
+            let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
+            WorkerRow {
+                id: WorkerId(*id).to_string(),
+                name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
+                path: unit.launch.command.path.display().to_string(),
+                state: unit.state.word().to_owned(),
+                pid: (unit.pid != 0).then_some(unit.pid),
+                actors: worker.map_or(0, |worker| worker.actors),
+                restarts: unit.starts.saturating_sub(1),
+                types: unit.types.clone(),
+                listeners: self.listeners.of(*id).into_iter().collect(),
+                why: unit.why.clone().or_else(|| unit.outdated.clone()),
+                own_process: unit.dedicated,
+                messages: worker.map(|worker| worker.said.to_json()),
+            }
+        });
+        rows.collect()
+    }
+
+    pub(super) fn type_list(&self) -> Vec<TypeRow> {
+        let rows = self.types.infos().into_iter().map(|info| TypeRow {
+            type_name: info.name,
+            takes: info.messages.into_iter().map(|message| message.name).collect(),
+            requires: info.policy.requires,
+        });
+        rows.collect()
+    }
+
+    pub(super) fn link_list(&self) -> Vec<LinkRow> {
+        let rows = self.parts.convention.links().into_iter().map(|link| LinkRow {
+            host: self.host_name(link.node),
+            id: link.node.to_string(),
+            boot: link.boot.to_string(),
+            state: if link.connected { "up" } else { "down" }.to_owned(),
+            queued: link.queued,
+        });
+        rows.collect()
+    }
+
+    pub(super) fn doctor(&self, reply: AdminReply) {
+        let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
+        let states = self.parts.states.clone();
+        let medium = self.parts.convention.states_medium();
+        self.begin(
+            async move { tokio::join!(looked, states.database_fault(), states.status()) },
+            move |controller, (facts, database_fault, store)| {
+                let facts = doctor::DoctorFacts {
+                    database: controller.parts.states.database(),
+                    database_fault,
+                    state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
+                    store,
+                    set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
+                    unsaved: controller.unsaved(),
+                    ..facts
+                };
+                let facts = serde_json::to_value(facts);
+                reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
+            },
+        );
+    }
+
+    pub(super) fn health(&self) -> Health {
+        let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
+        let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
+        let looping =
+            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(crate::convention::now()));
+        let waiting_for = match has_started {
+            true => looping
+                .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))
+                .or(replica),
+            false if !self.parts.convention.is_ready() => workers.or_else(|| Some("cluster membership".to_owned())),
+            false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),
+        };
+        Health { ready: waiting_for.is_none(), waiting_for, missing_links: self.parts.convention.missing_links() }
+    }
+}
+
+pub(super) fn fact(value: &Fact) -> Value {
+    match value {
+        Fact::Bool(value) => json!(value),
+        Fact::Micros(micros) if micros % 1_000_000 == 0 => json!(micros / 1_000_000),
+        Fact::Micros(micros) => json!(*micros as f64 / 1e6),
+        Fact::Text(text) => json!(text),
+    }
+}
+
+pub(super) fn actor_rows(
+    (node, boot): (NodeId, Boot),
+    host: &str,
+    actors: Vec<(WorkerId, ActorInfo)>,
+) -> Vec<ActorRow> {
+    let row = |(worker, actor): (WorkerId, ActorInfo)| {
+        let place = Address::Direct(Direct { node, boot, serial: actor.serial }).to_string();
+        ActorRow {
+            address: actor.global_name.as_deref().map_or(place.clone(), |name| Address::named(name, false).to_string()),
+            place,
+            type_name: actor.type_name,
+            name: actor.global_name,
+            host: host.to_owned(),
+            worker: worker.to_string(),
+            parent: actor.parent.some().map(|parent| Address::Direct(parent).to_string()),
+            mailbox: actor.mailbox,
+            handled: actor.handled,
+            epoch: actor.epoch,
+        }
+    };
+    actors.into_iter().map(row).collect()
+}

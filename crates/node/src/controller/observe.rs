@@ -1,0 +1,172 @@
+//! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
+
+use super::{Controller, admin::AdminReply, lists::actor_rows, refusal};
+use crate::{
+    deployments::review::WorkerQuestions,
+    observe::{
+        HostQuery, Observer,
+        changes::ClusterView,
+        events::event,
+        host::{AskedWorker, LocalWorkers, outline},
+        unix_millis,
+    },
+};
+use odeon_cluster::names::NameContext;
+use odeon_protocol::{
+    Direct, Reason, WorkerId,
+    activity::Activity,
+    api::{ActorDetail, Event, EventKind, ListKind, ListQuery, TroupeRow, TypeRow},
+    limits::PAGE_ENTRIES_MAX,
+};
+use serde_json::json;
+
+/// The controller's part of the state of observation.
+#[derive(Default)]
+pub(super) struct Observing {
+    pub(super) questions: WorkerQuestions,
+    /// The cluster as it was at the last tick, once the agent has joined it.
+    view: Option<ClusterView>,
+}
+
+impl Controller {
+    pub(super) fn observer(&self) -> Observer {
+        Observer { convention: self.parts.convention.clone(), states: self.parts.states.clone() }
+    }
+
+    /// Answers with a page of a list.
+    pub(super) fn list(&mut self, list: ListKind, query: ListQuery, reply: AdminReply) {
+        if let Err(why) = query.check(list) {
+            return reply(Err(refusal(Reason::Protocol, why)));
+        }
+        let observer = self.observer();
+        let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX) && observer.all_hosts_answer();
+        match list {
+            ListKind::Hosts => reply(Ok(json!(query.select(self.host_list())))),
+            ListKind::Troupes => reply(Ok(json!(query.select(self.troupe_list())))),
+            ListKind::Types => reply(Ok(json!(query.select(self.type_list())))),
+            ListKind::AllTroupes => self.answer(reply, observer.union::<TroupeRow>(HostQuery::Troupes, query)),
+            ListKind::AllTypes => self.answer(reply, observer.union::<TypeRow>(HostQuery::Types, query)),
+            ListKind::Names if is_page => self.answer(reply, observer.page_of_names(query)),
+            ListKind::Names => self.answer(reply, async move { Ok(query.select(observer.all_names().await?)) }),
+            ListKind::Actors if is_page => self.answer(reply, observer.actors(query)),
+            ListKind::Actors => {
+                let all = self.all_actors();
+                self.answer(reply, async move { Ok(query.merge([all.await])) });
+            }
+        }
+    }
+
+    /// Answers this host's part of a question.
+    pub(super) fn answer_query(&mut self, query: &str, reply: AdminReply) {
+        let Ok(query) = serde_json::from_str(query) else {
+            return reply(Err(refusal(Reason::Protocol, "this agent does not know the query")));
+        };
+        match query {
+            HostQuery::Stats => reply(Ok(json!(self.parts.metrics.activity.lock().stats(unix_millis())))),
+            HostQuery::Logs(query) => {
+                reply(Ok(json!(self.parts.config.recent_log.select(&query, &self.parts.config.name))))
+            }
+            HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
+            HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
+            HostQuery::Types => reply(Ok(json!(self.type_list()))),
+            HostQuery::Deactivated(mut places) => {
+                places.retain(|place| self.is_here(*place) && self.deactivated.contains(place.serial));
+                reply(Ok(json!(places)));
+            }
+            HostQuery::Actors(query) => self.select_own_actors(query, reply),
+            HostQuery::DescribeTypes(name) => self.describe_own_types(name, reply),
+            HostQuery::Inspect { actor, place } => self.inspect_own(&actor, place, reply),
+        }
+    }
+
+    /// Returns the id of a process that `odeon workers` shows. A worker that is embedded in the agent has none but its own.
+    fn shown_id(&self, process: WorkerId) -> WorkerId {
+        self.unit_of(process).map_or(process, WorkerId)
+    }
+
+    fn local_workers(&self, is_asked: impl Fn(WorkerId) -> bool) -> LocalWorkers {
+        let workers = self.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
+        let workers = workers.map(|(process, worker)| AskedWorker {
+            process: *process,
+            id: self.shown_id(*process),
+            answers: worker.reports_activity,
+        });
+        LocalWorkers {
+            host: self.parts.config.name.clone(),
+            workers: workers.collect(),
+            router: self.parts.router.clone(),
+            questions: self.observing.questions.clone(),
+        }
+    }
+
+    fn select_own_actors(&mut self, query: ListQuery, reply: AdminReply) {
+        let local = self.local_workers(|_| true);
+        if local.workers.iter().all(|worker| worker.answers) {
+            return self.answer(reply, async move { Ok(local.actors(query).await) });
+        }
+        // An older worker can only list all of its actors.
+        let (all, agent) = (self.list_actors(), (self.me(), self.parts.convention.boot()));
+        self.answer(
+            reply,
+            async move { Ok(query.select(actor_rows(agent, &local.host, all.await.unwrap_or_default()))) },
+        );
+    }
+
+    fn describe_own_types(&self, name: Option<String>, reply: AdminReply) {
+        let mut infos = self.types.infos();
+        infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
+        let outlines = infos.iter().filter_map(|info| {
+            let process = self.types.workers(&info.name).next()?;
+            let durable = self.workers.get(&process)?.durable.contains(&info.name);
+            Some((process, outline(info, durable, |fingerprint| self.shapes.get(fingerprint))))
+        });
+        let outlines: Vec<_> = outlines.collect();
+        let local = self.local_workers(|process| outlines.iter().any(|(of, _)| *of == process));
+        self.answer(reply, async move { Ok(local.describe(outlines, name).await) });
+    }
+
+    fn inspect_own(&self, actor: &str, place: Option<Direct>, reply: AdminReply) {
+        let last_failures = self.parts.metrics.activity.lock().failures_of(actor);
+        let Some(place) = place.filter(|place| self.is_here(*place)) else {
+            return reply(Ok(json!(ActorDetail { last_failures, ..ActorDetail::default() })));
+        };
+        // An actor that a worker has created by itself has no record, so all workers are asked.
+        let known = self.records.get(&place.serial).map(|record| record.worker);
+        let local = self.local_workers(|process| known.is_none_or(|known| known == process));
+        self.answer(reply, async move { Ok(ActorDetail { last_failures, ..local.inspect(place.serial).await }) });
+    }
+
+    pub(super) fn on_activity(&self, process: WorkerId, json: &str) {
+        let (Ok(mut report), true) = (serde_json::from_str::<Activity>(json), self.workers.contains_key(&process))
+        else {
+            return;
+        };
+        for stuck in report.stuck.iter_mut().flatten() {
+            (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.shown_id(process).to_string());
+        }
+        report.spans.drain(..).for_each(|span| self.parts.tracer.export(span));
+        // One panic of each report is enough to date an incident.
+        if let Some(panic) = report.failures.iter().find(|failure| failure.panicked) {
+            let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
+            self.parts.event_log.record(Event { by: Some(panic.message.clone()), ..event });
+        }
+        let newly_stuck = self.parts.metrics.activity.lock().add(process, report, unix_millis());
+        for stuck in newly_stuck {
+            let event = event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string());
+            self.parts.event_log.record(Event { by: Some(stuck.running.message), ..event });
+        }
+    }
+
+    /// Records the changes of the cluster since the last tick.
+    pub(super) fn record_changes(&mut self) {
+        if !self.parts.event_log.is_persistent()
+            || self.observing.view.is_none() && !self.parts.convention.is_ready()
+            || self.stopping
+        {
+            return;
+        }
+        let now = ClusterView::of(&self.parts.convention, !self.is_alone());
+        let events = self.observing.view.get_or_insert_with(|| now.clone()).advance(now);
+        events.into_iter().for_each(|event| self.parts.event_log.record(event));
+    }
+}

@@ -1,0 +1,199 @@
+//! The routes that create and stop actors, and that send messages to them.
+
+use super::{HttpError, HttpState, WAIT_MAX, address, duration, no_such_page, switch};
+use axum::{
+    Json,
+    body::Bytes,
+    extract::{FromRequestParts, Path, Query, State},
+    http::{HeaderValue, StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use odeon_protocol::{
+    Address, Direct, Reason,
+    control::{Policy, Spec, WireCodec},
+    frame::Extension,
+    limits::{ASK_WAIT, TELL_WAIT},
+    operator::OperatorCommand,
+    trace::Span,
+};
+use odeon_transport::json_client::JsonMessage;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+/// How long to wait for a tell to be returned before it is reported as accepted.
+const TELL_LOOK: Duration = Duration::from_millis(250);
+
+/// The body of `POST /v1/actors`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CreateBody {
+    #[serde(rename = "type")]
+    pub(super) type_name: String,
+    args: Option<Value>,
+    name: Option<String>,
+    requires: Option<String>,
+    on: Option<String>,
+    /// How long to wait for a host that meets the requirements.
+    wait: Option<String>,
+}
+
+pub(super) async fn create(State(shared): State<Arc<HttpState>>, body: Bytes) -> Result<Response, HttpError> {
+    let create: CreateBody = serde_json::from_slice(&body)
+        .map_err(|error| HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, "decode", error.to_string()))?;
+    let name = create.name.map(|name| shared.stored_name(name));
+    let host_wait = create.wait.as_deref().map(|text| wait(Some(text))).transpose()?.unwrap_or_default();
+    let spec = Spec {
+        type_name: shared.stored_name(create.type_name).into(),
+        args: create.args.unwrap_or(Value::Null).to_string().into_bytes(),
+        codec: WireCodec::Json,
+        global_name: name.as_deref().map(Into::into),
+        on: create.on,
+        near: None,
+        policy: create.requires.map(|requires| Policy { requires, ..Policy::default() }),
+        parent: Direct::NONE,
+        remaining_ms: u32::try_from(TELL_WAIT.saturating_add(host_wait).as_millis()).unwrap_or(u32::MAX),
+    };
+    let placement = shared.create(spec).await?;
+    let placed = placement.placed;
+    let answer =
+        json!({ "address": placed.address.to_string(), "name": name, "host": placed.host, "created": placed.created });
+    Ok((StatusCode::CREATED, Json(answer)).into_response())
+}
+
+pub(super) async fn tell(
+    State(shared): State<Arc<HttpState>>,
+    Path(path): Path<String>,
+    Query(query): Query<MessageQuery>,
+    body: Bytes,
+) -> Result<Response, HttpError> {
+    let (target, message) = split(&shared, &path)?;
+    let message = JsonMessage { target: &target, name: message, body: &body, extensions: query.extensions()? };
+    if query.settled()? {
+        // An ask always finishes with a reply, an error or a timeout.
+        shared.gateway.ask(message, wait(query.timeout.as_deref())?).await?;
+        return Ok(Json(json!({})).into_response());
+    }
+    match shared.gateway.tell(message, TELL_LOOK).await {
+        // A message whose handler failed was accepted.
+        Err(failure) if failure.reason != Reason::Failed => Err(failure.into()),
+        _ => Ok(StatusCode::ACCEPTED.into_response()),
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct MessageQuery {
+    settled: Option<String>,
+    timeout: Option<String>,
+    strict: Option<String>,
+}
+
+impl MessageQuery {
+    fn extensions(&self) -> Result<&'static [Extension<'static>], HttpError> {
+        Ok(if switch("strict", self.strict.as_deref())? { &[Extension::Strict] } else { &[] })
+    }
+
+    /// Whether to wait until the message was handled.
+    fn settled(&self) -> Result<bool, HttpError> {
+        let wrong = |text| Err(HttpError::new(StatusCode::BAD_REQUEST, "settled", text));
+        match self.settled.as_deref() {
+            Some("1" | "true") => Ok(true),
+            Some("0" | "false") | None if self.timeout.is_some() => {
+                wrong("a timeout requires settled=1, because a tell is otherwise accepted immediately".to_owned())
+            }
+            Some("0" | "false") | None => Ok(false),
+            Some(other) => wrong(format!("settled={other:?} is invalid. Use 1 or 0")),
+        }
+    }
+}
+
+/// Splits `{target}/{message}` at its last slash, because a global name may contain slashes.
+fn split<'a>(shared: &HttpState, path: &'a str) -> Result<(Address, &'a str), HttpError> {
+    let (target, message) =
+        path.rsplit_once('/').filter(|(_, message)| !message.is_empty()).ok_or_else(no_such_page)?;
+    Ok((address(&shared.stored_name(target.to_owned()))?, message))
+}
+
+/// Parses a timeout and caps it at [`WAIT_MAX`].
+fn wait(timeout: Option<&str>) -> Result<Duration, HttpError> {
+    let Some(text) = timeout else { return Ok(ASK_WAIT) };
+    let wait = duration(text).ok_or_else(|| {
+        HttpError::new(
+            StatusCode::BAD_REQUEST,
+            "timeout",
+            format!("{text:?} is not a duration. Use a value such as 250ms, 5s or 1m"),
+        )
+    })?;
+    Ok(wait.min(WAIT_MAX))
+}
+
+/// Extracts one header, because a copy of all headers would cost every request.
+pub(super) struct Traceparent(Option<HeaderValue>);
+
+impl<S: Sync> FromRequestParts<S> for Traceparent {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self(parts.headers.remove("traceparent")))
+    }
+}
+
+pub(super) async fn ask(
+    State(shared): State<Arc<HttpState>>,
+    Path(path): Path<String>,
+    Query(query): Query<MessageQuery>,
+    Traceparent(traceparent): Traceparent,
+    body: Bytes,
+) -> Result<Response, HttpError> {
+    let wait = wait(query.timeout.as_deref())?;
+    let (target, name) = split(&shared, &path)?;
+    let message = JsonMessage { target: &target, name, body: &body, extensions: query.extensions()? };
+    let reply = match shared.tracer.begin(traceparent.as_ref().and_then(|header| header.to_str().ok()), "POST /v1/ask")
+    {
+        None => shared.gateway.ask(message, wait).await,
+        Some(span) => {
+            let extensions = &[message.extensions, &[Extension::Trace(span.context)]].concat();
+            let reply = shared.gateway.ask(JsonMessage { extensions, ..message }, wait).await;
+            let attributes =
+                vec![("url.path".to_owned(), format!("/v1/ask/{}", &path[..path.floor_char_boundary(1024)]))];
+            shared.tracer.end(Span { attributes, error: reply.as_ref().err().map(ToString::to_string), ..span });
+            reply
+        }
+    }?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], reply).into_response())
+}
+
+#[derive(Deserialize)]
+pub(super) struct StopQuery {
+    kill: Option<String>,
+}
+
+pub(super) async fn stop(
+    State(shared): State<Arc<HttpState>>,
+    Path(target): Path<String>,
+    Query(query): Query<StopQuery>,
+) -> Result<StatusCode, HttpError> {
+    let target = address(&shared.stored_name(target))?.to_string();
+    let kill = switch("kill", query.kill.as_deref())?;
+    shared
+        .admin(if kill { OperatorCommand::Kill { target } } else { OperatorCommand::Stop { target, forget: false } })
+        .await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tell_waits_only_if_it_is_asked_to() {
+        let query = |settled: Option<&str>, timeout: Option<&str>| {
+            MessageQuery { settled: settled.map(str::to_owned), timeout: timeout.map(str::to_owned), strict: None }
+                .settled()
+                .ok()
+        };
+        assert_eq!((query(None, None), query(Some("0"), None)), (Some(false), Some(false)));
+        assert_eq!((query(Some("1"), None), query(Some("true"), Some("5s"))), (Some(true), Some(true)));
+        assert_eq!((query(None, Some("5s")), query(Some("yes"), None)), (None, None));
+    }
+}

@@ -1,0 +1,125 @@
+// The page of one actor.
+
+import { encodeTarget, request, withQuery } from './api.js';
+import { h, patch } from './dom.js';
+import { count, duration, sentence } from './format.js';
+import { isObject, pretty } from './json.js';
+import { sendPanel } from './send.js';
+import { failureTable, logList, waitingFor } from './tables.js';
+import {
+  actorLink, badge, bind, card, code, columns, confirmAction, empty, facts, heading, link, muted, nameOf, notice, panel, prose, table,
+  typeLink, whenLoaded,
+} from './widgets.js';
+
+const STATUS_NOTES = {
+  restarting: 'The actor is waiting to restart after a failure.',
+  saving: 'The actor is waiting for the state store. See `odeon status`.',
+  paused: 'The actor is paused, because its host cannot reach a quorum of the voters. See `odeon hosts`.',
+  dormant: 'The actor is not in memory. The next message starts it.',
+  unplaced: 'The actor is waiting for a host that can run it. See `odeon hosts`.',
+  unknown: 'The host or the worker of this actor did not report details.',
+};
+const STOP = { action: 'Stop', query: '', text: 'The actor handles the messages in its mailbox, and then stops. A saved state is kept.' };
+const KILL = {
+  action: 'Kill',
+  query: '?kill=true',
+  text: 'The actor stops at once. Its running handler is cancelled, its waiting messages are not handled, and unsaved changes may be lost.',
+};
+/** A browser needs seconds to lay out a state of one megabyte, and would do so on every change. */
+const VALUE_LENGTH_MAX = 20_000;
+const FIELDS_MAX = 200;
+
+export function actorPage(page, target) {
+  const [name, feed] = [nameOf(target), page.feed(`actors/${encodeTarget(target)}`)];
+  const [summary, outcome] = [h('div', { class: 'live' }), h('div', { id: 'outcome', role: 'status' })];
+  const isGone = () => feed.error?.status === 404;
+  const stopButton = ({ action, query, text }) => h('button', {
+    type: 'button',
+    id: action.toLowerCase(),
+    class: 'danger',
+    onclick: async () => {
+      if (!await confirmAction(page, { title: `${action} ${name}?`, text, action })) return;
+      patch(outcome, await request(`actors/${encodeTarget(target)}${query}`, { method: 'DELETE' }).then(
+        () => notice('good', `The agent has accepted the request to ${action.toLowerCase()} the actor.`),
+        (error) => notice('bad', prose(sentence(error.message)))));
+      feed.refresh();
+    },
+  }, action);
+  const actions = [STOP, KILL].map(stopButton);
+  bind(page, summary, [feed], () => (isGone()
+    ? empty('There is no such actor', 'It may have stopped. `odeon names` lists the global names. ', link('actors', 'Search for actors'))
+    : whenLoaded(feed, summarize)));
+  const details = h('div', { class: 'page', hidden: true },
+    columns('two', panel(page, { id: 'state', title: 'State', aside: 'As last saved', feed }, stateTable), sendPanel(page, target, feed)),
+    columns('two', panel(page, { title: 'Mailbox', feed }, senderTable), panel(page, { title: 'Timers', feed }, timerTable)),
+    panel(page, { title: 'Recent failures', feed }, (actor) => failureTable(actor.last_failures, { withActor: false })
+      ?? empty('No recent failures', '`odeon top` shows the error rates of all actor types.')));
+  feed.subscribe(page.signal, () => {
+    // The panels stay once they are shown, because the form may hold input or the reply of the actor's last message.
+    if (feed.value) details.hidden = false;
+    for (const button of actions) button.disabled = isGone();
+  });
+  const logs = page.feed(withQuery('logs', { actor: name, since: '1h', limit: 50 }));
+  return [
+    heading(name, null, { parent: link('actors', 'Actors'), actions }),
+    outcome,
+    card({ id: 'summary' }, summary),
+    details,
+    panel(page, { title: 'Logs', aside: link('logs', 'Open in Logs', { actor: name }), feed: logs },
+      (lines) => logList(lines)
+        ?? empty('No log lines about this actor in the last hour', '`odeon log-level debug` makes an agent log more.')),
+  ];
+}
+
+function summarize(actor) {
+  const { running } = actor;
+  const isStuck = running?.for_ms >= 10_000;
+  return [
+    facts([
+      ['Status', isStuck ? badge('stuck', 'warn') : badge(actor.status)],
+      ['Type', typeLink(actor.type)],
+      ['Host', actor.host && [actor.host, actor.worker && muted(` · ${actor.worker}`)]],
+      ['Mailbox', count(actor.mailbox)],
+      ['Handled', count(actor.handled)],
+      actor.name && ['Epoch', count(actor.epoch)],
+      ['Address', code(actor.address)],
+    ]),
+    // This row is always present, so that the form does not move when a handler starts or finishes.
+    facts([['Running handler', running ? [code(running.message), ` for ${duration(running.for_ms)}. `, waitingFor(running)] : 'None']]),
+    [STATUS_NOTES[actor.status], ...actor.notes].filter(Boolean).map((note) => notice('plain', prose(sentence(note)))),
+  ];
+}
+
+function stateTable({ state }) {
+  if (state == null) {
+    return empty('No saved state to show', 'Only a `durable` actor has one, after its first save. `odeon state list` lists them.');
+  }
+  const show = (value) => {
+    const text = pretty(value);
+    return [h('pre', null, text.slice(0, VALUE_LENGTH_MAX)), text.length > VALUE_LENGTH_MAX && truncated()];
+  };
+  const truncated = () => h('p', { class: 'note' }, prose('This is truncated. `odeon state show NAME` prints the whole state.'));
+  const fields = isObject(state) ? Object.entries(state) : [];
+  if (!fields.length) return h('div', { class: 'padded' }, show(state));
+  return [
+    table(fields.slice(0, FIELDS_MAX), ([field]) => field, [['Field', ([field]) => field, 'field'], ['Value', ([, value]) => show(value)]]),
+    fields.length > FIELDS_MAX && truncated(),
+  ];
+}
+
+function senderTable({ senders, mailbox }) {
+  return table(senders, (row) => `${row.sender} ${row.message}`, [
+    ['Sender', (row) => (row.sender ? actorLink(row.sender) : muted('Code in the same worker')), 'name'],
+    ['Message', (row) => code(row.message)],
+    ['Waiting', (row) => count(row.count), 'number'],
+  ]) ?? (mailbox > 0 ? empty('The senders are unknown', '`odeon inspect NAME` asks the worker again.')
+    : empty('No messages are waiting', 'Send one with the form, or with `odeon tell NAME MESSAGE`.'));
+}
+
+function timerTable({ timers }) {
+  return table(timers, (timer) => timer.message, [
+    ['Message', (timer) => code(timer.message)],
+    ['Due in', (timer) => duration(timer.due_in_ms), 'number'],
+    ['Repeats', (timer) => (timer.every_ms == null ? 'no' : `every ${duration(timer.every_ms)}`), 'number'],
+  ]) ?? empty('No timers', 'Timers that the actor sets appear here and in `odeon inspect NAME`.');
+}

@@ -1,0 +1,78 @@
+//! Collects the answers of all hosts, and combines them.
+
+use super::{Answers, HostQuery, Observer, events, journal, stats, unix_millis};
+use crate::controller::refusal;
+use odeon_protocol::{
+    Reason,
+    api::{ActorRow, Event, ListQuery, Listed, LogLine, Page, RecentQuery, Stats, TypeDetail},
+    control::Refusal,
+};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+
+impl Observer {
+    pub(crate) async fn stats(self) -> Result<Stats, Refusal> {
+        let Answers { given, missing } = self.ask_all(&HostQuery::Stats).await;
+        Ok(Stats { missing, ..stats::combine(given, unix_millis()) })
+    }
+
+    pub(crate) async fn logs(self, query: RecentQuery) -> Result<Page<LogLine>, Refusal> {
+        let mut page = self.recent::<LogLine>(&query, &HostQuery::Logs(query.clone())).await?;
+        page.items.sort_by_key(|line| line.time);
+        page.items = journal::newest(page.items, &query);
+        Ok(page)
+    }
+
+    pub(crate) async fn events(self, query: RecentQuery) -> Result<Page<Event>, Refusal> {
+        let mut page = self.recent(&query, &HostQuery::Events(query.clone())).await?;
+        page.items = journal::newest(events::without_repeats(page.items), &query);
+        Ok(page)
+    }
+
+    async fn recent<T: DeserializeOwned>(&self, query: &RecentQuery, asked: &HostQuery) -> Result<Page<T>, Refusal> {
+        let only = query.host.as_deref().map(|host| self.convention.host_named(host)).transpose()?;
+        let Answers { given, missing } = self.ask::<Vec<T>>(asked, |node| only.is_none_or(|only| only == node)).await;
+        Ok(Page { items: given.into_iter().flat_map(|(_, items)| items).collect(), next: None, missing })
+    }
+
+    pub(crate) async fn actors(self, query: ListQuery) -> Result<Page<ActorRow>, Refusal> {
+        let Answers { given, missing } = self.ask_all(&HostQuery::Actors(query.clone())).await;
+        let unanswered = Page { missing, ..Page::whole(Vec::new()) };
+        Ok(query.merge(given.into_iter().map(|(_, page)| page).chain([unanswered])))
+    }
+
+    /// Selects from a short list, of which each host sends its whole part. An entry that several hosts have is listed once.
+    pub(crate) async fn union<T>(self, asked: HostQuery, query: ListQuery) -> Result<Page<T>, Refusal>
+    where
+        T: DeserializeOwned + Listed,
+    {
+        let Answers { given, missing } = self.ask_all::<Vec<T>>(&asked).await;
+        let rows = given.into_iter().flat_map(|(_, rows)| rows);
+        let unique: BTreeMap<_, _> = rows.map(|row| (row.key().into_owned(), row)).collect();
+        Ok(Page { missing, ..query.select(unique.into_values()) })
+    }
+
+    /// Describes one type, or all types. If hosts differ during a rollout, this host's version is preferred.
+    pub(crate) async fn describe_types(self, name: Option<String>) -> Result<Vec<TypeDetail>, Refusal> {
+        let (me, asked) = (self.convention.me(), HostQuery::DescribeTypes(name.clone()));
+        let mut found = self.ask::<Vec<TypeDetail>>(&asked, |node| node == me).await.given;
+        let mut missing = Vec::new();
+        if name.is_none() || found.iter().all(|(_, types)| types.is_empty()) {
+            let others = self.ask(&asked, |node| node != me).await;
+            found.extend(others.given);
+            missing = others.missing;
+        }
+        let types = found.into_iter().rev().flat_map(|(_, types)| types);
+        let unique: BTreeMap<_, _> = types.map(|detail| (detail.type_name.clone(), detail)).collect();
+        match name.filter(|_| unique.is_empty()) {
+            None => Ok(unique.into_values().collect()),
+            Some(name) if missing.is_empty() => {
+                Err(refusal(Reason::NoSuchType, format!("no worker has the actor type {name}. See `odeon types`")))
+            }
+            Some(name) => {
+                let text = format!("{name} is unknown to the hosts that answered. {} did not", missing.join(", "));
+                Err(refusal(Reason::NoSuchType, text))
+            }
+        }
+    }
+}

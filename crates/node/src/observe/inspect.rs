@@ -1,0 +1,116 @@
+//! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
+
+use super::{HOST_WAIT, HostQuery, Observer};
+use crate::{controller::refusal, states::KnownName};
+use odeon_protocol::{
+    Address, Direct, NodeId, Reason,
+    api::{ActorDetail, ActorStatus},
+    control::Refusal,
+    directory::{NameRecord, NameState},
+    shape::{json, read_fields},
+    state::StateSave,
+};
+use serde_json::{Map, Value};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// A larger state is left to `odeon state show`, because the dashboard asks for it every few seconds.
+const STATE_SHOWN_BYTES: usize = 256 << 10;
+
+impl Observer {
+    pub(crate) async fn inspect(self, target: String) -> Result<ActorDetail, Refusal> {
+        match target.parse().map_err(|error| refusal(Reason::NoSuchActor, format!("{target}: {error}")))? {
+            Address::Named { name, .. } => self.inspect_name(&name).await,
+            Address::Troupe(_) => Err(refusal(Reason::Unsupported, format!("{target} is {A_TROUPE}"))),
+            Address::Direct(place) => {
+                let is_member = self.convention.hosts().iter().any(|host| host.node == place.node);
+                match self.ask_host(place.node, &target, Some(place)).await {
+                    Ok(detail) if !detail.address.is_empty() => Ok(detail),
+                    Ok(ActorDetail { notes, .. }) if !notes.is_empty() => {
+                        Err(refusal(Reason::Unreachable, notes.join(". ")))
+                    }
+                    Err(why) if is_member => Err(refusal(Reason::Unreachable, why)),
+                    _ => Err(refusal(Reason::NoSuchActor, format!("{target}: no actor has this address"))),
+                }
+            }
+        }
+    }
+
+    async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, String> {
+        let query = HostQuery::Inspect { actor: actor.to_owned(), place };
+        let answer = self.ask(&query, |asked| asked == node).await.given.pop();
+        let unanswered = || format!("host {} did not answer. See `odeon hosts`", self.convention.host_name(node));
+        answer.map(|(_, detail)| detail).ok_or_else(unanswered)
+    }
+
+    async fn inspect_name(&self, name: &Arc<str>) -> Result<ActorDetail, Refusal> {
+        // The local view comes first, because it needs no quorum.
+        let known = match self.convention.directory(|directory| directory.name(name).cloned()) {
+            Some(record) => Some(KnownName::Recorded(Box::new(record))),
+            None => self.states.look_up(name).await?,
+        };
+        let unknown =
+            || refusal(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
+        let known = known.ok_or_else(unknown)?;
+        let live = async {
+            match &known {
+                KnownName::Recorded(record) => self.inspect_record(record).await,
+                KnownName::Archived => ActorDetail { status: ActorStatus::Dormant, ..ActorDetail::default() },
+            }
+        };
+        let (mut detail, saved) = tokio::join!(live, timeout(HOST_WAIT, self.states.read(name.clone())));
+        match saved {
+            Ok(Ok(Some(save))) => add_state(&mut detail, &save),
+            Ok(Ok(None)) => {}
+            Ok(Err(_)) | Err(_) => detail.notes.push("the state store did not answer. See `odeon status`".to_owned()),
+        }
+        Ok(ActorDetail { address: Address::named(&**name, false).to_string(), name: Some(name.to_string()), ..detail })
+    }
+
+    async fn inspect_record(&self, record: &NameRecord) -> ActorDetail {
+        let is_troupe = record.holder.is_some_and(|holder| holder.serial.is_troupe());
+        let mut detail = match self.ask_host(record.host, &record.name, record.holder.filter(|_| !is_troupe)).await {
+            Ok(detail) => detail,
+            Err(why) => ActorDetail { notes: vec![why], ..ActorDetail::default() },
+        };
+        if detail.address.is_empty() {
+            detail.type_name = record.declaration.type_name.to_string();
+            detail.epoch = record.epoch;
+            detail.host = record.holder.map(|holder| self.convention.host_name(holder.node));
+            detail.status = match record.state {
+                NameState::Dormant => ActorStatus::Dormant,
+                NameState::Unplaced | NameState::GivenUp => ActorStatus::Unplaced,
+                NameState::Starting if detail.notes.is_empty() => ActorStatus::Starting,
+                NameState::Starting | NameState::Live => ActorStatus::Unknown,
+            };
+        }
+        if is_troupe {
+            detail.status = ActorStatus::Running;
+            detail.notes.push(format!("this is {A_TROUPE}"));
+        }
+        detail
+    }
+}
+
+const A_TROUPE: &str = "a troupe (pool). `odeon troupes` on its host lists its members, which you can inspect";
+
+fn add_state(detail: &mut ActorDetail, save: &StateSave) {
+    let Some(state) = &save.state else { return };
+    if detail.type_name.is_empty() {
+        (detail.type_name, detail.epoch) = (save.type_name.to_string(), save.id.epoch);
+    }
+    if state.0.len() > STATE_SHOWN_BYTES {
+        return detail.notes.push(format!("the state has {} KiB. Use `odeon state show`", state.0.len() >> 10));
+    }
+    match read_fields(&state.0) {
+        Ok(fields) => {
+            let fields = fields
+                .iter()
+                .map(|field| (field.aliases.first().unwrap_or(&field.name).clone(), json::of_field(field)));
+            let mut fields: Map<_, _> = fields.collect();
+            // A state that is not a struct is one field without a name.
+            detail.state = fields.remove("").or(Some(Value::Object(fields)));
+        }
+        Err(why) => detail.notes.push(why.to_string()),
+    }
+}

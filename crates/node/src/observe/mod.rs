@@ -1,0 +1,124 @@
+//! Answers the operator's questions about the whole cluster. Any agent asks all hosts in parallel, and names those that do not answer.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `cluster` | collects and combines the answers of the hosts |
+//! | `inspect`, `names` | do the same for one actor, and for a page of global names |
+//! | `host` | answers for this host, by asking its workers |
+//! | `activity`, `stats`, `prometheus` | the figures of this host's handlers, their sum over the hosts, and their metrics |
+//! | `journal`, `events`, `letters` | this host's recent log lines, events and dead letters |
+//! | `traces` | samples and exports OpenTelemetry spans |
+//! | `changes`, `commands` | turn changes of the cluster and operators' commands into events |
+
+pub(crate) mod activity;
+pub(crate) mod changes;
+mod cluster;
+pub(crate) mod commands;
+pub(crate) mod events;
+pub(crate) mod host;
+mod inspect;
+mod journal;
+pub(crate) mod letters;
+mod names;
+pub(crate) mod prometheus;
+mod stats;
+pub(crate) mod traces;
+
+pub use journal::RecentLog;
+pub use traces::OtlpEndpoint;
+
+use crate::{
+    controller::send_order,
+    convention::{ConventionHandle, clock},
+    states::StateKeeper,
+    task::boxed,
+};
+use odeon_cluster::Liveness;
+use odeon_protocol::{
+    Direct, NodeId,
+    api::{ListQuery, RecentQuery},
+    level::QUERIES_LEVEL,
+    peer::HostOrder,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::json;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::time::timeout;
+
+/// A host that takes longer is left out, so that an answer takes less than a second even when a host has just died.
+const HOST_WAIT: Duration = Duration::from_millis(750);
+
+/// The part of a question that each host answers by itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HostQuery {
+    Stats,
+    Logs(RecentQuery),
+    Events(RecentQuery),
+    Actors(ListQuery),
+    Troupes,
+    Types,
+    DescribeTypes(Option<String>),
+    /// The details of the instance at `place`, and the failures of `actor`.
+    Inspect {
+        actor: String,
+        place: Option<Direct>,
+    },
+    /// Which of these instances are deactivated.
+    Deactivated(Vec<Direct>),
+}
+
+/// The answers of the hosts to one query.
+struct Answers<T> {
+    /// Each with the name of its host, in the order of the names.
+    given: Vec<(String, T)>,
+    missing: Vec<String>,
+}
+
+/// Asks the hosts of a cluster.
+#[derive(Clone)]
+pub(crate) struct Observer {
+    pub(crate) convention: ConventionHandle,
+    pub(crate) states: StateKeeper,
+}
+
+impl Observer {
+    /// Returns whether every host answers queries. During an upgrade, some may not.
+    pub(crate) fn all_hosts_answer(&self) -> bool {
+        self.convention.directory(|directory| directory.hosts().all(|host| host.level >= QUERIES_LEVEL))
+    }
+
+    async fn ask_all<T: DeserializeOwned>(&self, query: &HostQuery) -> Answers<T> {
+        self.ask(query, |_| true).await
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, query: &HostQuery, is_asked: impl Fn(NodeId) -> bool) -> Answers<T> {
+        let (mut hosts, order) = (self.convention.hosts(), HostOrder::Query(json!(query).to_string()));
+        hosts.retain(|host| is_asked(host.node));
+        hosts.sort_by(|one, other| one.name.cmp(&other.name));
+        let asked = hosts.into_iter().map(|host| {
+            let (convention, order, node) = (self.convention.clone(), order.clone(), host.node);
+            let level = convention.directory(|directory| directory.member(node).map_or(0, |member| member.level));
+            let can_answer = node == convention.me() || host.liveness != Liveness::Down && level >= QUERIES_LEVEL;
+            let answer = async move { timeout(HOST_WAIT, send_order(&convention, node, order)).await.ok()?.ok() };
+            (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
+        });
+        let (asked, mut answers) = (asked.collect::<Vec<_>>(), Vec::new());
+        for (host, task) in asked {
+            answers.push((host, if let Some(task) = task { task.await.ok().flatten() } else { None }));
+        }
+        let (mut given, mut missing) = (Vec::new(), Vec::new());
+        for (host, answer) in answers {
+            match answer.and_then(|answer| serde_json::from_value(answer).ok()) {
+                Some(answer) => given.push((host, answer)),
+                None => missing.push(host),
+            }
+        }
+        Answers { given, missing }
+    }
+}
+
+/// Returns the milliseconds since 1970.
+pub(crate) fn unix_millis() -> u64 {
+    clock::wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}

@@ -1,0 +1,80 @@
+//! Finds the handlers that do not finish, by comparing scans of all actors. Handlers therefore need not read a clock.
+
+use super::inspect::{self, Snapshot};
+use crate::{core::AnyCell, system::SystemInner};
+use odeon_protocol::{
+    Serial,
+    api::{ActorStatus, RunningHandler, StuckHandler},
+    limits::HANDLER_STUCK,
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
+};
+
+/// The longest-running ones are reported.
+const STUCK_REPORTED: usize = 20;
+
+/// The actors that were in a handler or hook during the last scan.
+#[derive(Clone, Default)]
+pub(crate) struct BusyActors(BTreeMap<Serial, Busy>);
+
+#[derive(Clone, Copy)]
+struct Busy {
+    /// The handler, and the number of messages before it. If either changes, the actor has made progress.
+    work: (Option<&'static str>, u64),
+    since: Instant,
+    was_logged: bool,
+}
+
+impl BusyActors {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns for how long the actor has been seen without progress.
+    pub(crate) fn busy_for(&self, cell: &Arc<dyn AnyCell>, now: Instant) -> Duration {
+        let handled = cell.head().handled.load(Ordering::Relaxed);
+        let busy = self.0.get(&cell.head().serial).filter(|busy| busy.work.1 == handled);
+        busy.map_or(Duration::ZERO, |busy| now - busy.since)
+    }
+
+    /// Scans all actors, and returns the stuck ones. Each is logged once. It blocks the thread for a moment.
+    pub(crate) fn scan(&mut self, system: &SystemInner, now: Instant) -> Vec<StuckHandler> {
+        let (before, mut stuck) = (std::mem::take(&mut self.0), Vec::new());
+        for cell in system.registry.all() {
+            let (head, seen) = (cell.head(), inspect::snapshot(cell.head()));
+            // A paused actor is not stuck, because it may not run.
+            if seen.running.is_none() || seen.status == ActorStatus::Paused {
+                continue;
+            }
+            let work = (seen.running, head.handled.load(Ordering::Relaxed));
+            let same = before.get(&head.serial).filter(|busy| busy.work == work).copied();
+            let busy = same.unwrap_or(Busy { work, since: now, was_logged: false });
+            self.0.insert(head.serial, busy);
+            if now - busy.since >= HANDLER_STUCK {
+                stuck.push((busy.since, seen, cell));
+            }
+        }
+        stuck.sort_by_key(|(since, _, cell)| (*since, cell.head().serial));
+        stuck.truncate(STUCK_REPORTED);
+        let cells: Vec<_> = stuck.iter().map(|(.., cell)| cell.clone()).collect();
+        let answers = inspect::awaited(system, &cells);
+        let describe = |((since, seen, cell), waiting_for): ((Instant, Snapshot, Arc<dyn AnyCell>), _)| {
+            let running = RunningHandler {
+                message: seen.running.unwrap_or_default().to_owned(),
+                for_ms: (now - since).as_millis() as u64,
+                waiting_for,
+                blocks_thread: seen.is_on_thread,
+            };
+            let (actor, type_name) = (cell.head().target(), cell.head().kind.name.to_owned());
+            let stuck = StuckHandler { actor, type_name, mailbox: seen.mailbox, running, ..StuckHandler::default() };
+            if self.0.get_mut(&cell.head().serial).is_some_and(|busy| !std::mem::replace(&mut busy.was_logged, true)) {
+                tracing::warn!(actor = %stuck.actor, "a handler does not finish: {}. See `odeon inspect`", stuck.running);
+            }
+            stuck
+        };
+        stuck.into_iter().zip(answers).map(describe).collect()
+    }
+}

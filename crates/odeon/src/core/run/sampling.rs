@@ -1,0 +1,67 @@
+//! Times the handler of a sampled message.
+
+use super::{NextStep, RunningCell};
+use crate::core::{
+    activity::Sample,
+    clock,
+    envelope::{Envelope, MessageTable},
+    scratch::PollStep,
+};
+use std::sync::atomic::Ordering;
+
+impl RunningCell<'_> {
+    /// Counts and handles a message for which the fast counter did not suffice, and times it if it is due.
+    ///
+    /// # Safety
+    /// As for [`Self::start_handler`].
+    #[cold]
+    #[inline(never)]
+    pub(super) unsafe fn handle_sampled(&mut self, place: *mut Envelope, table: &'static MessageTable) -> NextStep {
+        let (head, log) = (self.head, &self.head.system.activity);
+        let sample = self.begin_sample(table);
+        // Inspections find the handler of a blocking actor only here, because its thread has no seat.
+        if let (Some(sample), None) = (sample, self.seat) {
+            log.keep_unfinished(head.serial, sample);
+        }
+        // SAFETY: as the caller says.
+        let step = unsafe { self.start_handler(place) };
+        match (sample, &step) {
+            (None, _) => {}
+            (Some(sample), PollStep::Parked) => {
+                log.keep_unfinished(head.serial, sample);
+                self.body().is_sampled = true;
+            }
+            (Some(_), _) if self.seat.is_none() => self.end_sample(),
+            (Some(sample), _) => log.finished(head, sample),
+        }
+        self.after(step)
+    }
+
+    fn begin_sample(&self, table: &'static MessageTable) -> Option<Sample> {
+        let head = self.head;
+        let weight = match self.seat {
+            Some(seat) => {
+                seat.beats.store(seat.beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+                seat.counters.count_slowly(table.key, (head.kind.name, table.name), clock::fine)?
+            }
+            None if head.kind.options.blocking => {
+                head.system.activity.count_unseated(head, table);
+                1
+            }
+            // A simulation has no runner threads, and sends no reports.
+            None => return None,
+        };
+        head.inbox.lock().time_next_message();
+        Some(Sample { message: table.name, began: clock::fine(), weight })
+    }
+
+    /// Records the sample of a handler that has finished after an await.
+    #[cold]
+    pub(super) fn end_sample(&self) {
+        self.body().is_sampled = false;
+        let log = &self.head.system.activity;
+        if let Some(sample) = log.take_unfinished(self.head.serial) {
+            log.finished(self.head, sample);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The steps of the message loop that save a durable actor.
+
+use super::{NextStep, RunningCell};
+use crate::core::{
+    envelope::{Envelope, MailboxEntry, MessageTable},
+    handoff::HANDS_OFF,
+    saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
+};
+use std::sync::atomic::Ordering;
+
+impl RunningCell<'_> {
+    /// Saves the actor, unless the next message can share that save (SV-6).
+    #[cold]
+    pub(super) fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
+        let is_quick_change = |next: &Envelope| !next.is_fence() && !next.table().awaits && !next.table().reads;
+        let shares = handler.is_some_and(|handler| handler.is_ask)
+            && !self.head.kind.options.blocking
+            && self.body().batch.first().and_then(MailboxEntry::envelope).is_some_and(is_quick_change)
+            && saves.may_share_save();
+        if !shares {
+            self.save(saves);
+        }
+    }
+
+    #[cold]
+    pub(super) fn before_handler(&self, saves: &ActorSaves, table: &MessageTable) {
+        self.capture_if_slow(saves, table.awaits);
+        if !table.reads {
+            saves.may_change();
+        }
+    }
+
+    pub(super) fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
+        self.capture_if_slow(saves, awaits);
+        saves.may_change();
+    }
+
+    /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
+    fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
+        if awaits || self.head.kind.options.blocking {
+            // SAFETY: C-1; nothing is parked.
+            saves.capture(self.task, || unsafe { self.task.state() });
+        }
+    }
+
+    #[inline]
+    pub(super) fn save_if_due(&self) {
+        if let Some(saves) = &self.head.saves {
+            self.save(saves);
+        }
+    }
+
+    #[cold]
+    fn save(&self, saves: &ActorSaves) {
+        if saves.has_changed() {
+            // SAFETY: C-1; nothing is parked.
+            saves.save_if_due(self.task, || unsafe { self.task.state() });
+        }
+    }
+
+    /// Between two messages: saves the actor, deactivates it if it is idle, or lets it wait for its saves.
+    #[cold]
+    pub(super) fn reconcile_saves(&mut self) -> Option<NextStep> {
+        let looks = self.body().looks;
+        self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF;
+        let saves = self.head.saves.as_ref()?;
+        if looks & SAVE_DUE != 0 {
+            // SAFETY: C-1; nothing is parked.
+            saves.save_if_due(self.task, || unsafe { self.task.state() });
+        }
+        if looks & IDLE_DUE != 0 {
+            let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
+            let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
+            if is_quiet && !has_messages && self.head.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing()) {
+                return Some(self.deactivate(saves));
+            }
+            saves.look_for_idleness(self.task);
+        }
+        saves.holds_messages().then(|| self.suspend())
+    }
+}

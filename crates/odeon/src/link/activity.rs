@@ -1,0 +1,111 @@
+//! Sends the activity of a worker's handlers to the agent, and answers the agent's queries about actors and types.
+//!
+//! Work that takes time in proportion to the number of actors runs on a thread for blocking calls, so that it delays no message.
+
+use super::Link;
+use crate::{
+    core::activity::{inspect, stuck::BusyActors},
+    system::SystemInner,
+};
+use odeon_protocol::{
+    activity::{Activity, WorkerQuery},
+    control::ToAgent,
+};
+use serde_json::{Value, json};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A worker with very many actors spends at most one part in this many of its time on looking for stuck handlers.
+const SCAN_SHARE: u32 = 100;
+
+impl Link {
+    /// Reports the activity and the stuck handlers. It never returns.
+    pub(super) async fn report_activity(self: Arc<Self>) {
+        tokio::join!(self.report_figures(), self.report_stuck());
+    }
+
+    async fn report_figures(&self) {
+        let mut ticks = interval(REPORT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.say_figures();
+        }
+    }
+
+    fn say_figures(&self) {
+        let Some(system) = self.system() else { return };
+        let activity = system.activity.report(system.scheduler.take_counts());
+        if activity != Activity::default() {
+            self.observed.lock().has_run = true;
+            self.say(&ToAgent::Activity(json!(activity).to_string()));
+        }
+    }
+
+    async fn report_stuck(self: &Arc<Self>) {
+        let (mut pause, mut actors, mut had_stuck) = (REPORT_INTERVAL, 0, false);
+        loop {
+            sleep(pause).await;
+            let Some(system) = self.system() else { continue };
+            // An idle worker is not scanned. A new actor may be stuck in `start`.
+            let has_new_actors = std::mem::replace(&mut actors, system.registry.len()) != actors;
+            if !self.observed.lock().take_is_due() && !has_new_actors {
+                continue;
+            }
+            let (link, began) = (self.clone(), Instant::now());
+            let scan = system.tokio.clone().spawn_blocking(move || {
+                let mut busy = link.observed.lock().busy.clone();
+                let stuck = busy.scan(&system, began);
+                link.observed.lock().busy = busy;
+                stuck
+            });
+            let stuck = scan.await.unwrap_or_default();
+            pause = REPORT_INTERVAL.max(began.elapsed() * if stuck.is_empty() { SCAN_SHARE } else { SCAN_SHARE / 4 });
+            if std::mem::replace(&mut had_stuck, !stuck.is_empty()) || had_stuck {
+                self.say(&ToAgent::Activity(json!(Activity { stuck: Some(stuck), ..Activity::default() }).to_string()));
+            }
+        }
+    }
+
+    /// Answers a query in the background.
+    pub(super) fn answer_query(self: &Arc<Self>, request: u64, query: &str) {
+        let (Some(system), link, query) = (self.system(), self.clone(), serde_json::from_str(query)) else { return };
+        drop(system.tokio.clone().spawn_blocking(move || {
+            let answer = query.map_or(Value::Null, |query| link.look_up(&system, query));
+            link.say(&ToAgent::QueryAnswer { request, json: answer.to_string() });
+        }));
+    }
+
+    fn look_up(&self, system: &SystemInner, query: WorkerQuery) -> Value {
+        match query {
+            WorkerQuery::Inspect(serial) => json!(system.registry.get(serial).map(|cell| {
+                let busy_for = self.observed.lock().busy.busy_for(&cell, Instant::now());
+                inspect::detail(&cell, busy_for)
+            })),
+            WorkerQuery::Actors(query) => json!(inspect::list(system, &query)),
+            WorkerQuery::Types(name) => {
+                let kinds =
+                    system.kinds().into_iter().filter(|kind| name.as_ref().is_none_or(|name| name == kind.name));
+                kinds.map(|kind| json!(kind.detail())).collect()
+            }
+        }
+    }
+}
+
+/// The state of the search for stuck handlers.
+#[derive(Default)]
+pub(super) struct Observed {
+    busy: BusyActors,
+    /// Whether a handler has run since the last scan.
+    has_run: bool,
+}
+
+impl Observed {
+    fn take_is_due(&mut self) -> bool {
+        std::mem::take(&mut self.has_run) || !self.busy.is_empty()
+    }
+}

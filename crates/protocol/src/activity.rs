@@ -1,0 +1,89 @@
+//! The figures that a worker reports about its handlers, and the queries that it answers for operators.
+//!
+//! Both travel as JSON, so that fields can be added while older workers are still deployed.
+
+use crate::{
+    Serial,
+    api::{HandlerFailure, ListQuery, StuckHandler},
+    histogram::Histogram,
+    trace::Span,
+};
+use serde::{Deserialize, Serialize};
+
+/// What has happened in a worker since its last report. It is sent once a second, unless it would be empty.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Activity {
+    /// One entry for each actor type and message.
+    pub handlers: Vec<HandlerActivity>,
+    /// The busiest and the slowest actors.
+    pub actors: Vec<ActorActivity>,
+    /// The last failures.
+    pub failures: Vec<HandlerFailure>,
+    /// The spans that have ended.
+    pub spans: Vec<Span>,
+    /// The handlers that are stuck now, or `None` if the worker has no news about them.
+    pub stuck: Option<Vec<StuckHandler>>,
+}
+
+/// The messages of one type that the actors of one type have begun to handle.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HandlerActivity {
+    /// The actor type.
+    pub type_name: String,
+    /// The name of the message.
+    pub message: String,
+    /// The exact number of messages.
+    pub count: u64,
+    /// The exact number of errors and panics.
+    pub errors: u64,
+    /// Samples of the time in the mailbox.
+    pub queue: Histogram,
+    /// Samples of the time in the handler.
+    pub handler: Histogram,
+}
+
+impl HandlerActivity {
+    /// Adds the figures of another period or worker.
+    pub fn merge(&mut self, other: &Self) {
+        self.count = self.count.saturating_add(other.count);
+        self.errors = self.errors.saturating_add(other.errors);
+        self.queue.merge(&other.queue);
+        self.handler.merge(&other.handler);
+    }
+}
+
+/// The sampled messages of one actor.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ActorActivity {
+    /// Its global name or address.
+    pub actor: String,
+    /// Its type.
+    pub type_name: String,
+    /// The estimated number of its messages.
+    pub count: u64,
+    /// The estimated time in its handlers.
+    pub seconds: f64,
+}
+
+impl ActorActivity {
+    /// Returns the mean time in its handlers, in seconds.
+    #[must_use]
+    pub fn mean(&self) -> f64 {
+        self.seconds / self.count.max(1) as f64
+    }
+}
+
+/// A question to a worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WorkerQuery {
+    /// Answered by an [`ActorDetail`](crate::api::ActorDetail), or `null` if the worker has no such actor.
+    Inspect(Serial),
+    /// Answered by a [`Page`](crate::api::Page) of [`ActorRow`](crate::api::ActorRow)s.
+    Actors(ListQuery),
+    /// Answered by a list of [`TypeDetail`](crate::api::TypeDetail)s, for this type or for all types.
+    Types(Option<String>),
+}

@@ -1,0 +1,33 @@
+//! The replies of an agent to operators. The command line, the HTTP API and the dashboard all use these types.
+//!
+//! They travel as JSON, and their field names are promised. Every field has a default, so that the reply of an older agent can be read.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `cluster` | the status, hosts, workers, links and state replicas |
+//! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
+//! | `types` | actor types and their messages |
+//! | `deployments` | deployments and their history |
+//! | `stats` | message rates, errors and latencies |
+//! | `recent` | events, log lines and dead letters |
+//! | `list` | filtering, sorting and paging |
+
+mod actors;
+mod cluster;
+mod deployments;
+mod list;
+mod recent;
+mod stats;
+mod types;
+
+pub use actors::{
+    ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TroupeRow,
+};
+pub use cluster::{
+    DatabaseStatus, Health, HostRow, LinkRow, MissingLink, ReplicaStatus, StateStore, Status, StoreStatus, WorkerRow,
+};
+pub use deployments::{Deployment, DeploymentHost, Rollout, RolloutSettings};
+pub use list::{ListKind, ListQuery, Listed, Page, SortKey};
+pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
+pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
+pub use types::{MessageDetail, TypeDetail, TypeRow};

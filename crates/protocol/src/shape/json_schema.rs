@@ -1,0 +1,165 @@
+//! Describes the JSON form of a message as a JSON Schema, and makes an example from a schema.
+//!
+//! This is the JSON of the type's serde implementation, which differs in places from that of [`json`](super::json).
+
+use super::{FieldDefault, Plain, Shape, ShapeField};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+/// The facts about a field or variant that are not part of its shape.
+#[derive(Clone, Copy, Debug)]
+pub struct FieldNote {
+    /// Its name in JSON.
+    pub json_name: &'static str,
+    /// Its doc comment.
+    pub doc: &'static str,
+}
+
+/// Notes by [`ShapeField::offset`].
+pub type FieldNotes = BTreeMap<usize, FieldNote>;
+
+/// Returns the schema of a type. An opaque type accepts anything.
+#[must_use]
+pub fn schema(shape: &Shape, notes: &FieldNotes) -> Value {
+    let of = |shape: &Shape| schema(shape, notes);
+    match shape {
+        Shape::Plain(plain) => of_plain(*plain),
+        Shape::Option(inner) => json!({ "anyOf": [of(inner), { "type": "null" }] }),
+        Shape::List(item) => json!({ "type": "array", "items": of(item) }),
+        Shape::Array(count, item) => {
+            json!({ "type": "array", "items": of(item), "minItems": count, "maxItems": count })
+        }
+        Shape::Tuple(items) => {
+            let (count, items) = (items.len(), items.iter().map(of).collect::<Value>());
+            json!({ "type": "array", "prefixItems": items, "minItems": count, "maxItems": count })
+        }
+        Shape::Map(entry) => json!({ "type": "object", "additionalProperties": of(&entry.1) }),
+        Shape::Struct(fields) => of_struct(fields, notes),
+        Shape::Enum(variants) => of_address(variants).unwrap_or_else(|| of_enum(variants, notes)),
+        Shape::Opaque(_) => json!({}),
+        Shape::WasOpaque(_, inner) => of(inner),
+        Shape::Library(name, inner) => library_example(name).map_or_else(|| of(inner), |example| text(name, example)),
+    }
+}
+
+fn of_plain(plain: Plain) -> Value {
+    let format = plain.to_string();
+    match plain {
+        Plain::Unit => json!({ "type": "null" }),
+        Plain::Bool => json!({ "type": "boolean" }),
+        Plain::U8 | Plain::U16 | Plain::U32 | Plain::U64 | Plain::U128 => {
+            json!({ "type": "integer", "format": format, "minimum": 0 })
+        }
+        Plain::I8 | Plain::I16 | Plain::I32 | Plain::I64 | Plain::I128 => {
+            json!({ "type": "integer", "format": format })
+        }
+        Plain::F32 | Plain::F64 => json!({ "type": "number", "format": format }),
+        Plain::Char => text("char", "a"),
+        Plain::Text => json!({ "type": "string" }),
+        Plain::Json => json!({}),
+    }
+}
+
+fn text(format: &str, example: &str) -> Value {
+    json!({ "type": "string", "format": format, "examples": [example] })
+}
+
+/// Recognizes the addresses, which are enums in the binary form and strings in JSON.
+fn of_address(variants: &[ShapeField]) -> Option<Value> {
+    match variants {
+        [v4, v6] if v4.name == "V4" && v6.name == "V6" => match v4.shape {
+            Shape::Array(4, _) => Some(text("IP address", "192.0.2.1")),
+            Shape::Tuple(_) => Some(text("socket address", "192.0.2.1:80")),
+            _ => None,
+        },
+        _ => {
+            let is_actor = variants.iter().map(|variant| &*variant.name).eq(["Direct", "Named", "Troupe"]);
+            is_actor.then(|| text("actor address", "odeon:name/example"))
+        }
+    }
+}
+
+fn library_example(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "uuid::Uuid" => "67e55044-10b1-426f-9247-bb680e5fe0c8",
+        "chrono::DateTime<Utc>" | "chrono::DateTime<FixedOffset>" | "jiff::Timestamp" => "2026-01-31T12:00:00Z",
+        "chrono::NaiveDate" | "jiff::civil::Date" | "time::Date" => "2026-01-31",
+        "chrono::NaiveTime" | "jiff::civil::Time" | "time::Time" => "12:00:00.0",
+        "chrono::NaiveDateTime" | "jiff::civil::DateTime" => "2026-01-31T12:00:00",
+        "chrono::Weekday" => "Mon",
+        "jiff::ZonedDateTime" => "2026-01-31T12:00:00+00:00[UTC]",
+        "jiff::Span" | "jiff::SignedDuration" => "PT1H",
+        "time::PrimitiveDateTime" | "time::UtcDateTime" => "2026-01-31 12:00:00.0",
+        "time::OffsetDateTime" => "2026-01-31 12:00:00.0 +00:00:00",
+        "time::UtcOffset" => "+01:00:00",
+        "time::Duration" => "60.000000000",
+        _ => return None,
+    })
+}
+
+fn json_name<'a>(field: &'a ShapeField, notes: &FieldNotes) -> &'a str {
+    notes.get(&field.offset).map_or_else(|| field.current_name(), |note| note.json_name)
+}
+
+fn property(field: &ShapeField, notes: &FieldNotes) -> (String, Value) {
+    let mut property = schema(&field.shape, notes);
+    if let Some(note) = notes.get(&field.offset).filter(|note| !note.doc.is_empty()) {
+        property["description"] = doc_text(note.doc).into();
+    }
+    (json_name(field, notes).to_owned(), property)
+}
+
+fn of_struct(fields: &[ShapeField], notes: &FieldNotes) -> Value {
+    let is_required = |field: &&ShapeField| {
+        !matches!(field.shape, Shape::Option(_)) && !matches!(field.default, Some(FieldDefault::Declared))
+    };
+    let required: Value = fields.iter().filter(is_required).map(|field| json_name(field, notes)).collect();
+    let properties: Map<_, _> = fields.iter().map(|field| property(field, notes)).collect();
+    json!({ "type": "object", "properties": properties, "required": required })
+}
+
+fn of_enum(variants: &[ShapeField], notes: &FieldNotes) -> Value {
+    let (units, others): (Vec<_>, Vec<_>) = variants.iter().partition(|one| one.shape == Shape::Plain(Plain::Unit));
+    let names: Vec<_> = units.into_iter().map(|variant| json_name(variant, notes)).collect();
+    let mut choices: Vec<_> =
+        (!names.is_empty()).then(|| json!({ "type": "string", "enum": names })).into_iter().collect();
+    choices.extend(others.into_iter().map(|variant| {
+        let (name, content) = property(variant, notes);
+        json!({ "type": "object", "properties": { &name: content }, "required": [name], "additionalProperties": false })
+    }));
+    if choices.len() > 1 { json!({ "anyOf": choices }) } else { choices.pop().unwrap_or_else(|| json!({})) }
+}
+
+/// Removes the space with which each line of a doc comment begins.
+#[must_use]
+pub fn doc_text(doc: &str) -> String {
+    let lines: Vec<_> = doc.lines().map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
+    lines.join("\n").trim().to_owned()
+}
+
+/// Returns a value that matches a schema from [`schema`].
+#[must_use]
+pub fn example(schema: &Value) -> Value {
+    if let Some(listed) = schema["examples"].get(0).or_else(|| schema["enum"].get(0)) {
+        return listed.clone();
+    }
+    if let Some(first) = schema["anyOf"].get(0) {
+        return example(first);
+    }
+    match schema["type"].as_str() {
+        Some("boolean") => true.into(),
+        Some("integer") => 1.into(),
+        Some("number") => 1.5.into(),
+        Some("string") => "text".into(),
+        Some("array") => match schema["prefixItems"].as_array() {
+            Some(items) => items.iter().map(example).collect(),
+            // serde supports arrays of up to 32 items.
+            None => vec![example(&schema["items"]); schema["minItems"].as_u64().unwrap_or(1).min(32) as usize].into(),
+        },
+        Some("object") => {
+            let properties = schema["properties"].as_object().into_iter().flatten();
+            properties.map(|(name, property)| (name.clone(), example(property))).collect::<Map<_, _>>().into()
+        }
+        _ => Value::Null,
+    }
+}
