@@ -40,7 +40,7 @@ fn first_ask(convention: &Convention, prefix: &str) -> Duration {
 }
 
 /// Gives so many boards a state of 1 KiB.
-fn fill(convention: &Convention, prefix: &str, boards: u64) {
+pub(crate) fn fill(convention: &Convention, prefix: &str, boards: u64) {
     let game = Game::of(convention, &json!({ "prefix": prefix, "boards": boards, "at_once": 500, "bytes": 1000 }));
     for part in (0..=boards).step_by(10_000) {
         wait_for("a score for each", || (game.ask(convention, "Progress", "{}").as_u64() >= Some(part)).then_some(()));

@@ -1,12 +1,13 @@
 //! Tests the dashboard in a real browser. They need the packages `chromium` and `chromium-driver`:
 //!
 //! ```text
-//! cargo test --profile optimized --test scenarios dashboard -- --ignored
+//! cargo test --profile optimized --test scenarios dashboard -- --ignored --skip scale
 //! ```
 //!
 //! If `ODEON_SCREENSHOTS` names a folder, screenshots of every page are saved there.
 
 mod browser;
+mod scale;
 
 use crate::harness::{Agent, Convention, executable, free_address, wait_for};
 use browser::Browser;

@@ -66,10 +66,7 @@ impl AgentClient {
 
     /// Sends an operator command, and parses its result.
     pub(crate) async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, CommandFailure> {
-        serde_json::from_value(self.admin(command).await?).map_err(|error| {
-            let advice = "Use the same Odeon version as the agent";
-            CommandFailure::failed(format!("cannot parse the agent's reply: {error}. {advice}"))
-        })
+        parse_reply(self.admin(command).await?)
     }
 
     /// Replaces the new name of a renamed actor type, also at the start of a global name, by the name under which it is stored.
@@ -223,6 +220,15 @@ fn request(command: &OperatorCommand) -> Result<String, CommandFailure> {
         request["user"] = user.into();
     }
     Ok(request.to_string())
+}
+
+/// Converts a reply to its type.
+pub(crate) fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, CommandFailure> {
+    serde_json::from_value(reply).map_err(|error| {
+        CommandFailure::failed(format!(
+            "cannot parse the agent's reply: {error}. Use the same Odeon version as the agent"
+        ))
+    })
 }
 
 fn parse_answer(answer: &str) -> Result<Value, CommandFailure> {

@@ -9,7 +9,11 @@ use crate::{
     logs::Logs,
 };
 use odeon::client::state_directory;
-use odeon_protocol::{limits::STOP_GRACE, operator::OperatorCommand};
+use odeon_protocol::{
+    api::{Health, NewToken},
+    limits::STOP_GRACE,
+    operator::OperatorCommand,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::File,
@@ -154,12 +158,12 @@ impl LocalHost {
                 )));
             }
             if let Ok(client) = self.client().await
-                && let Ok(health) = client.admin(OperatorCommand::Health).await
+                && let Ok(health) = client.get::<Health>(OperatorCommand::Health).await
             {
-                if health["ready"] == true {
+                if health.ready {
                     return Ok(());
                 }
-                waiting_for = crate::output::cell(&health["waiting_for"]);
+                waiting_for = health.waiting_for.unwrap_or_default();
             }
             if Instant::now() > deadline {
                 let log = self.log();
@@ -229,8 +233,7 @@ impl LocalHosts {
         first.ready(READY_WAIT).await?;
         let client = first.client().await?;
         let request = OperatorCommand::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
-        let token = client.admin(request).await?;
-        let (token, join) = (crate::output::cell(&token["token"]), crate::output::cell(&token["join"]));
+        let NewToken { token, join } = client.get(request).await?;
         let mut all = vec![first];
         for number in 2..=plan.hosts {
             let host = LocalHost::spawn(plan, number, root, Some((&join, &token)))?;

@@ -3,12 +3,13 @@
 use super::recovery::{NOT_EXACTLY_ONCE, ago};
 use crate::{
     args::RestoreArgs,
-    client::AgentClient,
+    client::{AgentClient, parse_reply},
     commands::{doctor::convention::many, lists::print_done},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
 use odeon_node::recovery::{self, RestoreError, RestoreRequest, Restored, RestoredStates};
+use odeon_protocol::api::BackupReport;
 use odeon_protocol::operator::OperatorCommand;
 use serde_json::json;
 use std::{
@@ -35,27 +36,27 @@ pub(crate) async fn backup(
     }
     let name = format!("backup {}", absolute.display());
     let done = client.operation(OperatorCommand::Backup { file: absolute, force, without_states }, &name).await?;
+    let done: BackupReport = parse_reply(done)?;
     let [names, hosts, builds, bytes] =
-        [("names", "global name"), ("hosts", "host"), ("builds", "build"), ("bytes", "byte")]
-            .map(|(field, noun)| many(done[field].as_u64().unwrap_or(0) as usize, noun));
-    let states =
-        done["states"].as_u64().map_or_else(|| "no states".to_owned(), |states| many(states as usize, "state"));
+        [(done.names, "global name"), (done.hosts, "host"), (done.builds, "build"), (done.bytes as usize, "byte")]
+            .map(|(count, noun)| many(count, noun));
+    let states = done.states.map_or_else(|| "no states".to_owned(), |states| many(states as usize, "state"));
     let text = format!(
         "{}: {names} and {hosts}, {states} and {builds} in {bytes}\n\
          The file contains the cluster's private key, so keep it secret.",
         file.display()
     );
     print_done(&done, as_json, &text);
-    if done["fresh"] == false && !as_json {
+    if !done.fresh && !as_json {
         output::line("warning: no quorum of the voters is reachable, so the backup may lack recent names and hosts");
     }
-    if done["consistent"] == false {
+    if done.consistent == Some(false) {
         output::note(format!(
             "warning: the backup was taken without a quorum of the replicas, so it may lack saves. {NOT_EXACTLY_ONCE}"
         ));
     }
-    if done["missing_builds"].as_array().is_some_and(|builds| !builds.is_empty()) {
-        let builds = output::cell(&done["missing_builds"]);
+    if !done.missing_builds.is_empty() {
+        let builds = done.missing_builds.join(", ");
         output::note(format!(
             "warning: no host that is up has the builds {builds}. After a restore, deploy them again"
         ));

@@ -6,8 +6,11 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::{limits::STOP_GRACE, operator::OperatorCommand};
-use serde_json::Value;
+use odeon_protocol::{
+    api::{DrainReport, Moved},
+    limits::STOP_GRACE,
+    operator::OperatorCommand,
+};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -15,10 +18,6 @@ use tokio::time::sleep;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-fn count(report: &Value, key: &str) -> usize {
-    report[key].as_u64().unwrap_or(0) as usize
-}
 
 /// Prints the plan, then drains the host and waits until it is empty. If `timeout` is `None`, only prints the plan.
 pub(crate) async fn drain(
@@ -29,7 +28,9 @@ pub(crate) async fn drain(
     as_json: bool,
 ) -> CommandOutcome {
     let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
-    let ask = |dry_run| client.admin(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run, force });
+    let ask = |dry_run| {
+        client.get::<DrainReport>(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run, force })
+    };
     let plan = ask(true).await?;
     let Some(timeout) = timeout else {
         print_done(&plan, as_json, &describe_plan(host, &plan));
@@ -39,13 +40,9 @@ pub(crate) async fn drain(
         output::line(describe_plan(host, &plan));
     }
     let (mut report, mut progressed, mut said) = (ask(false).await?, Instant::now(), Instant::now());
-    while count(&report, "moving") + count(&report, "nameless") > 0 {
-        let left = format!(
-            "{} and {}",
-            many(count(&report, "moving"), "global name"),
-            many(count(&report, "nameless"), "anonymous actor")
-        );
-        if report["draining"] != true {
+    while report.moving + report.nameless > 0 {
+        let left = format!("{} and {}", many(report.moving, "global name"), many(report.nameless, "anonymous actor"));
+        if !report.draining {
             return Err(CommandFailure::failed(format!("drain: {host} was undrained or restarted during the drain")));
         }
         if progressed.elapsed() > timeout + 2 * STOP_GRACE {
@@ -60,17 +57,16 @@ pub(crate) async fn drain(
             said = Instant::now();
         }
         sleep(POLL_INTERVAL).await;
-        let before = count(&std::mem::replace(&mut report, ask(true).await?), "moving");
-        if count(&report, "moving") < before {
+        let before = std::mem::replace(&mut report, ask(true).await?).moving;
+        if report.moving < before {
             progressed = Instant::now();
         }
     }
-    (report["anew"], report["anew_names"]) = (plan["anew"].clone(), plan["anew_names"].clone());
-    report["unsaved"] = plan["unsaved"].clone();
-    let moved = many(count(&report, "moved"), "global name");
+    let report = DrainReport { anew: plan.anew, anew_names: plan.anew_names, unsaved: plan.unsaved, ..report };
+    let moved = many(report.moved as usize, "global name");
     let text = format!("{moved} moved. {host} accepts no new actors until you run `odeon undrain {host}`");
     print_done(&report, as_json, &text);
-    match count(&report, "staying") {
+    match report.staying {
         0 => Ok(()),
         staying => {
             let text = format!(
@@ -83,36 +79,35 @@ pub(crate) async fn drain(
     }
 }
 
-fn describe_plan(host: &str, plan: &Value) -> String {
-    let mut lines = vec![format!("{host}: {} will move", many(count(plan, "moving"), "global name"))];
-    if let restarting @ 1.. = count(plan, "anew") {
+fn describe_plan(host: &str, plan: &DrainReport) -> String {
+    let mut lines = vec![format!("{host}: {} will move", many(plan.moving, "global name"))];
+    if let restarting @ 1.. = plan.anew {
         lines.push(format!(
             "  {restarting} will restart with empty state (neither durable nor stateless): {}",
-            output::cell(&plan["anew_names"])
+            plan.anew_names.join(", ")
         ));
     }
-    if let deactivated @ 1.. = count(plan, "deactivated") {
+    if let deactivated @ 1.. = plan.deactivated {
         lines.push(format!("  {} will also leave, by becoming dormant", many(deactivated, "deactivated actor")));
     }
-    if let nameless @ 1.. = count(plan, "nameless") {
+    if let nameless @ 1.. = plan.nameless {
         lines.push(format!(
             "  {} will stop: troupe members immediately, others after --timeout",
             many(nameless, "anonymous actor")
         ));
     }
-    for type_name in plan["unserved_troupes"].as_array().into_iter().flatten() {
+    for type_name in &plan.unserved_troupes {
         lines.push(format!(
-            "  troupes of {} will be unavailable until you undrain the host, because no other host can run their \
-             members",
-            output::cell(type_name)
+            "  troupes of {type_name} will be unavailable until you undrain the host, because no other host can run their \
+             members"
         ));
     }
-    for unsaved in plan["unsaved"].as_array().into_iter().flatten() {
-        let [actors, type_name, why] = ["count", "type_name", "why"].map(|field| output::cell(&unsaved[field]));
+    for unsaved in &plan.unsaved {
+        let (actors, type_name, why) = (unsaved.count, &unsaved.type_name, &unsaved.why);
         lines.push(format!("  {actors} of type {type_name} will lose changes that cannot be saved: {why}"));
     }
-    for stays in plan["staying_names"].as_array().into_iter().flatten() {
-        lines.push(format!("  {} cannot move: {}", output::cell(&stays["name"]), output::cell(&stays["why"])));
+    for stays in &plan.staying_names {
+        lines.push(format!("  {} cannot move: {}", stays.name, stays.why));
     }
     lines.join("\n")
 }
@@ -125,8 +120,8 @@ pub(crate) async fn undrain(client: &AgentClient, host: String, as_json: bool) -
 
 pub(crate) async fn move_name(client: &AgentClient, target: String, host: String, as_json: bool) -> CommandOutcome {
     let text = format!("{target} is on {host}");
-    let moved = client.admin(OperatorCommand::Move { target, host }).await?;
-    let note = if moved["anew"] == true {
+    let moved: Moved = client.get(OperatorCommand::Move { target, host }).await?;
+    let note = if moved.anew {
         ". It restarted with empty state, because its type is neither durable nor stateless"
     } else {
         ""

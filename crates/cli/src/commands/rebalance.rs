@@ -6,8 +6,8 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
+use odeon_protocol::api::RebalanceHost;
 use odeon_protocol::operator::OperatorCommand;
-use serde_json::Value;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -15,26 +15,18 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The command fails if the number of remaining moves does not fall for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn number(value: &Value) -> usize {
-    value.as_u64().unwrap_or(0) as usize
-}
-
-fn planned(host: &Value) -> usize {
-    items(&host["moves"]).map(|to| number(&to["count"])).sum()
+fn planned(host: &RebalanceHost) -> usize {
+    host.moves.iter().map(|to| to.count).sum()
 }
 
 /// Returns the number of moves that are planned or running on all hosts.
-fn remaining(hosts: &Value) -> usize {
-    items(hosts).map(|host| planned(host) + number(&host["moving"])).sum()
+fn remaining(hosts: &[RebalanceHost]) -> usize {
+    hosts.iter().map(|host| planned(host) + host.moving).sum()
 }
 
 /// Prints the plan. Unless `dry_run` is set, it then begins the moves and waits for them.
 pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> CommandOutcome {
-    let mut hosts = client.admin(OperatorCommand::Rebalance { dry_run: true }).await?;
+    let mut hosts: Vec<RebalanceHost> = client.get(OperatorCommand::Rebalance { dry_run: true }).await?;
     if dry_run || remaining(&hosts) == 0 {
         print_done(&hosts, as_json, &describe(&hosts));
         return Ok(());
@@ -44,7 +36,7 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
     }
     check_not_paused(&hosts)?;
     output::note("moving actors. Press Ctrl-C to stop; hosts that rebalance automatically will continue");
-    hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
+    hosts = client.get(OperatorCommand::Rebalance { dry_run: false }).await?;
     let (mut least, mut progressed) = (remaining(&hosts), Instant::now());
     while remaining(&hosts) > 0 {
         check_not_paused(&hosts)?;
@@ -59,39 +51,40 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
         }
         sleep(POLL_INTERVAL).await;
-        hosts = client.admin(OperatorCommand::Rebalance { dry_run: false }).await?;
+        hosts = client.get(OperatorCommand::Rebalance { dry_run: false }).await?;
     }
-    let lines: Vec<String> = items(&hosts).map(describe_host).chain(["rebalancing has finished".to_owned()]).collect();
+    let lines: Vec<String> = hosts.iter().map(describe_host).chain(["rebalancing has finished".to_owned()]).collect();
     print_done(&hosts, as_json, &lines.join("\n"));
     Ok(())
 }
 
-fn check_not_paused(hosts: &Value) -> CommandOutcome {
-    if let Some(host) = items(hosts).find(|host| planned(host) > 0 && !host["paused"].is_null()) {
-        let [host, why] = ["host", "paused"].map(|field| output::cell(&host[field]));
+fn check_not_paused(hosts: &[RebalanceHost]) -> CommandOutcome {
+    if let Some((host, why)) =
+        hosts.iter().filter(|host| planned(host) > 0).find_map(|host| Some((&host.host, host.paused.as_ref()?)))
+    {
         let text = format!("rebalance: {host} cannot move actors now, because {why}. Try again later");
         return Err(CommandFailure::new(ExitStatus::Refused, text));
     }
     Ok(())
 }
 
-fn describe(hosts: &Value) -> String {
-    let mut lines: Vec<String> = items(hosts).map(describe_host).collect();
+fn describe(hosts: &[RebalanceHost]) -> String {
+    let mut lines: Vec<String> = hosts.iter().map(describe_host).collect();
     if remaining(hosts) == 0 {
         lines.push("no moves are planned: the hosts are even enough, or their other actors cannot move".to_owned());
     }
     lines.join("\n")
 }
 
-fn describe_host(host: &Value) -> String {
-    let name = output::cell(&host["host"]);
-    if let Some(why) = host["error"].as_str() {
+fn describe_host(host: &RebalanceHost) -> String {
+    let name = &host.host;
+    if let Some(why) = &host.error {
         return format!("{name}: left out: {why}");
     }
-    let names = many(number(&host["names"]), "global name");
-    let mut parts = vec![format!("{name}: holds {names}"), format!("{} movable", number(&host["movable"]))];
-    parts.extend(items(&host["moves"]).map(|to| format!("{} to move to {}", to["count"], output::cell(&to["to"]))));
-    parts.extend(host["paused"].as_str().map(|why| format!("paused because {why}")));
-    parts.extend((host["automatic"] == false).then(|| "automatic rebalancing is off".to_owned()));
+    let mut parts =
+        vec![format!("{name}: holds {}", many(host.names, "global name")), format!("{} movable", host.movable)];
+    parts.extend(host.moves.iter().map(|to| format!("{} to move to {}", to.count, to.to)));
+    parts.extend(host.paused.iter().map(|why| format!("paused because {why}")));
+    parts.extend((!host.automatic).then(|| "automatic rebalancing is off".to_owned()));
     parts.join(", ")
 }

@@ -9,7 +9,11 @@ use crate::{
     output,
 };
 use odeon::client::state_to_json;
-use odeon_protocol::{operator::OperatorCommand, state::unhex};
+use odeon_protocol::{
+    api::{StoredState, StoredStates},
+    operator::OperatorCommand,
+    state::unhex,
+};
 use serde_json::{Value, json};
 use std::time::SystemTime;
 
@@ -23,7 +27,7 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
         StateCommand::List => list(client, as_json).await,
         StateCommand::Show { target } => {
             let shown = client.admin(OperatorCommand::ShowState { name: target.clone() }).await?;
-            let (fields, _) = read(&target, &shown["state"])?;
+            let (fields, _) = read(&target, shown["state"].as_str())?;
             output::json(&fields);
             Ok(())
         }
@@ -78,13 +82,13 @@ pub(crate) async fn adopt_database(url: &str, as_json: bool) -> CommandOutcome {
 pub(super) async fn each(
     client: &AgentClient,
     whole: bool,
-    mut take: impl FnMut(&Value) -> Result<(), CommandFailure>,
+    mut take: impl FnMut(StoredState) -> Result<(), CommandFailure>,
 ) -> CommandOutcome {
     let mut after = None;
     loop {
-        let page = client.admin(OperatorCommand::States { after, whole }).await?;
-        page["states"].as_array().into_iter().flatten().try_for_each(&mut take)?;
-        after = page["next"].as_str().map(str::to_owned);
+        let page: StoredStates = client.get(OperatorCommand::States { after, whole }).await?;
+        page.states.into_iter().try_for_each(&mut take)?;
+        after = page.next;
         if after.is_none() {
             return Ok(());
         }
@@ -94,31 +98,25 @@ pub(super) async fn each(
 async fn list(client: &AgentClient, as_json: bool) -> CommandOutcome {
     let mut states = Vec::new();
     each(client, false, |state| {
-        states.push(state.clone());
+        states.push(StoredState { state: None, ..state });
         Ok(())
     })
     .await?;
-    for state in &mut states {
-        if let Some(fields) = state.as_object_mut() {
-            fields.remove("state");
-        }
-    }
-    if as_json {
-        output::json(&states);
-        return Ok(());
-    }
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs());
-    for state in &mut states {
-        let age = now.saturating_sub(state["saved"].as_u64().unwrap_or(now));
-        state["saved"] = format!("{} ago", output::span(age)).into();
+    let row = |state: &StoredState| {
+        let saved = format!("{} ago", output::span(now.saturating_sub(state.saved)));
+        vec![state.name.clone(), state.type_name.clone(), state.bytes.to_string(), saved]
+    };
+    if as_json || states.is_empty() {
+        print_done(&states, as_json, "no stored states");
+    } else {
+        output::table(&["NAME", "TYPE", "BYTES", "SAVED"], &states.iter().map(row).collect::<Vec<_>>());
     }
-    let columns = [("NAME", "name"), ("TYPE", "type"), ("BYTES", "bytes"), ("SAVED", "saved")];
-    output::list(&states, &columns, "no stored states");
     Ok(())
 }
 
 /// Decodes a state that the agent sent into its fields and their schemas.
-pub(super) fn read(name: &str, state: &Value) -> Result<(Value, Value), CommandFailure> {
-    let bytes = state.as_str().and_then(unhex).unwrap_or_default();
+pub(super) fn read(name: &str, state: Option<&str>) -> Result<(Value, Value), CommandFailure> {
+    let bytes = state.and_then(unhex).unwrap_or_default();
     state_to_json(&bytes).map_err(|error| CommandFailure::failed(format!("{name}: {error}")))
 }

@@ -12,6 +12,7 @@ use crate::{
 use odeon::client::state_from_json;
 use odeon_protocol::{
     address::check_name,
+    api::{NameRow, StateStore, Status, TypeRow},
     limits::STATE_BYTES_MAX,
     operator::{ImportedState, OperatorCommand},
     state::hex,
@@ -78,10 +79,10 @@ fn is_backup(file: &Path) -> bool {
 async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Result<u64, CommandFailure> {
     let (mut out, mut count) = (BufWriter::new(out), 0);
     state::each(client, true, |stored| {
-        let (fields, shapes) = state::read(&output::cell(&stored["name"]), &stored["state"])?;
-        let mut line = json!({ "format": FORMAT, "name": stored["name"], "type": stored["type"], "fields": fields, "shapes": shapes });
-        if stored["declaration"].is_string() {
-            line["declaration"] = stored["declaration"].clone();
+        let (fields, shapes) = state::read(&stored.name, stored.state.as_deref())?;
+        let mut line = json!({ "format": FORMAT, "name": stored.name, "type": stored.type_name, "fields": fields, "shapes": shapes });
+        if let Some(declaration) = stored.declaration {
+            line["declaration"] = declaration.into();
         }
         count += 1;
         writeln!(out, "{line}").map_err(|error| wrong(file, error))
@@ -144,6 +145,12 @@ fn open(file: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
+/// Returns whether the cluster was restored without its states.
+async fn awaits_import(client: &AgentClient) -> Result<bool, CommandFailure> {
+    let status: Status = client.get(OperatorCommand::Status).await?;
+    Ok(matches!(status.states, Some(StateStore::BuiltIn(store)) if store.awaits_import))
+}
+
 /// What the cluster knows about the names in a file.
 #[derive(Default)]
 struct KnownNames {
@@ -155,18 +162,17 @@ struct KnownNames {
 
 impl KnownNames {
     async fn fetch(client: &AgentClient, replace: bool) -> Result<Self, CommandFailure> {
-        let may_run = replace || client.admin(OperatorCommand::Status).await?["states"]["awaits_import"] == true;
-        let (names, types) = (client.admin(OperatorCommand::Names).await?, client.admin(OperatorCommand::Types).await?);
-        let names = || names.as_array().into_iter().flatten();
-        let types =
-            types.as_array().into_iter().flatten().map(|of| &of["name"]).chain(names().map(|name| &name["type"]));
+        let may_run = replace || awaits_import(client).await?;
+        let names: Vec<NameRow> = client.get(OperatorCommand::Names).await?;
+        let types: Vec<TypeRow> = client.get(OperatorCommand::Types).await?;
         Ok(Self {
-            running: names()
-                .filter(|name| !may_run && name["state"] == "live")
-                .map(|name| output::cell(&name["name"]))
+            running: names.iter().filter(|row| !may_run && row.state == "live").map(|row| row.name.clone()).collect(),
+            types: types
+                .into_iter()
+                .map(|row| row.type_name)
+                .chain(names.iter().map(|row| row.type_name.clone()))
                 .collect(),
-            type_of: names().map(|name| (output::cell(&name["name"]), output::cell(&name["type"]))).collect(),
-            types: types.map(output::cell).collect(),
+            type_of: names.into_iter().map(|row| (row.name, row.type_name)).collect(),
         })
     }
 
@@ -253,7 +259,7 @@ pub(super) async fn import(
             reported = Instant::now();
         }
     }
-    if client.admin(OperatorCommand::Status).await?["states"]["awaits_import"] == true {
+    if awaits_import(client).await? {
         client.admin(OperatorCommand::EndImport).await?;
     }
     if unnamed > 0 {

@@ -1,8 +1,8 @@
 //! `odeon token create | list | revoke`.
 
 use crate::{args::TokenCommand, client::AgentClient, commands::lists::print_done, failure::CommandOutcome, output};
+use odeon_protocol::api::{NewToken, TokenRow};
 use odeon_protocol::operator::OperatorCommand;
-use serde_json::Value;
 use std::time::{Duration, SystemTime};
 
 /// Runs `odeon token …`.
@@ -12,12 +12,12 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             let request =
                 OperatorCommand::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
-            let made = client.admin(request).await?;
+            let made: NewToken = client.get(request).await?;
             if as_json {
                 output::json(&made);
                 return Ok(());
             }
-            let (token, join) = (output::cell(&made["token"]), output::cell(&made["join"]));
+            let NewToken { token, join } = made;
             output::line(&token);
             // The hint goes to standard error, so that a script captures only the token.
             if token.starts_with("odeon1-client-") {
@@ -30,16 +30,16 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             }
         }
         TokenCommand::List => {
-            let mut tokens = client.admin(OperatorCommand::Tokens).await?;
-            if as_json {
-                output::json(&tokens);
-                return Ok(());
+            let tokens: Vec<TokenRow> = client.get(OperatorCommand::Tokens).await?;
+            let row = |token: &TokenRow| {
+                let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
+                vec![token.id.clone(), token.role.clone(), expiry(token.expires, SystemTime::now()), uses]
+            };
+            if as_json || tokens.is_empty() {
+                print_done(&tokens, as_json, "no tokens");
+            } else {
+                output::table(&["ID", "ROLE", "EXPIRES", "USES LEFT"], &tokens.iter().map(row).collect::<Vec<_>>());
             }
-            for token in tokens.as_array_mut().into_iter().flatten() {
-                token["expires"] = expiry(&token["expires"], SystemTime::now()).into();
-            }
-            let columns = [("ID", "id"), ("ROLE", "role"), ("EXPIRES", "expires"), ("USES LEFT", "uses_left")];
-            output::list(&tokens, &columns, "no tokens");
         }
         TokenCommand::Revoke { id } => {
             let done = client.admin(OperatorCommand::RevokeToken { id: id.clone() }).await?;
@@ -50,8 +50,8 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
 }
 
 /// Formats an expiry time, given in seconds since the Unix epoch, relative to `now`.
-fn expiry(seconds: &Value, now: SystemTime) -> String {
-    let when = seconds.as_u64().and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
+fn expiry(seconds: u64, now: SystemTime) -> String {
+    let when = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
     match when.map(|when| when.duration_since(now)) {
         None => "never".to_owned(),
         Some(Ok(left)) => format!("in {}", output::span(left.as_secs())),
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn an_expired_token_shows_as_one() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100_000);
-        let expiries = [103_600_u64, 99_990, u64::MAX].map(|seconds| expiry(&seconds.into(), now));
+        let expiries = [103_600_u64, 99_990, u64::MAX].map(|seconds| expiry(seconds, now));
         assert_eq!(expiries, ["in 60 min", "expired 10 s ago", "never"]);
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, Reason, WorkerId,
-    api::Event,
+    api::{Event, NewToken, TokenRow},
     control::{FromAgent, Refusal},
     directory::{Answer, Command, Denied, NameRecord, Role, TokenId},
     operator::OperatorCommand,
@@ -128,7 +128,7 @@ impl Controller {
             OperatorCommand::CreateToken { role, ttl_ms, uses } => {
                 self.create_token(role.as_deref(), (ttl_ms, uses), reply);
             }
-            OperatorCommand::Tokens => reply(Ok(self.token_list())),
+            OperatorCommand::Tokens => reply(Ok(json!(self.token_list()))),
             OperatorCommand::RevokeToken { id } => self.revoke_token(&id, reply),
             OperatorCommand::ChangeCapabilities { set, unset } => reply(self.capability_change(&set, unset)),
             OperatorCommand::Capabilities => reply(Ok(self.capability_list())),
@@ -332,7 +332,7 @@ impl Controller {
         let convention = self.parts.convention.clone();
         let join = self.join_address();
         self.begin(async move { convention.create_token(role, life, uses).await }, move |_, made| {
-            reply(made.map(|token| json!({ "token": token, "join": join })).map_err(Refusal::from));
+            reply(made.map(|token| json!(NewToken { token, join })).map_err(Refusal::from));
         });
     }
 
@@ -344,15 +344,13 @@ impl Controller {
         known.unwrap_or_else(|| self.parts.convention.listens_on().to_string())
     }
 
-    fn token_list(&self) -> Value {
-        let entries = self.parts.convention.tokens().into_iter().map(|token| {
-            json!({
-                "id": token.id.to_string(),
-                "role": token.role.word(),
-                "admin": token.admin,
-                "expires": token.expires,
-                "uses_left": token.uses,
-            })
+    fn token_list(&self) -> Vec<TokenRow> {
+        let entries = self.parts.convention.tokens().into_iter().map(|token| TokenRow {
+            id: token.id.to_string(),
+            role: token.role.word().to_owned(),
+            admin: token.admin,
+            expires: token.expires,
+            uses_left: token.uses,
         });
         entries.collect()
     }
@@ -378,9 +376,8 @@ impl Controller {
     fn backup(&self, request: BackupRequest, reply: AdminReply) {
         let (convention, builds) = (self.parts.convention.clone(), self.parts.builds.clone());
         let progress = self.operations.begin(format!("backup {}", request.file.display()));
-        self.with_states(reply, |states| async move {
-            take_backup(&convention, &states, &builds, request, &progress?).await
-        });
+        let states = self.parts.states.clone();
+        self.answer(reply, async move { take_backup(&convention, &states, &builds, request, &progress?).await });
     }
 
     fn close_link(&self, host: &str) -> Result<Value, Refusal> {

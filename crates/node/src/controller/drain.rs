@@ -11,6 +11,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
+    api::{DrainReport, Moved, StayingName},
     control::Refusal,
     level::STATES_LEVEL,
     limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STATE_BYTES_MAX, STOP_GRACE},
@@ -54,7 +55,7 @@ impl Controller {
             HostOrder::Undrain => self.evacuation.undrain(),
         }
         self.publish_facts();
-        reply(Ok(self.drain_report()));
+        reply(Ok(json!(self.drain_report())));
     }
 
     /// Moves the actors that could not leave earlier, because they were starting or no other host was suitable.
@@ -64,7 +65,7 @@ impl Controller {
         self.plan_moves(self.records.named().map(|(serial, _)| *serial).collect::<Vec<_>>(), plan);
     }
 
-    fn drain_report(&mut self) -> Value {
+    fn drain_report(&mut self) -> DrainReport {
         let (hosts, mut reasons) = (self.hosts(), BTreeMap::new());
         let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.evacuation.moves.pending());
         let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
@@ -76,13 +77,14 @@ impl Controller {
             else {
                 continue;
             };
-            let (name, is_movable) = (record.name.clone(), record.is_movable(&self.workers));
+            let (name, is_movable) =
+                (record.name.as_deref().unwrap_or_default().to_owned(), record.is_movable(&self.workers));
             let kind = (record.type_name.clone(), record.policy.requires.clone(), record.on.clone());
             match reasons.entry(kind).or_insert_with(|| self.next_host(*serial, None, &hosts).err()) {
                 Some(why) => staying.push((name, why.text.clone())),
                 None => {
                     moving += 1;
-                    anew.extend(name.filter(|_| !is_movable));
+                    anew.extend((!is_movable).then_some(name));
                 }
             }
         }
@@ -91,24 +93,27 @@ impl Controller {
         let not = BTreeSet::from([self.me()]);
         let unserved =
             members.into_iter().filter(|(_, spec)| self.choose(&Wish::new(spec.clone(), not.clone()), &hosts).is_err());
-        let unserved: Vec<_> = unserved.map(|(type_name, _)| type_name).collect();
+        let unserved: Vec<_> = unserved.map(|(type_name, _)| type_name.to_string()).collect();
         anew.sort_unstable();
         staying.sort_unstable();
-        let shown = staying.iter().take(DRAIN_NAMES_SHOWN).map(|(name, why)| json!({ "name": name, "why": why }));
-        json!({
-            "host": self.parts.config.name,
-            "draining": self.evacuation.is_draining(),
-            "moved": self.evacuation.drained_names(),
-            "moving": moving,
-            "deactivated": self.deactivated.count(),
-            "nameless": self.records.len() - named.len(),
-            "anew": anew.len(),
-            "anew_names": anew[..anew.len().min(DRAIN_NAMES_SHOWN)],
-            "unserved_troupes": unserved,
-            "unsaved": self.unsaved(),
-            "staying": staying.len(),
-            "staying_names": shown.collect::<Vec<_>>(),
-        })
+        DrainReport {
+            host: self.parts.config.name.clone(),
+            draining: self.evacuation.is_draining(),
+            moved: self.evacuation.drained_names(),
+            moving,
+            deactivated: self.deactivated.count(),
+            nameless: self.records.len() - named.len(),
+            anew: anew.len(),
+            anew_names: anew.into_iter().take(DRAIN_NAMES_SHOWN).collect(),
+            unserved_troupes: unserved,
+            unsaved: self.unsaved(),
+            staying: staying.len(),
+            staying_names: staying
+                .into_iter()
+                .take(DRAIN_NAMES_SHOWN)
+                .map(|(name, why)| StayingName { name, why })
+                .collect(),
+        }
     }
 
     fn move_held(&mut self, name: Arc<str>, to: NodeId, since: Instant, reply: AdminReply) {
@@ -155,7 +160,7 @@ pub(super) async fn drain_host(
     let node = convention.host_named(&host)?;
     if !force {
         let report = send(&convention, node, HostOrder::DrainReport).await?;
-        refuse_unsaved(&host, &Vec::deserialize(&report["unsaved"]).unwrap_or_default())?;
+        refuse_unsaved(&host, &DrainReport::deserialize(report).unwrap_or_default().unsaved)?;
     }
     send(&convention, node, HostOrder::Drain { within_ms: timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32) }).await
 }
@@ -183,7 +188,7 @@ pub(super) async fn move_name(
     states: StateKeeper,
     target: String,
     host: String,
-) -> Result<Value, Refusal> {
+) -> Result<Moved, Refusal> {
     let Ok(Address::Named { name, .. }) = target.parse() else {
         return Err(refusal(Reason::Unsupported, format!("{target}: only an actor with a global name can move")));
     };
@@ -203,7 +208,7 @@ pub(super) async fn move_name(
         };
         match (record.holder, &record.declaration.on) {
             (Some(holder), _) if holder.node == to => {
-                return Ok(json!({ "name": name, "host": host, "epoch": record.epoch, "anew": anew }));
+                return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
             }
             (_, Some(on)) if on != host => {
                 return Err(refusal(Reason::NoHost, format!("{name} was created to run on {on} only")));

@@ -94,7 +94,7 @@ impl Controller {
     pub(super) fn all_actors(&mut self) -> impl Future<Output = Page<ActorRow>> + use<> {
         let own = self.list_actors();
         let (me, boot) = (self.me(), self.parts.convention.boot());
-        let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && host.load.workers > 0).collect();
+        let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && !host.witness).collect();
         let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
         let asked = others.into_iter().map(|host| {
             let convention = convention.clone();

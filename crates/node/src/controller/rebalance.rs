@@ -15,12 +15,13 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     NodeId, Serial,
+    api::{PlannedMoves, RebalanceHost},
     control::{FromAgent, Refusal, ToAgent},
     level::TIERS_LEVEL,
     limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
     peer::HostOrder,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
@@ -161,13 +162,14 @@ impl Controller {
                 controller.rebalancing.decisions.request(now());
             }
             let moves =
-                moves.iter().map(|(to, serials)| json!({ "to": controller.host_name(*to), "count": serials.len() }));
-            reply(Ok(json!({
-                "movable": survey.candidates.len(),
-                "moves": moves.collect::<Vec<_>>(),
-                "moving": controller.evacuation.moves.awaited(),
-                "automatic": controller.parts.config.rebalances,
-                "paused": pause_reason(controller),
+                moves.iter().map(|(to, serials)| PlannedMoves { to: controller.host_name(*to), count: serials.len() });
+            reply(Ok(json!(RebalanceHost {
+                movable: survey.candidates.len(),
+                moves: moves.collect(),
+                moving: controller.evacuation.moves.awaited(),
+                automatic: controller.parts.config.rebalances,
+                paused: pause_reason(controller).map(str::to_owned),
+                ..RebalanceHost::default()
             })));
         });
     }
@@ -180,7 +182,7 @@ fn by_host(moves: Vec<(Serial, NodeId)>) -> BTreeMap<NodeId, Vec<Serial>> {
 }
 
 /// Asks every host that runs actors for its moves. A host that does not answer is listed with an `error`.
-pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) -> Result<Value, Refusal> {
+pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) -> Result<Vec<RebalanceHost>, Refusal> {
     let mut hosts = convention.hosts();
     hosts.retain(|host| !host.witness);
     hosts.sort_by(|one, other| one.name.cmp(&other.name));
@@ -193,15 +195,18 @@ pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) ->
                 _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
                 _ => send_order(&convention, host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
             };
-            let mut report = report.unwrap_or_else(|why| json!({ "error": why, "moves": [] }));
-            report["host"] = host.name.into();
-            report["names"] = convention.directory(|directory| directory.names_held(host.node)).into();
-            report
+            let report = report.and_then(|report| serde_json::from_value(report).map_err(|error| error.to_string()));
+            let report = report.unwrap_or_else(|why| RebalanceHost { error: Some(why), ..RebalanceHost::default() });
+            RebalanceHost {
+                host: host.name,
+                names: convention.directory(|directory| directory.names_held(host.node)),
+                ..report
+            }
         }))
     };
     let mut reports = Vec::new();
     for asked in hosts.into_iter().map(ask).collect::<Vec<_>>() {
         reports.extend(asked.await.ok());
     }
-    Ok(reports.into())
+    Ok(reports)
 }

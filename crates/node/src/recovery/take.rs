@@ -11,8 +11,7 @@ use crate::{
     states::{Progress, StateCut, StateKeeper},
     task::aside,
 };
-use odeon_protocol::{Reason, control::Refusal, deployment::BuildId};
-use serde_json::{Value, json};
+use odeon_protocol::{Reason, api::BackupReport, control::Refusal, deployment::BuildId};
 use std::{path::PathBuf, sync::atomic::AtomicU64};
 
 /// The options of a backup.
@@ -29,7 +28,7 @@ pub(crate) async fn take_backup(
     builds: &BuildStore,
     request: BackupRequest,
     progress: &Progress,
-) -> Result<Value, Refusal> {
+) -> Result<BackupReport, Refusal> {
     let BackupRequest { file, force, without_states } = request;
     let directory = || async { convention.backup().await.map_err(|why| refusal(Reason::NoQuorum, why.to_string())) };
     // This refuses on a host that is no voter, before any replica is paused.
@@ -60,17 +59,17 @@ pub(crate) async fn take_backup(
             Err(_) => missing.push(build.to_string()),
         }
     }
-    Ok(json!({
-        "file": file,
-        "bytes": output.finish().await?,
-        "names": names,
-        "hosts": hosts,
-        "fresh": fresh,
-        "states": count,
-        "consistent": is_consistent,
-        "builds": needed.len() - missing.len(),
-        "missing_builds": missing,
-    }))
+    Ok(BackupReport {
+        bytes: output.finish().await?,
+        file,
+        names,
+        hosts,
+        fresh,
+        states: count,
+        consistent: is_consistent,
+        builds: needed.len() - missing.len(),
+        missing_builds: missing,
+    })
 }
 
 async fn write_states(output: &mut Output, mut cut: StateCut, progress: &Progress) -> Result<u64, Refusal> {

@@ -18,6 +18,7 @@ use odeon_cluster::{
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     address::check_name,
+    api::{StoredState, StoredStates},
     control::{Refusal, encode},
     limits::STATE_BYTES_MAX,
     peer::PeerRequest,
@@ -69,25 +70,22 @@ impl StateKeeper {
     }
 
     /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
-    pub(crate) async fn list(&self, after: Option<String>, whole: bool) -> Result<Value, Refusal> {
+    pub(crate) async fn list(&self, after: Option<String>, whole: bool) -> Result<StoredStates, Refusal> {
         self.check_backend()?;
         let (states, next) = self.backend.page(after.map(Into::into), whole).await?;
         let entry = |ListedState { save, bytes }: &ListedState| {
-            let mut entry = json!({
-                "name": save.name,
-                "type": save.type_name,
-                "bytes": bytes,
-                "saved": save.at,
-                "epoch": save.id.epoch,
-                "state": save.state.as_ref().map(|state| hex(&state.0)),
-            });
             let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
-            if whole && let Some(declaration) = self.convention.directory(declaration) {
-                entry["declaration"] = declaration.into();
+            StoredState {
+                name: save.name.to_string(),
+                type_name: save.type_name.to_string(),
+                bytes: *bytes,
+                saved: save.at,
+                epoch: save.id.epoch,
+                state: save.state.as_ref().map(|state| hex(&state.0)),
+                declaration: whole.then(|| self.convention.directory(declaration)).flatten(),
             }
-            entry
         };
-        Ok(json!({ "states": states.iter().map(entry).collect::<Vec<_>>(), "next": next }))
+        Ok(StoredStates { states: states.iter().map(entry).collect(), next: next.map(|next| next.to_string()) })
     }
 
     /// Returns the states after a name, and the name after which the next page begins. `whole` includes their bytes.

@@ -8,6 +8,7 @@
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
 //! | `types` | actor types and their messages |
 //! | `deployments` | deployments and their history |
+//! | `operations` | the reports of drain, move, rebalance, backup and tokens, and the stored states |
 //! | `stats` | message rates, errors and latencies |
 //! | `recent` | events, log lines and dead letters |
 //! | `list` | filtering, sorting and paging |
@@ -16,6 +17,7 @@ mod actors;
 mod cluster;
 mod deployments;
 mod list;
+mod operations;
 mod recent;
 mod stats;
 mod types;
@@ -28,6 +30,10 @@ pub use cluster::{
 };
 pub use deployments::{Deployment, DeploymentHost, Rollout, RolloutSettings};
 pub use list::{ListKind, ListQuery, Listed, Page, SortKey};
+pub use operations::{
+    BackupReport, DrainReport, Moved, NewToken, PlannedMoves, RebalanceHost, StayingName, StoredState, StoredStates,
+    TokenRow,
+};
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use types::{MessageDetail, TypeDetail, TypeRow};

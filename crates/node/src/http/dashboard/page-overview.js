@@ -78,7 +78,7 @@ function stateStore(store) {
     ];
   }
   return [
-    table(store.replicas, (replica) => replica.host, [
+    table(store.replicas.toSorted((one, other) => one.host.localeCompare(other.host)), (replica) => replica.host, [
       ['Host', (replica) => replica.host, 'name'],
       ['Condition', replicaCondition],
       ['States', (replica) => (replica.up ? count(replica.states) : null), 'number'],

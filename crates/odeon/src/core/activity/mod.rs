@@ -11,6 +11,8 @@ mod counters;
 pub(crate) mod inspect;
 pub(crate) mod span;
 pub(crate) mod stuck;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use counters::{HandlerCounters, HandlerKey};
 

@@ -12,6 +12,7 @@ mod saving;
 pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
 use super::{
+    activity::HandlerCounters,
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESTED},
     clock, current,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
@@ -66,9 +67,11 @@ pub(crate) fn run(task: Task, seat: Option<&RunnerSeat>) -> bool {
         let _here = current::enter_handler(head);
         if let Some(seat) = seat {
             seat.serial.store(head.serial.0, Ordering::Relaxed);
-            seat.counters.refresh();
         }
-        let mut running = RunningCell { task: &task, head, waker: &waker, scratch, seat };
+        let counters = seat.map_or(&*head.system.scheduler.unseated, |seat| &seat.counters);
+        counters.refresh();
+        let cell = Arc::as_ptr(&task).cast();
+        let mut running = RunningCell { task: &task, cell, head, waker: &waker, scratch, seat, counters };
         let turn = running.turn();
         if let Some(seat) = seat {
             seat.serial.store(0, Ordering::Relaxed);
@@ -85,10 +88,13 @@ pub(crate) fn run(task: Task, seat: Option<&RunnerSeat>) -> bool {
 
 struct RunningCell<'a> {
     task: &'a Task,
+    /// The address of the cell in `task`. Finding it takes seven instructions, so it is done once for each turn.
+    cell: *const (),
     head: &'a Head,
     waker: &'a Waker,
     scratch: &'a mut Scratch,
     seat: Option<&'a RunnerSeat>,
+    counters: &'a HandlerCounters,
 }
 
 /// Whether a cell's turn goes on after one piece of work.
@@ -372,25 +378,24 @@ impl RunningCell<'_> {
         self.current().origin = mem::take(&mut envelope.origin);
         if let Some(seat) = self.seat {
             seat.message.store(ptr::from_ref(table).cast_mut(), Ordering::Relaxed);
-            if seat.counters.count(&table.key) {
-                // SAFETY: as the caller says.
-                return match unsafe { self.start_handler(place) } {
-                    PollStep::Done(StepEnd::Ok) => self.handled(),
-                    step => self.after(step),
-                };
-            }
+        }
+        if !self.counters.count(&table.key) {
+            // SAFETY: as the caller says.
+            return unsafe { self.handle_sampled(place, table) };
         }
         // SAFETY: as the caller says.
-        unsafe { self.handle_sampled(place, table) }
+        match unsafe { self.start_handler(place) } {
+            PollStep::Done(StepEnd::Ok) => self.handled(),
+            step => self.after(step),
+        }
     }
 
     /// # Safety
     /// As for [`Self::handle`]. The origin must have been taken out of the envelope.
     #[inline(always)]
     unsafe fn start_handler(&mut self, place: *mut Envelope) -> PollStep {
-        let cell = Arc::as_ptr(self.task).cast::<()>();
         // SAFETY: C-1, nothing is parked; `push` bound the envelope to this cell's type, and its owner has forgotten it.
-        unsafe { Envelope::start(place, cell, self.scratch, &mut Context::from_waker(self.waker)) }
+        unsafe { Envelope::start(place, self.cell, self.scratch, &mut Context::from_waker(self.waker)) }
     }
 
     /// Fails an ask whose time ran out before its handler began.

@@ -39,17 +39,15 @@ impl RunningCell<'_> {
 
     fn begin_sample(&self, table: &'static MessageTable) -> Option<Sample> {
         let head = self.head;
-        let weight = match self.seat {
-            Some(seat) => {
-                seat.beats.store(seat.beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-                seat.counters.count_slowly(table.key, (head.kind.name, table.name), clock::fine)?
-            }
-            None if head.kind.options.blocking => {
-                head.system.activity.count_unseated(head, table);
-                1
-            }
-            // A simulation has no runner threads, and sends no reports.
-            None => return None,
+        if let Some(seat) = self.seat {
+            seat.beats.store(seat.beats.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        }
+        let weight = if head.kind.options.blocking {
+            // Its threads cannot share a countdown, so each message is timed.
+            head.system.activity.count_unseated(head, table);
+            1
+        } else {
+            self.counters.count_slowly(table.key, (head.kind.name, table.name), clock::fine)?
         };
         head.inbox.lock().time_next_message();
         Some(Sample { message: table.name, began: clock::fine(), weight })

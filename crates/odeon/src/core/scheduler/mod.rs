@@ -26,7 +26,7 @@ pub(crate) use guest::Guest;
 pub(crate) use seat::RunnerSeat;
 
 use super::{
-    activity::HandlerName,
+    activity::{HandlerCounters, HandlerName},
     cell::{AnyCell, CellState},
     run,
     scratch::Scratch,
@@ -83,6 +83,8 @@ pub(crate) struct Scheduler {
     replace_guest: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// Handlers that were found to block their thread.
     pub(crate) blocking_seen: AtomicU64,
+    /// The counters for threads without a seat. A simulation counts here, whereas blocking actors never find a countdown in it.
+    pub(crate) unseated: Box<HandlerCounters>,
 }
 
 /// A queue out of the process.
@@ -152,6 +154,7 @@ impl Scheduler {
             outgoing: OnceLock::new(),
             replace_guest: OnceLock::new(),
             blocking_seen: AtomicU64::new(0),
+            unseated: Box::new(HandlerCounters::new()),
         })
     }
 
