@@ -71,7 +71,7 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "A handler at {{ $labels.instance }} does not finish. Run odeon top."
+          summary: "A handler at {{ $labels.instance }} has not finished. Run odeon top."
       - alert: OdeonHandlerErrors
         expr: sum by (type, message) (rate(odeon_handler_errors_total[5m])) > 0.05 * sum by (type, message) (rate(odeon_handler_messages_total[5m]))
         for: 10m

@@ -103,7 +103,7 @@ fn an_operator_inspects_an_actor_and_follows_a_rollout_and_a_host_failure() {
 
     dashboard.show("");
     convention.agents[2].kill();
-    browser.wait_for_text("#replicas", "no answer");
+    browser.wait_for_text("#replicas", "no response");
     browser.wait_for_text("#health", "saved states may not survive the loss of a host");
     browser.wait_until("h3 to be down on the map", || browser.count("[data-host=h3][data-state=down]") == 1);
     browser.wait_for_text("#health", "Host h3 is down");

@@ -50,13 +50,15 @@ fn a_stuck_actor_is_found_explained_and_killed() {
     let awaits = "awaits probe.Nap to probe.desk/back";
     let facts = ["h2, worker w", "probe.Delegate has been running", awaits, "last: \"saved\"", "probe.Tidy in "];
     office.until_answer("Why does this actor not answer?", "probe.desk/front", &facts);
-    office.until_answer("Who fills this mailbox?", "probe.desk/front", &["30 of probe.Note from probe.desk/noisy"]);
+    (0..2).for_each(|_| drop(h1.json(&["tell", "probe.desk/front", "Refuse"])));
+    let senders = ["30 of probe.Note from probe.desk/noisy", "2 of probe.Refuse from HTTP, the command line"];
+    office.until_answer("Who fills this mailbox?", "probe.desk/front", &senders);
     assert_eq!(column(&h1.json(&["actors", "--sort", "mailbox", "--limit", "1"]), "name"), ["probe.desk/front"]);
 
     wait_for("three stuck handlers", || (h1.json(&["top"])["stuck"].as_array()?.len() == 3).then_some(()));
     let doctor = h1.odeon(&["doctor"]);
-    assert!(doctor.code == 1 && doctor.out.contains("probe.desk/front on h2 takes no messages"), "{doctor:?}");
-    office.until_answer("What did this actor log?", "probe.desk/front", &["a handler does not finish", awaits]);
+    assert!(doctor.code == 1 && doctor.out.contains("probe.desk/front on h2 is stuck"), "{doctor:?}");
+    office.until_answer("What did this actor log?", "probe.desk/front", &["a handler has not finished", awaits]);
     assert_eq!(column(&h1.json(&["events", "--actor", "probe.desk/back"]), "kind"), ["handler_stuck"]);
     let stop = h1.odeon(&["stop", "probe.desk/back"]);
     assert!(
@@ -129,8 +131,11 @@ fn changes_survive_a_restart_and_a_dead_host_is_named() {
     office.convention.agents[2].kill();
     office.until_answer("Is my data safe right now?", "", &["failover    no", "replica     h3"]);
     office.until_answer("What changed an hour ago?", "", &["h3: stopped responding"]);
-    let top = office.h1().odeon(&["top"]);
-    assert!(top.code == 0 && top.err.contains("h3 did not answer"), "{top:?}");
+    for command in ["top", "actors", "logs", "events"] {
+        let ran = office.h1().odeon(&[command]);
+        assert!(ran.code == 0 && ran.err.contains("h3 did not respond"), "{command}: {ran:?}");
+    }
+    assert_eq!(office.h1().json(&["hosts"])[2]["actors"], 0);
     assert_eq!(office.h1().json(&["inspect", "probe.desk/far"])["state"]["last"], "kept");
 
     office.convention.agents[1].kill();

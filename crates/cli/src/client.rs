@@ -27,6 +27,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The exit code that a shell reports after Ctrl-C.
 pub(crate) const INTERRUPTED: i32 = 130;
 
+/// The error for a request that the agent does not know.
+pub(crate) const OLDER_AGENT: &str = "the agent is older than this command. Upgrade Odeon on its host";
+
 /// A connection to an agent.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentClient {
@@ -44,7 +47,7 @@ impl From<client::Failure> for CommandFailure {
 /// Converts the failure of an operator command, which involves no handler.
 fn command_failure(failure: client::Failure) -> CommandFailure {
     if failure.reason == Reason::Protocol && failure.text.contains("unknown variant") {
-        return CommandFailure::failed("the agent is older than this command. Upgrade Odeon on its host");
+        return CommandFailure::failed(OLDER_AGENT);
     }
     let maybe = if failure.may_have_run { ". The command may have taken effect" } else { "" };
     CommandFailure::reason(failure.reason, format!("{}{maybe}", failure.text))

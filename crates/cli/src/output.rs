@@ -108,7 +108,7 @@ pub(crate) fn printable(text: &str) -> String {
 /// Notes that a result lacks the part of these hosts.
 pub(crate) fn missing_hosts(hosts: &[String]) {
     if !hosts.is_empty() {
-        note(format!("this is incomplete, because {} did not answer", hosts.join(", ")));
+        note(format!("the output is incomplete, because {} did not respond", hosts.join(", ")));
     }
 }
 

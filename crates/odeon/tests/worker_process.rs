@@ -123,7 +123,7 @@ async fn records_of_the_log_crate_are_filtered_and_keep_their_level() {
     agent.say(0, &FromAgent::Stop);
     let (_, text) = tokio::task::spawn_blocking(move || worker.end()).await.unwrap();
     let lines: Vec<_> = text.lines().filter(|line| line.contains("of a dependency")).collect();
-    assert_eq!(lines, ["<4>a warning of a dependency"], "{text}");
+    assert_eq!(lines, ["<4>a warning of a dependency actor=child.echo/one"], "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,14 +35,14 @@ enum Order {
 impl ListArgs {
     /// Returns the query, or `None` if no flag was given.
     pub(crate) fn query(self) -> Option<ListQuery> {
-        let sort = match self.sort {
-            Some(Order::Name) | None => SortKey::Name,
-            Some(Order::Mailbox) => SortKey::Mailbox,
-            Some(Order::Handled) => SortKey::Handled,
-        };
+        let sort = self.sort.map(|order| match order {
+            Order::Name => SortKey::Name,
+            Order::Mailbox => SortKey::Mailbox,
+            Order::Handled => SortKey::Handled,
+        });
         let limit = self.limit.map(|limit| limit as usize);
         let query = ListQuery { type_name: self.type_name, search: self.search, sort, after: self.after, limit };
-        (self.sort.is_some() || query != ListQuery::default()).then_some(query)
+        (query != ListQuery::default()).then_some(query)
     }
 }
 

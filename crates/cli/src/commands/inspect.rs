@@ -38,7 +38,7 @@ fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
             "{} of {} from {}",
             queued.count,
             queued.message,
-            queued.sender.as_deref().unwrap_or("code in its worker")
+            queued.sender.as_deref().unwrap_or("HTTP, the command line or other code of its worker")
         )
     });
     let timers = actor.timers.iter().map(|timer| {

@@ -2,7 +2,7 @@
 
 use crate::{
     args::{LinksCommand, WorkersCommand},
-    client::AgentClient,
+    client::{AgentClient, OLDER_AGENT},
     failure::{CommandFailure, CommandOutcome},
     output,
 };
@@ -128,7 +128,8 @@ async fn show_page(
     if as_json {
         output::json(&page.items);
     } else {
-        output::list(&page.items, table.columns, &format!("{} match", table.empty));
+        let suffix = if query == ListQuery::default() { "" } else { " match" };
+        output::list(&page.items, table.columns, &format!("{}{suffix}", table.empty));
     }
     if let Some(next) = page.next {
         output::note(format!("more may follow. Continue with --after {next:?}"));
@@ -160,7 +161,11 @@ pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_jso
 pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
     match query {
         Some(query) => show_page(client, &ACTORS, (ListKind::Actors, query), as_json).await,
-        None => show(client, &ACTORS, as_json).await,
+        None => match show_page(client, &ACTORS, (ListKind::Actors, ListQuery::default()), as_json).await {
+            // An agent of an earlier release has only the list that does not name missing hosts.
+            Err(failure) if failure.text == OLDER_AGENT => show(client, &ACTORS, as_json).await,
+            shown => shown,
+        },
     }
 }
 

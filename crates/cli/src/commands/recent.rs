@@ -93,7 +93,7 @@ async fn run<T: Entry>(client: &AgentClient, query: RecentQuery, follows: bool, 
         page.items.iter().for_each(|entry| output::line(output::printable(&entry.line())));
     }
     if Some(page.items.len()) == query.limit {
-        output::note(format!("only the newest {} {} are shown. See --limit", page.items.len(), T::PLURAL));
+        output::note(format!("there may be earlier {}. Raise --limit to see them", T::PLURAL));
     }
     output::missing_hosts(&page.missing);
     Ok(())

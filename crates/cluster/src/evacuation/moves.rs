@@ -78,7 +78,7 @@ pub enum MoveProgress {
 pub enum MoveAction {
     /// Kill the actor with this name, because it is late.
     Kill(Serial, Arc<str>),
-    /// The name has moved. If its actor stopped in order, this is its downtime.
+    /// The name has moved. If its actor stopped in order or ran out of time, this is its downtime.
     Finished(Arc<str>, Option<Duration>),
 }
 
@@ -149,10 +149,10 @@ impl Moves {
             match progress_of(*serial, &departure.name) {
                 MoveProgress::Finished => {
                     self.finished += 1;
-                    actions.push(MoveAction::Finished(
-                        departure.name.clone(),
-                        stopping_since.map(|since| now.since(since)),
-                    ));
+                    // An actor that had to be killed was stuck for all of the move.
+                    let down_since = if departure.signal == Signal::Kill { Some(*began) } else { *stopping_since };
+                    actions
+                        .push(MoveAction::Finished(departure.name.clone(), down_since.map(|since| now.since(since))));
                     return false;
                 }
                 MoveProgress::Running if departure.kind == MoveKind::Optional => {}
@@ -278,6 +278,16 @@ mod tests {
         let actions = [59, 60, 61].map(|now| moves.follow(second(now), |_, _| MoveProgress::Running));
         assert_eq!(actions, [vec![], vec![MoveAction::Kill(Serial(0), "a".into())], vec![]]);
         assert_eq!(moves.next_host(Serial(0), &ExitCause::Killed, false), Some(node(2)));
+    }
+
+    #[test]
+    fn the_downtime_of_a_stuck_actor_includes_the_wait_for_it() {
+        let mut moves = planned(1);
+        begin_all(&mut moves, second(1));
+        assert_eq!(moves.follow(second(61), |_, _| MoveProgress::Running), [MoveAction::Kill(Serial(0), "a".into())]);
+        moves.stopping(Serial(0), second(61));
+        let finished = moves.follow(second(62), |_, _| MoveProgress::Finished);
+        assert_eq!(finished, [MoveAction::Finished("a".into(), Some(Duration::from_secs(61)))]);
     }
 
     #[test]

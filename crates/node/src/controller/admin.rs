@@ -81,10 +81,12 @@ impl Controller {
     pub(crate) fn admin(&mut self, command: OperatorCommand, author: impl FnOnce(&Self) -> String, reply: AdminReply) {
         let Some(event) = event_of(&command, &self.parts.config.name) else { return self.execute(command, reply) };
         let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author(self)), ..event });
+        // These commands send many requests.
+        let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
         let record = move |result: Result<Value, Refusal>| {
             // A name that is held or unknown was not forgotten.
             if result.as_ref().is_ok_and(|answer| answer["free"] != false && answer["unknown"] != true) {
-                log.record(event);
+                if is_repeated { log.record_once(event) } else { log.record(event) }
             }
             reply(result);
         };

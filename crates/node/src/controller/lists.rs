@@ -46,7 +46,12 @@ impl Controller {
             hosts: status.hosts,
             up: status.up,
             names: status.names,
-            actors: convention.hosts().iter().map(|host| host.load.actors).sum(),
+            actors: convention
+                .hosts()
+                .iter()
+                .filter(|host| host.liveness != Liveness::Down)
+                .map(|host| host.load.actors)
+                .sum(),
             failover,
             states,
             suspicions: convention.suspicions(),
@@ -66,6 +71,9 @@ impl Controller {
         let rows = members.into_iter().map(|host| {
             let ((actors, workers), capabilities) = if host.node == self.me() {
                 (self.own_load(), self.capabilities().clone())
+            } else if matches!(host.state, HostState::Down | HostState::Left) {
+                // Its last report is out of date.
+                ((0, 0), host.capabilities)
             } else {
                 ((host.load.actors, host.load.workers as usize), host.capabilities)
             };

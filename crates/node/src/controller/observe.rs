@@ -51,7 +51,9 @@ impl Controller {
             ListKind::Actors if is_page => self.answer(reply, observer.actors(query)),
             ListKind::Actors => {
                 let all = self.all_actors();
-                self.answer(reply, async move { Ok(query.merge([all.await])) });
+                // Without any parameter, the actors keep their order by host and worker.
+                let select = move |all| if query == ListQuery::default() { all } else { query.merge([all]) };
+                self.answer(reply, async move { Ok(select(all.await)) });
             }
         }
     }
@@ -148,12 +150,11 @@ impl Controller {
         // One panic of each report is enough to date an incident.
         if let Some(panic) = report.failures.iter().find(|failure| failure.panicked) {
             let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
-            self.parts.event_log.record(Event { by: Some(panic.message.clone()), ..event });
+            self.parts.event_log.record_once(Event { by: Some(panic.message.clone()), ..event });
         }
         let newly_stuck = self.parts.metrics.activity.lock().add(process, report, unix_millis());
         for stuck in newly_stuck {
-            let event = event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string());
-            self.parts.event_log.record(Event { by: Some(stuck.running.message), ..event });
+            self.parts.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));
         }
     }
 

@@ -1,6 +1,6 @@
 //! The routes that only read: lists, statistics, the details of an actor or a type, logs and events.
 //!
-//! A list is a JSON array. The position of its next page and the hosts that did not answer are in headers.
+//! A list is a JSON array. The position of its next page and the hosts that did not respond are in headers.
 
 use super::{HttpError, HttpState, bad_query, duration, switch};
 use axum::{
@@ -64,7 +64,7 @@ pub(super) async fn list(
     let query = ListQuery {
         type_name: given(given_as.type_name).map(|name| shared.stored_name(name)),
         search: given(given_as.search),
-        sort: word("sort", given_as.sort)?.unwrap_or_default(),
+        sort: word("sort", given_as.sort)?,
         after: given(given_as.after),
         limit: limit(given_as.limit)?,
     };
@@ -72,10 +72,6 @@ pub(super) async fn list(
     let list = match (list, switch("all", given_as.all.as_deref())?) {
         (ListKind::Types, true) => ListKind::AllTypes,
         (ListKind::Troupes, true) => ListKind::AllTroupes,
-        // Without parameters, the actors keep their order by host and worker.
-        (ListKind::Actors, _) if query == ListQuery::default() => {
-            return Ok(Json(shared.admin(OperatorCommand::Actors).await?).into_response());
-        }
         _ => list,
     };
     Ok(respond(shared.get(OperatorCommand::List { list, query }).await?))

@@ -15,6 +15,8 @@ pub(crate) struct ClusterView {
     hosts: BTreeMap<String, HostState>,
     leader: Option<String>,
     has_lease: bool,
+    /// Whether it had a lease before. The first one is not an event.
+    has_lost_lease: bool,
     replicas: Vec<String>,
     /// By deployment and attempt.
     rollouts: BTreeMap<(String, u64), HistoryEntry>,
@@ -37,6 +39,7 @@ impl ClusterView {
             hosts: members.into_iter().map(|host| (host.name, host.state)).collect(),
             leader: convention.status().leader,
             has_lease,
+            has_lost_lease: false,
             replicas,
             rollouts: rollouts.collect(),
         }
@@ -61,6 +64,10 @@ impl ClusterView {
             let detail = "this host cannot reach a quorum of the voters, so its named actors are paused";
             events.push(event(EventKind::QuorumLost, "voters", detail));
         }
+        if self.has_lost_lease && next.has_lease {
+            events.push(event(EventKind::QuorumRegained, "voters", "this host reaches a quorum of the voters again"));
+        }
+        next.has_lost_lease = !next.has_lease && (self.has_lease || self.has_lost_lease);
         if next.replicas != self.replicas && !next.replicas.is_empty() {
             events.push(event(
                 EventKind::ReplicasChanged,
@@ -135,6 +142,13 @@ mod tests {
         let views = [Some("h1"), None, Some("h1"), None, Some("h2")]
             .map(|leader| ClusterView { leader: leader.map(str::to_owned), ..ClusterView::default() });
         assert_eq!(kinds(views), [EventKind::LeaderChanged; 2]);
+    }
+
+    #[test]
+    fn a_quorum_is_regained_only_after_it_was_lost() {
+        let views = [false, true, false, false, true, true]
+            .map(|has_lease| ClusterView { has_lease, ..ClusterView::default() });
+        assert_eq!(kinds(views), [EventKind::QuorumLost, EventKind::QuorumRegained]);
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Observer {
                 Err(refusal(Reason::NoSuchType, format!("no worker has the actor type {name}. See `odeon types`")))
             }
             Some(name) => {
-                let text = format!("{name} is unknown to the hosts that answered. {} did not", missing.join(", "));
+                let text = format!("{name} is unknown to the hosts that responded. {} did not", missing.join(", "));
                 Err(refusal(Reason::NoSuchType, text))
             }
         }

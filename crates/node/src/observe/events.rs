@@ -24,8 +24,8 @@ pub(crate) const FILE: &str = "events.jsonl";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const UNWRITTEN_MAX: usize = 1024;
 const TEXT_BYTES_MAX: usize = 1024;
-/// An event that equals the previous one of its group is dropped within this time, because some commands repeat their request.
-const REPEAT_MS: u64 = 5000;
+/// See [`EventLog::record_once`].
+const REPEAT_MS: u64 = 60_000;
 
 /// Creates an event. [`EventLog::record`] adds its time and its host.
 pub(crate) fn event(kind: EventKind, subject: impl Into<String>, detail: impl Into<String>) -> Event {
@@ -72,8 +72,13 @@ impl EventLog {
         let kept = Arc::<Mutex<KeptEvents>>::default();
         let unwritten = file.and_then(|file| {
             let earlier = fs::read(&file).unwrap_or_default();
-            let lines = earlier.split(|byte| *byte == b'\n');
-            lines.filter_map(|line| serde_json::from_slice(line).ok()).for_each(|event| kept.lock().push(event));
+            let mut damaged = 0;
+            for line in earlier.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+                serde_json::from_slice(line).map_or_else(|_| damaged += 1, |event| kept.lock().push(event));
+            }
+            if damaged > 0 {
+                warn!(file = %file.display(), lines = damaged, "skipping events that cannot be parsed");
+            }
             let ((sender, unwritten), kept) = (mpsc::sync_channel(UNWRITTEN_MAX), kept.clone());
             let is_torn = earlier.last().is_some_and(|last| *last != b'\n');
             let writer = thread::Builder::new().name("odeon-events".to_owned());
@@ -87,18 +92,23 @@ impl EventLog {
         self.unwritten.is_some()
     }
 
+    /// Records an event, unless the previous one of its group is the same and recent.
+    pub(crate) fn record_once(&self, event: Event) {
+        let is_same = |last: &Event| {
+            (last.kind, &last.subject, &last.detail) == (event.kind, &event.subject, &event.detail)
+                && last.time.abs_diff(unix_millis()) < REPEAT_MS
+        };
+        let is_repeated = self.kept.lock().group(event.kind).iter().next_back().is_some_and(is_same);
+        if !is_repeated {
+            self.record(event);
+        }
+    }
+
     pub(crate) fn record(&self, mut event: Event) {
         for text in [&mut event.subject, &mut event.detail] {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }
         let (time, mut kept) = (unix_millis(), self.kept.lock());
-        let is_same = |last: &Event| {
-            (last.kind, &last.subject, &last.detail) == (event.kind, &event.subject, &event.detail)
-                && last.time.abs_diff(time) < REPEAT_MS
-        };
-        if kept.group(event.kind).iter().next_back().is_some_and(is_same) {
-            return;
-        }
         let event =
             Event { time, sequence: journal::next_sequence(kept.sequence, time), host: self.host.to_string(), ..event };
         kept.push(event.clone());

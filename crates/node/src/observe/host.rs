@@ -76,7 +76,7 @@ impl LocalWorkers {
                     return ActorDetail { host: Some(self.host.clone()), worker: Some(id.to_string()), ..detail };
                 }
                 Some(None) => {}
-                None if *answers => notes.push(format!("worker {id} on {} did not answer", self.host)),
+                None if *answers => notes.push(format!("worker {id} on {} did not respond", self.host)),
                 None => notes.push(format!(
                     "worker {id} on {} reports no details. Rebuild it with this version of Odeon",
                     self.host

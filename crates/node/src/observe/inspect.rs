@@ -1,6 +1,6 @@
 //! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
 
-use super::{HOST_WAIT, HostQuery, Observer};
+use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
 use crate::{controller::refusal, states::KnownName};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
@@ -11,7 +11,7 @@ use odeon_protocol::{
     state::StateSave,
 };
 use serde_json::{Map, Value};
-use std::sync::Arc;
+use std::{cmp::Reverse, mem, sync::Arc};
 use tokio::time::timeout;
 
 /// A larger state is left to `odeon state show`, because the dashboard asks for it every few seconds.
@@ -27,7 +27,8 @@ impl Observer {
                 match self.ask_host(place.node, &target, Some(place)).await {
                     Ok(detail) if !detail.address.is_empty() => Ok(detail),
                     Ok(ActorDetail { notes, .. }) if !notes.is_empty() => {
-                        Err(refusal(Reason::Unreachable, notes.join(". ")))
+                        let text = format!("{target}: no actor with this address was found, but {}", notes.join(". "));
+                        Err(refusal(Reason::NoSuchActor, text))
                     }
                     Err(why) if is_member => Err(refusal(Reason::Unreachable, why)),
                     _ => Err(refusal(Reason::NoSuchActor, format!("{target}: no actor has this address"))),
@@ -36,11 +37,18 @@ impl Observer {
         }
     }
 
+    /// Returns the details from the host `node`. The failures are from all hosts, because the actor may have moved.
     async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, String> {
-        let query = HostQuery::Inspect { actor: actor.to_owned(), place };
-        let answer = self.ask(&query, |asked| asked == node).await.given.pop();
-        let unanswered = || format!("host {} did not answer. See `odeon hosts`", self.convention.host_name(node));
-        answer.map(|(_, detail)| detail).ok_or_else(unanswered)
+        let (query, host) = (HostQuery::Inspect { actor: actor.to_owned(), place }, self.convention.host_name(node));
+        let mut parts = self.ask_all::<ActorDetail>(&query).await.given;
+        let mut last_failures: Vec<_> =
+            parts.iter_mut().flat_map(|(_, part)| mem::take(&mut part.last_failures)).collect();
+        last_failures.sort_by_key(|failure| Reverse(failure.time));
+        last_failures.truncate(LISTED);
+        match parts.into_iter().find(|(from, _)| *from == host) {
+            Some((_, detail)) => Ok(ActorDetail { last_failures, ..detail }),
+            None => Err(format!("host {host} did not respond. See `odeon hosts`")),
+        }
     }
 
     async fn inspect_name(&self, name: &Arc<str>) -> Result<ActorDetail, Refusal> {
@@ -62,7 +70,7 @@ impl Observer {
         match saved {
             Ok(Ok(Some(save))) => add_state(&mut detail, &save),
             Ok(Ok(None)) => {}
-            Ok(Err(_)) | Err(_) => detail.notes.push("the state store did not answer. See `odeon status`".to_owned()),
+            Ok(Err(_)) | Err(_) => detail.notes.push("the state store did not respond. See `odeon status`".to_owned()),
         }
         Ok(ActorDetail { address: Address::named(&**name, false).to_string(), name: Some(name.to_string()), ..detail })
     }

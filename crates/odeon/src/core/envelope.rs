@@ -165,6 +165,8 @@ enum Niche {
 pub(crate) struct RemoteFlow {
     /// The sender's public address.
     pub(crate) from: Address,
+    /// Whether the sender is HTTP or the command line, whose addresses tell an operator nothing.
+    pub(crate) is_external: bool,
     pub(crate) settle: Arc<dyn Settle>,
 }
 
@@ -185,6 +187,11 @@ impl RemoteOrigin {
     /// Returns the sender's public address.
     pub(crate) fn from(&self) -> &Address {
         &self.flow.from
+    }
+
+    /// See [`RemoteFlow::is_external`].
+    pub(crate) fn is_external(&self) -> bool {
+        self.flow.is_external
     }
 
     /// Returns the message to its sender.

@@ -102,7 +102,11 @@ impl Receiving {
                 dirty: AtomicBool::new(false),
                 me: me.clone(),
             });
-            let common = Arc::new(RemoteFlow { from: sender(frame), settle: incoming.clone() });
+            let common = Arc::new(RemoteFlow {
+                from: sender(frame),
+                is_external: header.type_id == 0 && !header.has(flags::FENCE),
+                settle: incoming.clone(),
+            });
             (incoming, common)
         };
         if header.flow == 0 {

@@ -132,7 +132,7 @@ pub enum ActorStatus {
     Dormant,
     /// Its name waits for a host.
     Unplaced,
-    /// Its host or worker did not answer, or is too old to report details.
+    /// Its host or worker did not respond, or is too old to report details.
     #[default]
     #[serde(other)]
     Unknown,
@@ -188,7 +188,7 @@ pub struct ActorDetail {
     pub senders: Vec<QueuedMessages>,
     /// Its timers, the next one first.
     pub timers: Vec<ActorTimer>,
-    /// Its recent failures on this host, the newest first.
+    /// Its recent failures, the newest first.
     pub last_failures: Vec<HandlerFailure>,
     /// Why parts of this reply are missing.
     pub notes: Vec<String>,
@@ -223,7 +223,7 @@ impl fmt::Display for RunningHandler {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueuedMessages {
-    /// The global name or the address of the sender. It is `None` for code in the same worker that is not an actor.
+    /// The global name or the address of the sender. It is `None` for HTTP, the command line and other code of its worker.
     pub sender: Option<String>,
     /// The name of the message.
     pub message: String,

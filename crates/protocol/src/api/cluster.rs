@@ -107,7 +107,7 @@ pub struct ReplicaStatus {
     pub up: bool,
     /// Whether it counts toward quorums.
     pub complete: bool,
-    /// How many states it is known to lack, or `None` if it did not answer.
+    /// How many states it is known to lack, or `None` if it did not respond.
     pub behind: Option<u64>,
     /// Whether its files were removed, damaged or replaced by an old copy.
     pub lost_data: bool,

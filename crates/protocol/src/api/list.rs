@@ -47,8 +47,8 @@ pub struct ListQuery {
     pub type_name: Option<String>,
     /// Only the entries whose name contains this string.
     pub search: Option<String>,
-    /// The order.
-    pub sort: SortKey,
+    /// The order. The default is by name.
+    pub sort: Option<SortKey>,
     /// Only the entries after this name, which is the `next` of the previous page.
     pub after: Option<String>,
     /// At most this many entries.
@@ -62,7 +62,7 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// The `after` of the next page, or `None` if this is the last one.
     pub next: Option<String>,
-    /// The hosts that did not answer in time. Their entries are missing.
+    /// The hosts that did not respond in time. Their entries are missing.
     pub missing: Vec<String>,
 }
 
@@ -101,7 +101,7 @@ impl ListQuery {
     /// # Errors
     /// Returns the problem as a sentence for the user.
     pub fn check(&self, list: ListKind) -> Result<(), &'static str> {
-        let is_by_name = self.sort == SortKey::Name;
+        let is_by_name = self.sort.unwrap_or_default() == SortKey::Name;
         if self.limit == Some(0) {
             Err("the limit has to be greater than zero")
         } else if !is_by_name && list != ListKind::Actors {
@@ -124,7 +124,7 @@ impl ListQuery {
 
     /// Filters and sorts the entries, and returns the first page. It holds at most twice the limit in memory.
     pub fn select<T: Listed>(&self, items: impl IntoIterator<Item = T>) -> Page<T> {
-        let rank = |item: &T| match self.sort {
+        let rank = |item: &T| match self.sort.unwrap_or_default() {
             SortKey::Name => Reverse(0),
             SortKey::Mailbox => Reverse(item.mailbox()),
             SortKey::Handled => Reverse(item.handled()),
@@ -142,7 +142,10 @@ impl ListQuery {
         kept.sort_unstable_by(order);
         has_more |= kept.len() > limit;
         kept.truncate(limit);
-        let next = kept.last().filter(|_| has_more && self.sort == SortKey::Name).map(|last| last.key().into_owned());
+        let next = kept
+            .last()
+            .filter(|_| has_more && self.sort.unwrap_or_default() == SortKey::Name)
+            .map(|last| last.key().into_owned());
         Page { items: kept, next, missing: Vec::new() }
     }
 
@@ -202,8 +205,12 @@ mod tests {
 
     #[test]
     fn filters_apply_before_the_order_and_the_limit() {
-        let query =
-            ListQuery { type_name: Some("t0".into()), sort: SortKey::Mailbox, limit: Some(3), ..ListQuery::default() };
+        let query = ListQuery {
+            type_name: Some("t0".into()),
+            sort: Some(SortKey::Mailbox),
+            limit: Some(3),
+            ..ListQuery::default()
+        };
         let page = query.select((0..30).map(actor));
         assert_eq!(page.items.iter().map(Listed::key).collect::<Vec<_>>(), ["a/20", "a/6", "a/12"]);
         assert_eq!(page.next, None);

@@ -57,6 +57,8 @@ pub enum EventKind {
     LeaderChanged,
     /// A host has lost its lease, because it cannot reach a quorum of the voters.
     QuorumLost,
+    /// It has its lease again.
+    QuorumRegained,
     /// The states are replicated on other hosts now.
     ReplicasChanged,
     /// A worker has registered.

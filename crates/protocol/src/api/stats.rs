@@ -3,7 +3,7 @@
 use super::{HandlerFailure, RunningHandler};
 use serde::{Deserialize, Serialize};
 
-/// The reply to `top`. Rates and percentiles cover the last `window_ms`, on all hosts that answered.
+/// The reply to `top`. Rates and percentiles cover the last `window_ms`, on all hosts that responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stats {
@@ -21,7 +21,7 @@ pub struct Stats {
     pub failures: Vec<HandlerFailure>,
     /// The totals of the last ten minutes in steps of five seconds, the oldest first.
     pub history: Vec<StatsPoint>,
-    /// The hosts that did not answer in time.
+    /// The hosts that did not respond in time.
     pub missing: Vec<String>,
 }
 

@@ -78,9 +78,12 @@ async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
     Ok(findings)
 }
 
-fn stuck(StuckHandler { actor, host, running, .. }: &StuckHandler) -> Finding {
-    let advice = "See `odeon inspect`, or end the actor with `odeon stop --kill`";
-    Finding::look("stuck handler", format!("{actor} on {host} takes no messages, because {running}. {advice}"))
+fn stuck(StuckHandler { actor, host, worker, running, .. }: &StuckHandler) -> Finding {
+    let remedy = match running.blocks_thread {
+        true => format!("restart its worker with `odeon workers restart {worker}` on {host}"),
+        false => "kill the actor with `odeon stop --kill`".to_owned(),
+    };
+    Finding::look("stuck handler", format!("{actor} on {host} is stuck: {running}. See `odeon inspect`, or {remedy}"))
 }
 
 /// Reports each worker that is not running, with the cause.

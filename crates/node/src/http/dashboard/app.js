@@ -104,7 +104,7 @@ function drawConnection() {
   patch(byId('notices'),
     isUnreachable && notice('bad', h('strong', null, 'The agent is unreachable. '),
       prose(`Retrying.${since} Run \`odeon doctor\` on its host, or open the dashboard of another host.`)),
-    !isUnreachable && missing.length > 0 && notice('warn', h('strong', null, `${list(missing)} did not answer. `),
+    !isUnreachable && missing.length > 0 && notice('warn', h('strong', null, `${list(missing)} did not respond. `),
       'The lists and figures on this page are incomplete. ', link('hosts', 'Show hosts')));
   const [tone, text] = status.error ? ['bad', 'Not connected']
     : status.value ? ['good', `Live from ${status.value.host}`] : ['plain', 'Connecting…'];

@@ -15,7 +15,7 @@ export class Feed {
   error = null;
   /** The cursor of the next page. */
   next = null;
-  /** The hosts that did not answer. */
+  /** The hosts that did not respond. */
   missing = [];
   #path;
   #interval;

@@ -45,7 +45,9 @@ function clusterProblems(status, hosts, stats) {
     add('bad', `host ${status.host} cannot reach a quorum of the voters`,
       `Actors with global names pause until a majority of ${list(status.voters)} is reachable.`, 'hosts');
   }
-  if (down.length) add('warn', `${are(down)} down`, 'Restart the agent, or remove the host with `odeon evict`.', 'hosts');
+  // An eviction needs a quorum.
+  const ifLost = status.leader ? 'remove it with `odeon evict`' : 'see `odeon recover`';
+  if (down.length) add('warn', `${are(down)} down`, `Restart each agent. If a host is permanently lost, ${ifLost}.`, 'hosts');
   if (suspect.length) add('warn', `${are(suspect)} not responding`, 'Check the agent and the network with `odeon doctor`.', 'hosts');
   if (!down.length && !suspect.length && status.up < status.hosts) {
     add('warn', `${status.up} of ${plural(status.hosts, 'host')} ${status.up === 1 ? 'is' : 'are'} up`, '', 'hosts');

@@ -109,7 +109,7 @@ function stateTable({ state }) {
 
 function senderTable({ senders, mailbox }) {
   return table(senders, (row) => `${row.sender} ${row.message}`, [
-    ['Sender', (row) => (row.sender ? actorLink(row.sender) : muted('Code in the same worker')), 'name'],
+    ['Sender', (row) => (row.sender ? actorLink(row.sender) : muted('HTTP, the command line or its worker')), 'name'],
     ['Message', (row) => code(row.message)],
     ['Waiting', (row) => count(row.count), 'number'],
   ]) ?? (mailbox > 0 ? empty('The senders are unknown', '`odeon inspect NAME` asks the worker again.')

@@ -61,7 +61,7 @@ function keyFigures({ value: status, error }) {
 }
 
 function replicaCondition(replica) {
-  if (!replica.up) return badge('no answer', 'bad');
+  if (!replica.up) return badge('no response', 'bad');
   if (replica.fault) return [badge('disk fault', 'bad'), ' ', muted(replica.fault)];
   if (replica.lost_data) return badge('lost its data', 'bad');
   if (!replica.complete) return badge('catching up', 'warn');

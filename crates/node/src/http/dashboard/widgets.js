@@ -5,7 +5,7 @@ import { h, hasSelection, patch } from './dom.js';
 import { NONE, clock, sentence, shorten, words } from './format.js';
 
 const TONES = {
-  good: ['up', 'live', 'idle', 'running', 'deployed', 'complete', 'host_up', 'host_joined', 'rollout_finished'],
+  good: ['up', 'live', 'idle', 'running', 'deployed', 'complete', 'host_up', 'quorum_regained', 'host_joined', 'rollout_finished'],
   busy: ['joining', 'starting', 'fetching', 'checking', 'checked', 'moving', 'trial', 'leader', 'rollout_started', 'leader_changed'],
   warn: ['suspect', 'draining', 'waiting', 'stopping', 'restarting', 'saving', 'unplaced', 'warn', 'aborted', 'stopped', 'rolled back',
     'worker_exited', 'handler_stuck', 'no_rollback'],

@@ -125,7 +125,7 @@ fn senders(head: &Head) -> Vec<QueuedMessages> {
         let sender = |origin: &MessageOrigin| match origin {
             MessageOrigin::Outside { .. } => None,
             MessageOrigin::Local(sender) => Some(Address::Direct(head.system.place(sender.serial()))),
-            MessageOrigin::Remote(remote) => Some(remote.from().clone()),
+            MessageOrigin::Remote(remote) => (!remote.is_external()).then(|| remote.from().clone()),
         };
         messages.map(|envelope| (sender(&envelope.origin), envelope.table().name)).collect()
     });

@@ -71,7 +71,7 @@ impl BusyActors {
             let (actor, type_name) = (cell.head().target(), cell.head().kind.name.to_owned());
             let stuck = StuckHandler { actor, type_name, mailbox: seen.mailbox, running, ..StuckHandler::default() };
             if self.0.get_mut(&cell.head().serial).is_some_and(|busy| !std::mem::replace(&mut busy.was_logged, true)) {
-                tracing::warn!(actor = %stuck.actor, "a handler does not finish: {}. See `odeon inspect`", stuck.running);
+                tracing::warn!(actor = %stuck.actor, "a handler has not finished: {}. See `odeon inspect`", stuck.running);
             }
             stuck
         };

@@ -184,7 +184,8 @@ mod tests {
     #[test]
     fn entries_keep_their_order_and_each_is_dropped_once() {
         let dropped = Arc::new(Dropped::default());
-        let flow = Arc::new(RemoteFlow { from: Address::Direct(Direct::NONE), settle: dropped.clone() });
+        let flow =
+            Arc::new(RemoteFlow { from: Address::Direct(Direct::NONE), is_external: false, settle: dropped.clone() });
         let numbered = |number| {
             MailboxEntry::Message(Envelope::fence(MessageOrigin::Remote(RemoteOrigin::new(flow.clone(), number))))
         };
