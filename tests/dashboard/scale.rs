@@ -12,13 +12,13 @@ use std::{fs, thread, time::Duration};
 /// How long the CPU time is measured with each page open.
 const SPAN: Duration = Duration::from_secs(10);
 
-/// Returns the CPU time of all threads of a process, in seconds.
+/// Returns the CPU time of a process in seconds, including that of threads that have ended.
 fn cpu_seconds(pid: u64) -> f64 {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
-    let nanos = |thread: fs::DirEntry| {
-        fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse::<f64>().ok()
-    };
-    threads.filter_map(nanos).sum::<f64>() / 1e9
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
+    let (_, after_name) = stat.rsplit_once(") ").expect("the name is in parentheses");
+    let user_and_system = after_name.split(' ').skip(11).take(2);
+    user_and_system.map(|ticks| ticks.parse::<f64>().expect("a number")).sum::<f64>() / TICKS_PER_SECOND
 }
 
 fn print_cpu(agent: &Agent, what: &str) {

@@ -28,12 +28,16 @@ pub(crate) async fn ask_hosts(convention: &ConventionHandle, order: HostOrder, l
         |node| convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= level));
     hosts.retain(|host| host.liveness != Liveness::Down && has_level(host.node));
     hosts.sort_by(|one, other| one.name.cmp(&other.name));
-    let ask = |node| {
+    // Operators read reports during incidents, so a report does not wait long for a host that is probably dead.
+    let is_report = matches!(order, HostOrder::DeploymentReport);
+    let ask = |node, liveness| {
+        let within =
+            if is_report && liveness == Liveness::Suspect { crate::observe::SUSPECT_WAIT } else { ANSWER_TIMEOUT };
         let (convention, order) = (convention.clone(), order.clone());
-        tokio::spawn(boxed(async move { timeout(ANSWER_TIMEOUT, send_order(&convention, node, order)).await }))
+        tokio::spawn(boxed(async move { timeout(within, send_order(&convention, node, order)).await }))
     };
     let mut answers = Vec::new();
-    for asked in hosts.iter().map(|host| ask(host.node)).collect::<Vec<_>>() {
+    for asked in hosts.iter().map(|host| ask(host.node, host.liveness)).collect::<Vec<_>>() {
         if let Ok(Ok(Ok(answer))) = asked.await {
             answers.push(answer);
         }

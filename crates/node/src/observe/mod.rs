@@ -47,6 +47,8 @@ use tokio::time::timeout;
 
 /// A host that takes longer is left out, so that an answer takes less than a second even when a host has just died.
 const HOST_WAIT: Duration = Duration::from_millis(750);
+/// A host that gossip suspects is probably dead. It is still asked, because it may only be slow.
+pub(crate) const SUSPECT_WAIT: Duration = Duration::from_millis(200);
 
 /// The part of a question that each host answers by itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,7 +102,8 @@ impl Observer {
             let (convention, order, node) = (self.convention.clone(), order.clone(), host.node);
             let level = convention.directory(|directory| directory.member(node).map_or(0, |member| member.level));
             let can_answer = node == convention.me() || host.liveness != Liveness::Down && level >= QUERIES_LEVEL;
-            let answer = async move { timeout(HOST_WAIT, send_order(&convention, node, order)).await.ok()?.ok() };
+            let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { HOST_WAIT };
+            let answer = async move { timeout(within, send_order(&convention, node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
         });
         let (asked, mut answers) = (asked.collect::<Vec<_>>(), Vec::new());
