@@ -3,8 +3,8 @@
 //! Starting tens of thousands of actors takes seconds. If the leader assigned them all at once, an actor that a message is waiting for
 //! would start behind all the others. After a restart of the whole cluster, the first host that is up would also get every name.
 //!
-//! - **RA-1.** At most [`STARTS_PER_HOST`] reassigned actors are starting for each host that can take them.
-//! - **RA-2.** A start stops counting after [`ASSIGNMENT_EXPIRES`], so that slow starts cannot block the others. A name that has not been
+//! - **RA-1.** At most `STARTS_PER_HOST` reassigned actors are starting for each host that can take them.
+//! - **RA-2.** A start stops counting after `ASSIGNMENT_EXPIRES`, so that slow starts cannot block the others. A name that has not been
 //!   claimed by then is assigned again.
 
 use crate::directory::{Directory, NameRecord, NameState};
