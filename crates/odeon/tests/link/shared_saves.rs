@@ -49,7 +49,8 @@ async fn blocked(gate: usize) -> (Agent, System, ActorRef<Notes>) {
     let system = odeon::worker![Notes].attach(agent.socket()).await.unwrap();
     let notes = system.named::<Notes>("a");
     notes.ask(Append(String::new())).await.unwrap();
-    notes.try_tell(Block(gate)).unwrap();
+    // The first ask went through the agent, and its reply can precede its settlement. `tell` waits for that, and `try_tell` would fail.
+    notes.tell(Block(gate)).await.unwrap();
     GATES[gate].wait().await;
     (agent, system, notes)
 }
