@@ -12,7 +12,7 @@ use crate::convention::{
     shared::ConventionCore,
     wire::{ConventionReply, Request},
 };
-use odeon_cluster::directory::{History, Lineage};
+use odeon_cluster::directory::{History, Lineage, Member, Standing};
 use odeon_protocol::{Boot, NodeId};
 use parking_lot::Mutex;
 use std::{
@@ -105,7 +105,14 @@ pub(crate) async fn answer(shared: &ConventionCore, standby: NodeId) -> Conventi
         let applied = metrics.wait_for(|now| now.last_applied.is_some_and(|entry| entry.index >= logged));
         _ = timeout(APPLY_TIMEOUT, applied).await.map(drop);
     }
-    ConventionReply::History(history(group, standby))
+    let history = history(group, standby);
+    // An eviction drops the host's watermark, so the host would take this voter for an old copy. This is checked after the history was
+    // read, because the eviction may be applied in between.
+    let is_evicted = |member: &Member| member.standing == Standing::Evicted;
+    if standby != shared.me && group.machine.read().directory.member(standby).is_some_and(is_evicted) {
+        return ConventionReply::Refused("this host was evicted from the cluster".into());
+    }
+    ConventionReply::History(history)
 }
 
 async fn ask(shared: &ConventionCore, host: NodeId, standby: NodeId) -> Option<History> {
