@@ -1,7 +1,7 @@
 //! The operator's answers to the loss of a majority: recovering and restoring.
 
 use super::Operator;
-use odeon_cluster::lease::TIMING;
+use odeon_cluster::{Directory, lease::TIMING};
 use odeon_protocol::operator::OperatorCommand;
 use serde_json::Value;
 
@@ -29,6 +29,7 @@ impl Operator<'_> {
         self.old_disks.clear();
         self.world.start(host, false)?;
         self.until_ready(host)?;
+        self.evict_destroyed(host)?;
         self.world.until_savers_answer().map(|()| true)
     }
 
@@ -53,7 +54,22 @@ impl Operator<'_> {
         self.world.checks.saved.rewind(began);
         self.world.start(host, false)?;
         self.until_ready(host)?;
+        self.evict_destroyed(host)?;
         self.world.until_savers_answer()?;
         self.world.checks.saved.check_cut().map(|()| true)
+    }
+
+    /// A recovery evicts only the voters and standbys, because other hosts may have survived. Here none has, and their names are needed again.
+    fn evict_destroyed(&mut self, survivor: usize) -> Result<(), String> {
+        let names = self.world.machines[survivor].within(|handle| {
+            let others = |directory: &Directory| {
+                directory.hosts().filter(|host| host.node != handle.me()).map(|host| host.name.clone()).collect()
+            };
+            handle.directory::<Vec<String>>(others)
+        });
+        for host in names.unwrap_or_default() {
+            self.command(survivor, OperatorCommand::Evict { host, force: true })?.map_err(|why| why.text)?;
+        }
+        Ok(())
     }
 }
