@@ -72,6 +72,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A handler at {{ $labels.instance }} has not finished. Run odeon top."
+      - alert: OdeonWorkOverdue
+        expr: odeon_overdue_seconds > 300
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Actors with a due reminder or delivery cannot start or save. Run odeon reminders."
+      - alert: OdeonClockWrong
+        expr: odeon_clock_correction_seconds > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the voters' clocks. Check NTP."
       - alert: OdeonHandlerErrors
         expr: sum by (type, message) (rate(odeon_handler_errors_total[5m])) > 0.05 * sum by (type, message) (rate(odeon_handler_messages_total[5m]))
         for: 10m

@@ -1,5 +1,6 @@
 //! The definitions of the command-line arguments. The commands are implemented in `commands/`.
 
+mod actors;
 mod agent;
 pub(crate) mod deploy;
 pub(crate) mod help;
@@ -7,6 +8,7 @@ mod names;
 pub(crate) mod observe;
 mod state;
 
+pub(crate) use actors::{AskArgs, DeleteArgs, RemindersArgs};
 pub(crate) use agent::AgentArgs;
 use observe::{Level, ListArgs, RecentArgs};
 pub(crate) use state::StateCommand;
@@ -184,18 +186,7 @@ pub(crate) enum Command {
     /// Create an actor, and print its address.
     Create(CreateArgs),
     /// Send a message to an actor, and print its reply as JSON.
-    Ask {
-        /// The actor's global name or address.
-        target: String,
-        /// The message's name, such as `Get` or `probe.Get`.
-        message: String,
-        /// The message's fields as JSON. `@FILE` reads them from a file, and `-` from standard input.
-        #[arg(value_name = "JSON")]
-        fields: Option<String>,
-        /// How long to wait for the reply.
-        #[arg(long, default_value = "5s", value_parser = duration)]
-        timeout: Duration,
-    },
+    Ask(AskArgs),
     /// Send a message to an actor without waiting for a reply.
     ///
     /// The command fails if the message is returned within half a second, for example because its handler has failed.
@@ -232,6 +223,12 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with = "forget")]
         kill: bool,
     },
+    /// Delete an actor's state and free its global name.
+    ///
+    /// A running actor first handles the messages in its mailbox, and finishes its deliveries.
+    Delete(DeleteArgs),
+    /// List the reminders of durable actors, the next one first.
+    Reminders(RemindersArgs),
     /// Move a host's actors to other hosts.
     ///
     /// The host accepts no new actors until you run `odeon undrain` or restart its agent.

@@ -163,7 +163,21 @@ impl AgentClient {
         fields: &str,
         wait: Duration,
     ) -> Result<String, CommandFailure> {
-        Ok(self.admin.ask_json(&address(target)?, message, fields, wait).await?)
+        self.ask_with_key((&address(target)?, None), message, fields, wait).await
+    }
+
+    /// Does the same as [`Self::ask`], with an idempotency key if there is one.
+    pub(crate) async fn ask_with_key(
+        &self,
+        (target, key): (&Address, Option<&str>),
+        message: &str,
+        fields: &str,
+        wait: Duration,
+    ) -> Result<String, CommandFailure> {
+        Ok(match key {
+            Some(key) => self.admin.ask_json_with_key((target, key), message, fields, wait).await?,
+            None => self.admin.ask_json(target, message, fields, wait).await?,
+        })
     }
 
     /// Adds an explanation to a timed-out ask if the cluster has no leader, because named actors are then paused.

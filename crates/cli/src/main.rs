@@ -115,7 +115,6 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
 }
 
 /// Runs the commands that send requests to the agent.
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 async fn talk(client: &AgentClient, mut command: Command, json: bool) -> CommandOutcome {
     for name in command.actor_names() {
         client.use_stored_name(name).await;
@@ -139,13 +138,12 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Capability(command) => capability::run(client, command, json).await,
         Command::Run { path, args } => membership::run(client, &path, &args, json).await,
         Command::Create(args) => messages::create(client, args, json).await,
-        Command::Ask { target, message, fields, timeout } => {
-            let asked = messages::ask(client, &target, &message, fields.as_deref(), timeout).await;
-            match asked {
-                Err(failure) => Err(client.explain(failure).await),
-                Ok(()) => Ok(()),
-            }
-        }
+        Command::Ask(args) => match messages::ask(client, args).await {
+            Err(failure) => Err(client.explain(failure).await),
+            Ok(()) => Ok(()),
+        },
+        Command::Delete(args) => commands::delete::run(client, args, json).await,
+        Command::Reminders(args) => commands::reminders::run(client, args, json).await,
         Command::Tell { target, message, fields, settled, timeout } => {
             let until_settled = settled.then(|| timeout.unwrap_or(ASK_WAIT));
             messages::tell(client, (&target, &message), fields.as_deref(), until_settled, json).await

@@ -16,6 +16,7 @@
 //! | [`troupe`] | routing messages to the members of a troupe (pool), and resizing it |
 //! | [`states`] | replicating the states of durable actors |
 //! | [`tiers`] | deactivating and archiving durable actors |
+//! | [`workflow`] | reminders, exactly-once delivery, idempotency keys and expiry |
 //! | [`voters`] | choosing the voters and standbys of the directory |
 //! | [`lease`] | how long a host may run named actors |
 //! | [`gossip`] | failure detection |
@@ -23,7 +24,7 @@
 //! | [`rate`] | rate limiting |
 //!
 //! Without the feature `agent`, only the modules that a worker also needs are compiled: capabilities, requirements, hosts, placement,
-//! troupes and rate limits.
+//! troupes, workflows and rate limits.
 
 #[cfg(feature = "agent")]
 pub mod anti_entropy;
@@ -60,6 +61,7 @@ pub mod tiers;
 pub mod troupe;
 #[cfg(feature = "agent")]
 pub mod voters;
+pub mod workflow;
 
 #[cfg(feature = "agent")]
 pub use directory::Directory;

@@ -52,10 +52,11 @@ pub(crate) fn take_field_options(attributes: &mut Vec<Attribute>, errors: &mut E
                 word if word.is_ident("opaque") => options.opaque = Some(value(&meta)?),
                 word if word.is_ident("was") => options.was.extend(values(&meta)?),
                 word if word.is_ident("was_opaque") => options.was_opaque = Some(value(&meta)?),
+                word if word.is_ident("skip") => options.skip = Some(word.clone()),
                 _ => {
-                    return Err(
-                        meta.error("a field takes `opaque = \"v1\"`, `was = \"old_name\"` and `was_opaque = \"v1\"`")
-                    );
+                    return Err(meta.error(
+                        "a field takes `opaque = \"v1\"`, `was = \"old_name\"`, `was_opaque = \"v1\"` and `skip`",
+                    ));
                 }
             }
             Ok(())
@@ -74,9 +75,11 @@ pub(crate) struct FieldOptions {
     pub(crate) was: Vec<LitStr>,
     /// The label that it had while it was opaque.
     pub(crate) was_opaque: Option<LitStr>,
+    /// The word `skip`, if the field is not saved.
+    pub(crate) skip: Option<syn::Path>,
 }
 
-/// Reads `"10s"`: `ms`, `s`, `m` or `h`.
+/// Reads `"10s"`: `ms`, `s`, `m`, `h` or `d`.
 pub(crate) fn duration(text: &LitStr) -> syn::Result<Duration> {
     let value = text.value();
     let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
@@ -85,6 +88,7 @@ pub(crate) fn duration(text: &LitStr) -> syn::Result<Duration> {
         "s" => Some(1_000),
         "m" => Some(60_000),
         "h" => Some(3_600_000),
+        "d" => Some(86_400_000),
         _ => None,
     };
     let parsed = digits.parse::<u32>().ok().zip(millis);
@@ -92,7 +96,7 @@ pub(crate) fn duration(text: &LitStr) -> syn::Result<Duration> {
         Some((number, millis)) => Ok(Duration::from_millis(u64::from(number) * millis)),
         None => Err(syn::Error::new_spanned(
             text,
-            "a duration is an integer followed by `ms`, `s`, `m` or `h`, for example \"10s\"",
+            "a duration is an integer followed by `ms`, `s`, `m`, `h` or `d`, for example \"10s\"",
         )),
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     json_notes,
     renames::Names,
     serde_rules,
+    skipped::{SKIP_MISPLACED, SkippedFields},
 };
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote, quote_spanned};
@@ -92,9 +93,10 @@ pub(crate) fn derive(
         generic,
         errors,
         bounds: Vec::new(),
+        skipped: SkippedFields::default(),
     };
     let mut described = shape.read(&mut input.data);
-    let bounds = shape.bounds;
+    let (bounds, skipped) = (shape.bounds, shape.skipped.into_items());
     if let Some(label) = opaque {
         let name = was.first().map_or_else(|| name.unraw().to_string(), LitStr::value);
         let name = name.rsplit('.').next();
@@ -114,6 +116,7 @@ pub(crate) fn derive(
         impl #parameters ::odeon::Schema for #name #arguments #bounds {
             const FINGERPRINT: u64 = #fingerprint;
             const OWES: bool = #owes;
+            #skipped
             fn shape(shape: &mut ::odeon::ShapeWriter) {
                 #shape
             }
@@ -232,6 +235,7 @@ struct Shape<'a> {
     errors: &'a mut Errors,
     /// The trait bounds of the fields.
     bounds: Vec<WherePredicate>,
+    skipped: SkippedFields,
 }
 
 impl Shape<'_> {
@@ -247,10 +251,11 @@ impl Shape<'_> {
     fn variants(&mut self, data: &mut DataEnum) -> Described {
         let (mut parts, mut names) = (Vec::new(), Vec::new());
         for variant in &mut data.variants {
-            let FieldOptions { opaque, was, was_opaque } = take_field_options(&mut variant.attrs, self.errors);
+            let FieldOptions { opaque, was, was_opaque, skip } = take_field_options(&mut variant.attrs, self.errors);
             if let Some(label) = opaque.or(was_opaque) {
                 self.errors.at(&label, "a variant cannot be opaque. Put this on its field");
             }
+            skip.iter().for_each(|word| self.errors.at(word, SKIP_MISPLACED));
             names.push(Names::new(variant.ident.unraw().to_string(), &variant.attrs, &was));
         }
         for (variant, own) in data.variants.iter_mut().zip(&names) {
@@ -272,8 +277,22 @@ impl Shape<'_> {
             names.push(Names::new(name, &field.attrs, &taken.was));
             options.push(taken);
         }
-        for ((field, own), FieldOptions { opaque, was_opaque, .. }) in fields.iter_mut().zip(&names).zip(options) {
+        for ((field, own), FieldOptions { opaque, was_opaque, skip, .. }) in fields.iter_mut().zip(&names).zip(options)
+        {
+            let is_in_struct = kind == "struct" && is_named;
+            match skip {
+                Some(_) if is_in_struct => {
+                    self.skipped.skip(field);
+                    continue;
+                }
+                Some(word) => self.errors.at(&word, SKIP_MISPLACED),
+                None => {}
+            }
+            let has_schema = !self.opaque && opaque.is_none();
             let mut described = self.field(field, opaque);
+            if is_in_struct && has_schema && check_type(&field.ty, self.owner, false, &mut Errors::default()) {
+                self.skipped.look_into(field);
+            }
             if let Some(label) = was_opaque {
                 let (former, shape) = (opaque_field(&label), &described.shape);
                 described.shape = quote!(shape.was_opaque(#former, |shape| { #shape }););

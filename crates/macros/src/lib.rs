@@ -14,6 +14,7 @@ mod json_notes;
 mod message;
 mod renames;
 mod serde_rules;
+mod skipped;
 
 use proc_macro::TokenStream;
 
@@ -51,6 +52,8 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `durable, within = "200ms"` | Saves each change within 200 ms. |
 /// | `durable = "always"` | Commits changes before replying, so that an acknowledged change is never lost. |
 /// | `durable, idle = "10m"` | Deactivates the actor after 10 minutes without a message. The next message reactivates it. |
+/// | `durable, expire = "90d"` | Deletes the actor with its state after 90 days without a message. |
+/// | `durable, transactional` | Undoes the changes, deliveries and reminders of a handler that returns an error. |
 /// | `durable, upgrade_from = Old` | Also loads states that were saved as `Old`, and converts them with `From<Old>`. |
 /// | `durable, upgrade_from = [V1, V2]` | Converts `V1` into `V2`, and `V2` into the current state. |
 /// | `durable, purge = "note"` | Discards a field that earlier versions saved. Also accepts a list. |

@@ -20,8 +20,7 @@ const CORRUPTING: &[(&str, &str)] = &[
     ("content", INSTEAD_OF_TAG),
     ("flatten", "Remove it, list the inner fields here, or use `odeon::Json` for free-form data"),
 ];
-const INSTEAD_OF_SKIP: &str = "In a message, remove the field. In a durable actor, move the fields that are saved into their own \
-                               `#[data]` struct, and name it with `#[actor(.., durable, state = field)]`";
+const INSTEAD_OF_SKIP: &str = "Write `#[data(skip)]` instead";
 const INSTEAD_OF_TAG: &str = "Remove it. Variants are encoded by number, and by name in JSON";
 
 /// The attributes that are rejected unless the type or field is opaque, because they make the encoding differ from the declared fields.

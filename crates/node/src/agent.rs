@@ -6,7 +6,7 @@ use crate::{
     config::{AgentConfig, ConfigError},
     controller::{AgentPeerService, Controller, Parts, refusal},
     convention,
-    event::{Continuation, ControllerEvent, ProcessGreeting},
+    event::{Continuation, ControllerEvent},
     http,
     links::Backlog,
     metrics::Metrics,
@@ -19,6 +19,7 @@ use crate::{
     states::StateKeeper,
     task::boxed,
     workers::{self, Kit, Spawner},
+    workflows::Workflows,
 };
 use odeon_cluster::{capability, lease::TIMING};
 use odeon_protocol::{Reason, control::Refusal, operator::OperatorCommand};
@@ -211,6 +212,7 @@ impl Agent {
         let parts = Parts {
             tracer: tracer.clone(),
             states: states.clone(),
+            workflows: Workflows::new(&convention, &states, &kit, &metrics),
             event_log: EventLog::open(&config.name, machine.has_files.then(|| config.data.join(events::FILE))),
             builds: BuildStore::new(&config.data, !machine.has_files),
             config: config.clone(),
@@ -330,7 +332,7 @@ impl Agent {
     /// Opens a link for a client that runs in this process.
     #[must_use]
     pub fn connect(&self) -> Socket {
-        self.handle.connect()
+        self.handle.kit.connect()
     }
 
     /// Returns the handle to the convention (cluster), for programs that embed an agent.
@@ -371,19 +373,6 @@ impl Drop for Agent {
     }
 }
 
-impl EmbeddedHandle {
-    fn connect(&self) -> Socket {
-        let (ours, theirs) = self.kit.router.link_inside();
-        let (kit, id) = (self.kit.clone(), self.kit.next_id());
-        self.kit.router.spawn(async move {
-            if let Err(why) = workers::greet(&kit, id, ProcessGreeting::Embedded, ours).await {
-                warn!(process = %id, "link closed: {why}");
-            }
-        });
-        theirs
-    }
-}
-
 /// The resources of the agent's machine, which may be simulated.
 struct AgentMachine {
     spawner: Spawner,
@@ -421,7 +410,7 @@ impl LocalInterfaces<'_> {
         let Some(listener) = http::bind(self.config).await.map_err(fault)? else { return Ok((path, None)) };
         let bound = listener.local_addr()?;
         info!(address = %bound, "HTTP");
-        let (config, socket) = (self.config.clone(), self.handle.connect());
+        let (config, socket) = (self.config.clone(), self.handle.kit.connect());
         let (shared, stop) = (
             (self.events.clone(), self.metrics.clone(), self.convention.clone(), self.tracer.clone()),
             self.stop.clone(),

@@ -107,6 +107,8 @@ pub(crate) struct ProcessHello {
     pub(crate) may_decline: bool,
     /// Whether it reports its activity and answers queries.
     pub(crate) reports_activity: bool,
+    /// Whether it supports workflows.
+    pub(crate) has_workflows: bool,
 }
 
 /// The controller's reply to an accepted `Hello`.

@@ -10,6 +10,7 @@
 //! | `router` | the data plane: forwards frames between processes and other agents |
 //! | `controller` | the control plane: processes, actors, global names and troupes (pools) |
 //! | `deployments`, `builds` | deployments, the check of a new version, and its executable |
+//! | `workflows` | wakes dormant actors for their reminders and deliveries, deletes actors, and checks the clock |
 //! | `workers` | starts, admits and monitors worker processes |
 //! | `clients`, `http` | the Unix socket and the HTTP interface for operators and programs |
 //! | `metrics` | the agent's counters |
@@ -31,6 +32,7 @@ mod event;
 pub mod fuzz;
 mod http;
 pub mod identity;
+mod inner_client;
 mod links;
 mod medium;
 mod metrics;
@@ -44,6 +46,7 @@ pub mod simulation;
 mod states;
 mod task;
 mod workers;
+mod workflows;
 
 pub use agent::{Agent, AgentEnd, StartError};
 pub use config::{AgentConfig, Bind, WorkerCommand};

@@ -270,6 +270,12 @@ metrics! {
     counter states_loaded,
     /// Age in seconds of the oldest save or load that is still in flight.
     gauge states_waiting_seconds,
+    /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
+    counter actors_woken,
+    /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Only the leader reports it.
+    gauge overdue_seconds,
+    /// By how many seconds this host's clock differs from the voters' clocks, which it follows instead.
+    gauge clock_correction_seconds,
     /// HTTP requests that passed access control.
     counter http_requests,
     /// Workers that are connected to this agent.

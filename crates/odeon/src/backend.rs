@@ -32,6 +32,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, Counts, DeadLetter, Direct, ExitCause, Reason, Serial,
+    api::Page,
     control::{Placed, Refusal, Spec, Value},
     frame::Codec,
     operator::OperatorCommand,
@@ -116,6 +117,15 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Frees a name that no actor holds. Returns whether the name is now free.
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
+
+    /// Deletes a named actor and its state. Returns whether there was one.
+    fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
+
+    /// Reports that an actor has deleted its state, so that its name is freed when it ends.
+    fn deleted(&self, cell: &Arc<dyn AnyCell>);
+
+    /// Returns the next keys of a type's named actors in order.
+    fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>>;
 
     /// Stops or kills the actor at `target`.
     fn end(&self, target: Address, kill: bool);

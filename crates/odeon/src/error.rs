@@ -261,6 +261,36 @@ impl Error {
         }
     }
 
+    /// Returns `true` if the same message may succeed later, for example after a host has been replaced or a mailbox has drained.
+    ///
+    /// This does not mean that a retry is safe. See [`Error::may_have_run`] and [`Ask::retry`](crate::Ask::retry).
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::ActorStopped { .. }
+            | Self::WorkerLost { .. }
+            | Self::HostLost { .. }
+            | Self::Unreachable { .. }
+            | Self::Deadline { .. }
+            | Self::Fenced { .. }
+            | Self::Full(_)
+            | Self::NoQuorum(_)
+            | Self::StartFailed(_)
+            | Self::NoHost(_)
+            | Self::NoSuchType(_) => true,
+            Self::NotFound
+            | Self::NoSuchActor(_)
+            | Self::TooBig { .. }
+            | Self::Unsupported(_)
+            | Self::Decode { .. }
+            | Self::Handler(_)
+            | Self::Cycle(_)
+            | Self::Unbound(_)
+            | Self::Protocol { .. }
+            | Self::Other(_) => false,
+        }
+    }
+
     /// Returns the same error with [`Error::may_have_run`] set to the given value. Variants without that field are unchanged.
     #[must_use]
     pub fn having_run(self, may_have_run: bool) -> Self {

@@ -2,6 +2,7 @@
 
 pub use crate::{
     actor::marker,
+    core::workflow::Transaction,
     key::{KeyProbe, ViaFromKey, WithoutFromKey},
     reference::RawRef,
     schema::Fingerprint,

@@ -41,7 +41,9 @@
 //! | Define an actor | [`macro@actor`], [`macro@message`] and [`macro@data`]. Handlers access the runtime through [`Context`]. |
 //! | Send messages | `tell` and `ask` on [`ActorRef`]. Use [`Recipient`] if only the message type is known. |
 //! | Create an actor | [`Context::create`] and [`System::create`]. [`Creation`] lists the options. |
-//! | Run actors | [`worker!`] runs them standalone or under an agent on each host. Use [`System::local`] in tests. |
+//! | Run actors | [`worker!`] runs them standalone or under an agent on each host. |
+//! | Make changes reliable | [`Context::remind`], [`Context::deliver`] and [`Ask::idempotency_key`] |
+//! | Test actors | [`testing`] |
 //! | Call actors from another program | [`System::connect`] |
 //! | Handle failures | [`Error`], [`Returned`] and [`ChildExited`] |
 
@@ -71,6 +73,7 @@ mod local;
 pub mod log;
 mod message;
 mod reference;
+mod retry;
 mod schema;
 mod sending;
 mod shape;
@@ -80,6 +83,7 @@ pub mod simulation;
 mod state;
 mod supervision;
 mod system;
+pub mod testing;
 mod worker;
 
 pub mod prelude;
@@ -94,14 +98,15 @@ pub use message::Message;
 pub use odeon_macros::{actor, data, message};
 pub use odeon_protocol::{Address, DeadLetter, ExitCause, Reason, frame::Codec};
 pub use reference::{ActorRef, Recipient};
+pub use retry::Retry;
 pub use schema::{Fingerprint, Schema};
 pub use sending::{Ask, Call, Tell};
 pub use shape::ShapeWriter;
 pub use state::{Durable, Keepable};
 pub use supervision::{ChildExited, OnStop, Options, Restart, Returned, Troupe};
 pub use system::{
-    Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, ReturnedMessages, Rollout,
-    Stats, System,
+    Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
+    Rollout, Stats, System,
 };
 pub use worker::Worker;
 
@@ -128,6 +133,14 @@ mod book {
     struct Deploying;
     #[doc = include_str!("../../../docs/timers.md")]
     struct Timers;
+    #[doc = include_str!("../../../docs/reminders.md")]
+    struct Reminders;
+    #[doc = include_str!("../../../docs/deliveries.md")]
+    struct Deliveries;
+    #[doc = include_str!("../../../docs/idempotency.md")]
+    struct Idempotency;
+    #[doc = include_str!("../../../docs/life-cycle.md")]
+    struct LifeCycle;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]
     struct TestingYourActors;
     #[doc = include_str!("../../macros/src/message.md")]

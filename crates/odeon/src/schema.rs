@@ -26,8 +26,8 @@ use std::{
     message = "`{Self}` cannot be part of a message or a saved state",
     label = "has no schema",
     note = "write `#[odeon::data]` on your own type",
-    note = "a `Timer`, a connection or a cache cannot be saved. Put the other fields of a durable actor into their own `#[data]` \
-            struct, and name it with `#[actor(.., durable, state = field)]`",
+    note = "a `Timer`, a connection or a cache cannot be saved. Mark such a field with `#[data(skip)]` if its type has a default, \
+            or name the one field that is saved with `#[actor(.., durable, state = field)]`",
     note = "for free-form JSON use `odeon::Json` in place of `serde_json::Value`",
     note = "for the types of `uuid`, `chrono`, `time` or `jiff`, enable odeon's Cargo feature of that name",
     note = "wrap any other foreign type in a newtype, so that only that type is opaque: \
@@ -39,6 +39,14 @@ pub trait Schema: Serialize + DeserializeOwned {
 
     /// Whether the type contains a [`ReplyTo`](crate::ReplyTo). Such a type cannot be persisted as durable state.
     const OWES: bool = false;
+
+    /// Whether the type is a struct with a `#[data(skip)]` field, directly or in a nested struct.
+    #[doc(hidden)]
+    const SKIPS: bool = false;
+
+    /// Exchanges those fields with another value, so that loading a state does not reset them.
+    #[doc(hidden)]
+    fn swap_skipped(&mut self, _other: &mut Self) {}
 
     /// Describes the type's schema, so that later versions of the type can read the values that this version writes.
     ///

@@ -11,11 +11,12 @@ use crate::{
     error::{Error, TellError},
     message::Message,
     reference::{RawRef, SendRefusal},
+    retry::Retry,
     system::SystemInner,
 };
 use odeon_protocol::limits::TELL_WAIT;
 use std::{
-    fmt,
+    fmt::{self, Display},
     future::{Future, IntoFuture},
     marker::PhantomData,
     pin::Pin,
@@ -210,6 +211,22 @@ impl<A, M: Message> Ask<A, M> {
         self
     }
 
+    /// Repeats the ask with backoff after a [temporary](Error::is_temporary) error, until its timeout.
+    ///
+    /// If the handler may have run, the ask is repeated only if its message is declared `idempotent`.
+    pub fn retry(mut self) -> Retry<M> {
+        Retry::new(self.to.clone(), self.message.take(), self.timeout)
+    }
+
+    /// Makes the ask take effect at most once for this key, and [retries](Self::retry) it after any temporary error.
+    ///
+    /// The receiver has to be durable. It saves the reply or the handler's error with its state, and returns that outcome whenever the ask is
+    /// repeated. The same key with another message fails with [`Error::Unsupported`]. A key has 1 to 255 bytes. It is kept for at least a
+    /// minute, and for a day if it is among the actor's latest 256 keys.
+    pub fn idempotency_key(self, key: impl Display) -> Retry<M> {
+        self.retry().idempotency_key(key)
+    }
+
     /// Creates the reply slot and sends the message or waits for capacity. Fails if the ask would wait for itself.
     fn begin(&mut self, cx: &Context<'_>) -> Result<(), Box<Error>> {
         let Some(system) = self.to.system() else { return Err(unbound(&self.to)) };
@@ -264,7 +281,7 @@ fn answer_probe(to: &RawRef, message: &str) {
 }
 
 #[cold]
-fn unbound(to: &RawRef) -> Box<Error> {
+pub(crate) fn unbound(to: &RawRef) -> Box<Error> {
     Box::new(Error::Unbound(format!("{to} was deserialized outside a system")))
 }
 
@@ -394,6 +411,16 @@ impl<A: Handler<M>, M: Message> Call<A, M> {
     /// Sends the message as an ask with the given timeout.
     pub fn timeout(self, span: Duration) -> Ask<A, M> {
         self.into_future().timeout(span)
+    }
+
+    /// Sends the message as an ask that is retried. See [`Ask::retry`].
+    pub fn retry(self) -> Retry<M> {
+        self.into_future().retry()
+    }
+
+    /// Sends the message as an ask with an idempotency key. See [`Ask::idempotency_key`].
+    pub fn idempotency_key(self, key: impl Display) -> Retry<M> {
+        self.into_future().idempotency_key(key)
     }
 }
 

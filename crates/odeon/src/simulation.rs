@@ -17,7 +17,7 @@ use odeon_protocol::{
 };
 use odeon_transport::{frame_io::Inlet, socket::Socket};
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// A worker process that a simulator drives step by step.
 #[derive(Debug)]
@@ -61,6 +61,7 @@ impl SimulatedWorker {
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
         process.link.exchange_shapes(true);
+        process.link.has_workflows.store(true, Ordering::Relaxed);
         process.link.declare_types(worker.types(), true);
         process.link.say(&ToAgent::Listening);
         Ok(process)

@@ -101,6 +101,15 @@ impl Address {
         Self::Named { name: name.into(), starts, hint: Direct::NONE, epoch: 0 }
     }
 
+    /// Returns the address of the same actor with which a message never creates it.
+    #[must_use]
+    pub fn existing(mut self) -> Self {
+        if let Self::Named { starts, .. } = &mut self {
+            *starts = false;
+        }
+        self
+    }
+
     /// Returns the global name, or `None` if this is not a named address.
     #[must_use]
     pub fn name(&self) -> Option<&Arc<str>> {

@@ -26,6 +26,7 @@ use crate::{
     shape::NamedShape,
     state::{SaveId, StateBytes, StateSave, UnsavedStates},
     time::Time,
+    workflow::ClusterClock,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -232,6 +233,11 @@ pub enum ToAgent {
         /// The answer as JSON. It is `null` if the worker does not know the query.
         json: String,
     },
+    /// An actor has deleted its state, so its name is freed when it ends. It needs [`WORKFLOWS`](crate::frame::flags::WORKFLOWS).
+    Deleted {
+        /// The actor.
+        serial: Serial,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -419,6 +425,8 @@ pub enum FromAgent {
         /// A [`WorkerQuery`](crate::activity::WorkerQuery) as JSON.
         json: String,
     },
+    /// The time of day for reminders and expiry. It needs [`WORKFLOWS`](crate::frame::flags::WORKFLOWS).
+    Clock(ClusterClock),
 }
 
 /// A lifecycle signal to one actor, the body of a frame of kind `Signal`.

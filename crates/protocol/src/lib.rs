@@ -17,6 +17,7 @@
 //! | [`host`] | host descriptions for processes that watch hosts |
 //! | [`peer`] | messages between agents |
 //! | [`state`] | the persisted states of named actors |
+//! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
 //! | [`deployment`], [`rollout`] | builds and versions, and the terms, plans and history of rollouts |
 //! | [`ring`] | a set of a flow's sequence numbers |
@@ -62,6 +63,7 @@ pub mod simulated;
 pub mod state;
 pub mod time;
 pub mod trace;
+pub mod workflow;
 
 pub use address::{Address, Direct, ParseAddressError};
 pub use counts::Counts;

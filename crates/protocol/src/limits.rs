@@ -285,3 +285,38 @@ pub const HANDLER_STUCK: Duration = Duration::from_secs(10);
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
 /// The pairs of actor type and message for which an agent keeps figures. Further pairs are counted together.
 pub const HANDLER_SERIES_MAX: usize = 500;
+
+/// An outbox is full with this many deliveries, or with [`OUTBOX_BYTES`] of messages. The actor then takes no messages that could add more.
+pub const OUTBOX_DELIVERIES: usize = 512;
+/// See [`OUTBOX_DELIVERIES`].
+pub const OUTBOX_BYTES: usize = 128 << 10;
+/// The maximum number of deliveries that one actor has in flight.
+pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
+/// The maximum number of receipts that one actor keeps. Further deliveries wait at their senders.
+pub const RECEIPTS_MAX: usize = 4096;
+/// The maximum size of one actor's receipts.
+pub const RECEIPTS_BYTES_MAX: usize = 256 << 10;
+/// How long after its sender has lost track of it an attempt of a delivery may still arrive.
+///
+/// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.
+pub const DELIVERY_LINGERS: Duration = Duration::from_secs(120);
+/// The maximum length of an idempotency key.
+pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// Every idempotency key is kept for at least this long.
+pub const IDEMPOTENCY_KEPT_MIN: Duration = Duration::from_secs(60);
+/// The latest [`IDEMPOTENCY_KEYS_KEPT`] keys of an actor are kept for this long, if they fit into half of [`IDEMPOTENCY_BYTES_MAX`].
+pub const IDEMPOTENCY_KEPT: Duration = Duration::from_secs(24 * 3600);
+/// See [`IDEMPOTENCY_KEPT`].
+pub const IDEMPOTENCY_KEYS_KEPT: usize = 256;
+/// The maximum size of one actor's keys and stored replies. Asks with new keys are refused above it.
+pub const IDEMPOTENCY_BYTES_MAX: usize = 256 << 10;
+/// A larger reply to a keyed ask is sent but not stored.
+pub const STORED_REPLY_BYTES_MAX: usize = 64 << 10;
+/// A host whose clock differs from the voters' median by more than this uses the median for reminders and expiry.
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+/// The maximum number of entries in one page of the due index.
+pub const DUE_PAGE_ENTRIES: usize = 1024;
+/// The maximum number of keys in one page of a type's keys.
+pub const KEYS_PAGE_ENTRIES: usize = 2048;
+/// How long a request to delete an actor waits for that actor's deliveries.
+pub const DELETE_WAIT: Duration = Duration::from_secs(10);

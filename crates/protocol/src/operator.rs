@@ -69,6 +69,29 @@ pub enum OperatorCommand {
         /// Its address, or its global name.
         target: String,
     },
+    /// Delete an actor's state and free its global name, after its deliveries have finished. The reply is `{"deleted": bool}`.
+    Delete {
+        /// The global name.
+        name: String,
+    },
+    /// A [`Page`](crate::api::Page) of the keys of one type's named actors, including the dormant ones.
+    Keys {
+        /// The type.
+        #[serde(rename = "type")]
+        type_name: String,
+        /// The `next` of the previous page.
+        #[serde(default)]
+        after: Option<String>,
+    },
+    /// A [`Page`](crate::api::Page) of [`ReminderRow`](crate::api::ReminderRow)s. The actors with the earliest work come first.
+    Reminders {
+        /// Only those of this actor type.
+        #[serde(default, rename = "type")]
+        type_name: Option<String>,
+        /// The `next` of the previous page.
+        #[serde(default)]
+        after: Option<String>,
+    },
     /// A [`Page`](crate::api::Page) of a list.
     List {
         /// Which list.

@@ -55,6 +55,10 @@ pub enum Fault {
     EpochsNotReserved,
     /// A reactivation accepts any save that the local replica has.
     ReloadsAnySave,
+    /// A delivery is sent before the sender's state is committed.
+    DeliverBeforeSave,
+    /// A receipt is released before the sender has committed the receiver's answer.
+    ReleaseBeforeSave,
 }
 
 /// Those of the path of a message.
@@ -82,6 +86,9 @@ pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLas
 
 /// Those of deactivated actors.
 pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySave];
+
+/// Those of deliveries.
+pub const OF_WORKFLOWS: [Fault; 2] = [Fault::DeliverBeforeSave, Fault::ReleaseBeforeSave];
 
 /// Those of saved states.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];

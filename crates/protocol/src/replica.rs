@@ -7,6 +7,7 @@ use crate::{
     directory::Declaration,
     id::{Boot, NodeId},
     state::StateRecord,
+    workflow::{DueEntry, UnixMillis},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
@@ -192,6 +193,13 @@ pub enum ReplicaRequest {
         /// The sender's digests.
         ranges: Vec<RangeDigest>,
     },
+    /// Reads a page of the due index. Answered by [`ReplicaReply::Due`].
+    Due {
+        /// The last entry of the previous page.
+        after: Option<DueEntry>,
+        /// The page ends with the first entry that is due later than this.
+        until: UnixMillis,
+    },
 }
 
 /// The digest of a replica's records in a range of names.
@@ -223,4 +231,6 @@ pub enum ReplicaReply {
     Page(Vec<(Arc<str>, StateRecord)>),
     /// The result of a comparison.
     Differences(Differences),
+    /// Entries of the due index, in order.
+    Due(Vec<DueEntry>),
 }

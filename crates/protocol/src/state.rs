@@ -94,6 +94,12 @@ pub struct StateSave {
 }
 
 impl StateSave {
+    /// Returns the time of the state's next reminder, delivery or expiry.
+    #[must_use]
+    pub fn due(&self) -> Option<crate::workflow::UnixMillis> {
+        crate::workflow::due_of(&self.state.as_ref()?.0)
+    }
+
     /// Its bytes on the way and in memory, about.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -9,6 +9,7 @@ use odeon_protocol::{
     Address, Direct, Failure, Reason, Serial,
     control::{self, FromAgent, ToAgent, Welcome},
     frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
+    workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
 };
 use parking_lot::Mutex;
 use std::{
@@ -97,6 +98,39 @@ impl JsonClient {
             Response::Reply(json) => Ok(json),
             Response::Control(_) => Err(mismatch()),
         }
+    }
+
+    /// Sends an ask with an idempotency key, and returns the JSON of the reply.
+    ///
+    /// # Errors
+    /// Fails like [`Self::ask`], and with [`Reason::Unsupported`] if the actor cannot store the key or has it for another message.
+    pub async fn ask_keyed(&self, message: JsonMessage<'_>, key: &str, wait: Duration) -> Result<Vec<u8>, Failure> {
+        let text = str::from_utf8(message.body)
+            .map_err(|error| Failure::not_run(Reason::Decode, format!("the message is not valid UTF-8: {error}")))?;
+        let is_strict = message.extensions.contains(&Extension::Strict);
+        let inner = KeyedMessage::Json { name: message.name.to_owned(), text: text.to_owned(), is_strict };
+        let request = WorkflowRequest::Keyed { key: key.into(), message: inner };
+        match self.ask_workflow(message.target, &request, message.extensions, wait).await? {
+            WorkflowReply::Json(reply) => Ok(reply.into_bytes()),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Sends the built-in message of [workflows](odeon_protocol::workflow).
+    ///
+    /// # Errors
+    /// Fails like [`Self::ask`].
+    pub async fn ask_workflow(
+        &self,
+        target: &Address,
+        request: &WorkflowRequest,
+        extensions: &[Extension<'_>],
+        wait: Duration,
+    ) -> Result<WorkflowReply, Failure> {
+        let body = &request.to_json();
+        let reply = self.ask(JsonMessage { target, name: WORKFLOW_MESSAGE, body, extensions }, wait).await;
+        let reply = reply.map_err(|failure| Failure { text: explain_refusal(failure.text), ..failure })?;
+        WorkflowReply::from_json(&reply).ok_or_else(mismatch)
     }
 
     /// Sends a tell, and returns whether it was handled within `wait`.

@@ -7,8 +7,10 @@ impl Command {
     pub(crate) fn actor_names(&mut self) -> Vec<&mut String> {
         match self {
             Self::Create(args) => args.name.iter_mut().chain([&mut args.type_name]).collect(),
-            Self::Ask { target, .. }
-            | Self::Tell { target, .. }
+            Self::Ask(args) => vec![&mut args.target],
+            Self::Delete(args) => args.name.iter_mut().chain(&mut args.type_name).collect(),
+            Self::Reminders(args) => args.type_name.iter_mut().collect(),
+            Self::Tell { target, .. }
             | Self::Stop { target, .. }
             | Self::Inspect { target }
             | Self::Move { target, .. }

@@ -5,7 +5,10 @@ use crate::{
     failure::CommandOutcome,
     output,
 };
-use odeon_protocol::{api::ActorDetail, operator::OperatorCommand};
+use odeon_protocol::{
+    api::{ActorDetail, DeliveryRow, WorkflowDetail},
+    operator::OperatorCommand,
+};
 use serde_json::Value;
 
 /// A longer value of a field is cut.
@@ -61,10 +64,49 @@ fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
         ("mailbox", figure(actor.mailbox)),
         ("senders", senders.collect()),
         ("timers", timers.collect()),
+        ("reminders", actor.workflow.iter().flat_map(reminders).collect()),
+        ("outbox", actor.workflow.iter().flat_map(deliveries).collect()),
+        ("workflow", actor.workflow.iter().flat_map(other_workflow_facts).collect()),
         ("failures", failures.collect()),
         ("state", actor.state.iter().flat_map(fields).collect()),
         ("note", actor.notes.clone()),
     ]
+}
+
+fn reminders(workflow: &WorkflowDetail) -> Vec<String> {
+    let lines = workflow.reminders.iter().map(|row| {
+        let every =
+            row.every_ms.map(|every| format!(", then every {}", output::millis(every as f64))).unwrap_or_default();
+        let retry = row.retry_at.map(|at| format!(", next attempt at {}", output::utc(at))).unwrap_or_default();
+        let failed = failed(row.failures, row.error.as_deref());
+        format!("{}: {} at {}{every}{retry}{failed}", row.key, row.message, output::utc(row.due))
+    });
+    lines.chain(more(workflow.reminders.len(), workflow.reminder_count)).collect()
+}
+
+fn deliveries(workflow: &WorkflowDetail) -> Vec<String> {
+    let line =
+        |row: &DeliveryRow| format!("{} to {}{}", row.message, row.to, failed(row.failures, row.error.as_deref()));
+    workflow.deliveries.iter().map(line).chain(more(workflow.deliveries.len(), workflow.delivery_count)).collect()
+}
+
+fn failed(failures: u32, error: Option<&str>) -> String {
+    let times = if failures == 1 { "once".to_owned() } else { format!("{failures} times") };
+    error.map(|error| format!(". It has failed {times}: {error}")).unwrap_or_default()
+}
+
+fn more(shown: usize, total: usize) -> Option<String> {
+    (total > shown).then(|| format!("and {} more", total - shown))
+}
+
+fn other_workflow_facts(workflow: &WorkflowDetail) -> Vec<String> {
+    let facts = [
+        workflow.deleting.then(|| "it is deleted as soon as its deliveries have finished".to_owned()),
+        workflow.expires.map(|at| format!("it expires at {} unless it receives a message", output::utc(at))),
+        (workflow.receipts > 0).then(|| format!("receipts of deliveries: {}", workflow.receipts)),
+        (workflow.idempotency_keys > 0).then(|| format!("idempotency keys: {}", workflow.idempotency_keys)),
+    ];
+    facts.into_iter().flatten().collect()
 }
 
 fn fields(state: &Value) -> Vec<String> {

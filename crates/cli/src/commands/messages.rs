@@ -1,8 +1,8 @@
 //! `odeon create | ask | tell`. Input and output are JSON, which is decoded by the worker that knows the type.
 
 use crate::{
-    args::CreateArgs,
-    client::AgentClient,
+    args::{AskArgs, CreateArgs},
+    client::{AgentClient, address},
     failure::{CommandFailure, CommandOutcome},
     output,
 };
@@ -23,18 +23,14 @@ pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool
 }
 
 /// `odeon ask TARGET MESSAGE [JSON]`
-pub(crate) async fn ask(
-    client: &AgentClient,
-    target: &str,
-    message: &str,
-    json: Option<&str>,
-    timeout: Duration,
-) -> CommandOutcome {
-    let fields = json.map(|text| parse("ask", text)).transpose()?;
-    let reply = client.ask(target, message, fields.as_deref().unwrap_or("null"), timeout).await;
-    output::line(
-        reply.map_err(|failure| if json.is_none() { explain_missing_fields(failure, message) } else { failure })?,
-    );
+pub(crate) async fn ask(client: &AgentClient, args: AskArgs) -> CommandOutcome {
+    let fields = args.fields.as_deref().map(|text| parse("ask", text)).transpose()?;
+    let (target, json) = (address(&args.target)?, fields.as_deref().unwrap_or("null"));
+    let target = if args.existing { target.existing() } else { target };
+    let reply =
+        client.ask_with_key((&target, args.idempotency_key.as_deref()), &args.message, json, args.timeout).await;
+    let explain = |failure| if fields.is_none() { explain_missing_fields(failure, &args.message) } else { failure };
+    output::line(reply.map_err(explain)?);
     Ok(())
 }
 

@@ -12,7 +12,8 @@ use syn::{GenericArgument, PathArguments, ReturnType, Type, spanned::Spanned};
 pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     let (actor, name) = (block.actor(), block.actor_name());
     let calls = format_ident!("{name}Calls");
-    let implementations = block.handlers.iter().map(|handler| implementation(handler, actor));
+    let implementations =
+        block.handlers.iter().map(|handler| implementation(handler, actor, options.durable.is_transactional));
     let methods = block.handlers.iter().map(|handler| method(handler, actor));
     let (title, table) = (
         format!("The methods of references to `{name}`, which is the actor type `{}`.", options.name),
@@ -47,9 +48,9 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     }
 }
 
-fn implementation(handler: &HandlerFunction, actor: &Type) -> TokenStream {
+fn implementation(handler: &HandlerFunction, actor: &Type, is_transactional: bool) -> TokenStream {
     let HandlerFunction { name, is_async, reads, message, ctx, output, .. } = handler;
-    let reads = reads.then(|| {
+    let reads_constant = reads.then(|| {
         quote!(
             const READS: bool = true;
         )
@@ -62,6 +63,14 @@ fn implementation(handler: &HandlerFunction, actor: &Type) -> TokenStream {
     let call = quote_spanned!(located(name.span())=> Self::#name(self, #given, #passed)#wait);
     let outcome = quote_spanned! {located(output_span(output, name.span()))=>
         ::odeon::IntoOutcome::<<#message as ::odeon::Message>::Reply, _>::into_outcome(#call)
+    };
+    let outcome = match is_transactional {
+        false => outcome,
+        true => quote_spanned! {located(name.span())=>
+            let transaction = ::odeon::hidden::Transaction::begin(self, #context, #reads);
+            let outcome = #outcome;
+            transaction.end(self, #context, outcome)
+        },
     };
     let interface = quote_spanned!(located(message.span())=> ::odeon::Handler<#message>);
     let handle = quote_spanned! {located(name.span())=>
@@ -77,7 +86,7 @@ fn implementation(handler: &HandlerFunction, actor: &Type) -> TokenStream {
         #(#conditions)*
         #[automatically_derived]
         impl #interface for #actor {
-            #reads
+            #reads_constant
             const AWAITS: bool = #is_async;
             #[allow(unused_variables, deprecated, reason = "not every handler needs it")]
             #handle

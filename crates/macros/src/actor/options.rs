@@ -36,6 +36,8 @@ pub(crate) struct DurableOptions {
     pub(crate) upgrades: Vec<Vec<syn::Type>>,
     /// Calls on `Durable`.
     pub(crate) calls: TokenStream,
+    /// Whether each handler is undone if it fails.
+    pub(crate) is_transactional: bool,
     /// The first option that requires `durable`, and the first that conflicts with it.
     only_with: Option<Ident>,
     not_with: Option<Ident>,
@@ -109,7 +111,7 @@ impl ActorOptions {
             "isolation" => isolation(meta)?,
             "stops" => stops(meta)?,
             "was" => return values(meta).map(|names| self.was.extend(names)),
-            "durable" | "within" | "idle" | "state" | "upgrade_from" | "purge" => {
+            "durable" | "within" | "idle" | "expire" | "transactional" | "state" | "upgrade_from" | "purge" => {
                 return self.durable.option(meta, &word);
             }
             "requires" => {
@@ -121,7 +123,8 @@ impl ActorOptions {
                     "unknown option. The options of `#[actor]` are `on_stop = dormant`, `restart(max = 3, within = \"10s\")`, \
                      `troupe(max = 16, idle = 2)`, `mailbox = 256`, `blocking`, `isolation = \"process\"`, \
                      `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `durable = \"always\"`, `state = field`, \
-                     `within = \"200ms\"`, `idle = \"10m\"`, `upgrade_from = OldState`, `purge = \"field\"`, \
+                     `within = \"200ms\"`, `idle = \"10m\"`, `expire = \"90d\"`, `transactional`, \
+                     `upgrade_from = OldState`, `purge = \"field\"`, \
                      `was = \"old.name\"`, `stateless`",
                 ));
             }
@@ -150,6 +153,10 @@ impl DurableOptions {
             return Ok(());
         }
         self.only_with = self.only_with.take().or_else(|| meta.path.get_ident().cloned());
+        if word == "transactional" {
+            self.is_transactional = true;
+            return Ok(());
+        }
         if word == "upgrade_from" {
             // `[u8; 4]` is one type, and `[First, Second]` is a chain.
             let ahead = meta.input.fork();
@@ -170,8 +177,8 @@ impl DurableOptions {
         let Ok(millis) = u64::try_from(duration(&span)?.as_millis()) else {
             return Err(syn::Error::new_spanned(span, "this duration is too long"));
         };
-        if millis == 0 && word == "idle" {
-            return Err(syn::Error::new_spanned(span, "`idle` must be greater than zero"));
+        if millis == 0 && word != "within" {
+            return Err(syn::Error::new_spanned(span, format!("`{word}` must be greater than zero")));
         }
         let call = Ident::new(word, meta.path.span());
         self.calls.extend(quote!(.#call(::core::time::Duration::from_millis(#millis))));

@@ -113,13 +113,13 @@ async fn who_gives_up_before_the_welcome_keeps_no_place() {
         let (ours, mut theirs) = Socket::memory();
         say_hello(&mut theirs, Role::Client).await;
         drop(theirs);
-        workers::greet(kit, kit.next_id(), ProcessGreeting::Embedded, ours)
+        workers::greet(kit, kit.next_id(), crate::event::ProcessGreeting::Embedded, ours)
             .await
             .expect_err("nobody takes the welcome");
     }
     let (ours, mut theirs) = Socket::memory();
     say_hello(&mut theirs, Role::Client).await;
-    workers::greet(kit, kit.next_id(), ProcessGreeting::Embedded, ours).await.expect("there is room");
+    workers::greet(kit, kit.next_id(), crate::event::ProcessGreeting::Embedded, ours).await.expect("there is room");
     agent.stop().await;
 }
 

@@ -19,17 +19,13 @@ use odeon_protocol::{
     Address, Reason, WorkerId,
     api::{Event, NewToken, TokenRow},
     control::{FromAgent, Refusal},
-    directory::{Answer, Command, Denied, NameRecord, Role, TokenId},
+    directory::{Denied, Role, TokenId},
     operator::OperatorCommand,
     peer::HostOrder,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{path::PathBuf, sync::Arc, time::Duration};
-use tokio::time::Instant;
-
-/// The maximum wait for the local view of the name directory to catch up. It rarely lags this far behind.
-const CAUGHT_UP: Duration = Duration::from_secs(2);
+use std::{path::PathBuf, time::Duration};
 
 /// The default lifetime of a join token.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -84,8 +80,10 @@ impl Controller {
         // These commands send many requests.
         let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
         let record = move |result: Result<Value, Refusal>| {
-            // A name that is held or unknown was not forgotten.
-            if result.as_ref().is_ok_and(|answer| answer["free"] != false && answer["unknown"] != true) {
+            // A name that is held or unknown was not forgotten or deleted.
+            let is_done =
+                |answer: &Value| answer["free"] != false && answer["unknown"] != true && answer["deleted"] != false;
+            if result.as_ref().is_ok_and(is_done) {
                 if is_repeated { log.record_once(event) } else { log.record(event) }
             }
             reply(result);
@@ -114,6 +112,13 @@ impl Controller {
             OperatorCommand::Events(query) => self.answer(reply, self.observer().events(query)),
             OperatorCommand::DeadLetters => reply(Ok(json!(self.recent_letters()))),
             OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
+            OperatorCommand::Delete { name } => self.answer(reply, self.parts.workflows.clone().delete(name)),
+            OperatorCommand::Keys { type_name, after } => {
+                self.answer(reply, self.parts.workflows.clone().keys(type_name, after))
+            }
+            OperatorCommand::Reminders { type_name, after } => {
+                self.answer(reply, self.parts.workflows.clone().reminders(type_name, after))
+            }
             OperatorCommand::Troupes => reply(Ok(json!(self.troupe_list()))),
             OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
             OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
@@ -264,7 +269,9 @@ impl Controller {
             }
         };
         self.begin(read, move |controller, record| match record {
-            Ok(Some(KnownName::Recorded(record))) if forget => controller.forget_name(&record, reply),
+            Ok(Some(KnownName::Recorded(record))) if forget => controller.with_states(reply, |states| async move {
+                Ok(json!({ "free": record.holder.is_none() && states.forget(&record).await? }))
+            }),
             Ok(Some(known)) => {
                 // Stopping a dormant actor has no effect.
                 if matches!(known, KnownName::Recorded(record) if record.holder.is_some()) {
@@ -278,41 +285,6 @@ impl Controller {
             Ok(None) => reply(Err(refusal(Reason::NoSuchActor, format!("{target}: no actor holds this global name")))),
             Err(why) => reply(Err(why)),
         });
-    }
-
-    /// Frees a name that has no holder.
-    fn forget_name(&self, record: &NameRecord, reply: AdminReply) {
-        let (name, epoch) = (record.name.clone(), record.epoch);
-        if record.holder.is_some() {
-            return reply(Ok(json!({ "free": false })));
-        }
-        // Delete the state first, so that a new actor under the freed name does not start with it.
-        let (states, deleted) = (self.parts.states.clone(), name.clone());
-        self.begin(async move { states.delete(&deleted, epoch).await }, move |controller, done| {
-            if let Err(why) = done {
-                return match why.reason {
-                    // The actor was started in the meantime.
-                    Reason::Fenced => reply(Ok(json!({ "free": false }))),
-                    _ => reply(Err(why)),
-                };
-            }
-            let command = Command::Forget { name: name.clone(), epoch };
-            controller.propose(command, move |controller, answer| match answer {
-                Ok(Answer::Done) => controller.answer_forgotten(name, epoch, Instant::now(), reply),
-                Ok(_) => reply(Ok(json!({ "free": false }))),
-                Err(error) => reply(Err(error.into())),
-            });
-        });
-    }
-
-    /// Replies once the local view of the name directory has caught up. Otherwise the next request could still find the name.
-    fn answer_forgotten(&self, name: Arc<str>, epoch: u64, since: Instant, reply: AdminReply) {
-        let is_known = |record: &NameRecord| record.epoch == epoch;
-        let known = self.parts.convention.directory(|directory| directory.name(&name).is_some_and(is_known));
-        if !known || since.elapsed() >= CAUGHT_UP {
-            return reply(Ok(json!({ "free": true })));
-        }
-        self.later(CAUGHT_UP / 100, move |controller| controller.answer_forgotten(name, epoch, since, reply));
     }
 }
 

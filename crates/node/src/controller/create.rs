@@ -178,6 +178,7 @@ impl Controller {
             on: spec.on.clone(),
             stops: StopCause::No,
             unfit: None,
+            is_deleted: false,
             restarts: Vec::new(),
         };
         self.start(serial, record, 0);

@@ -42,6 +42,12 @@ impl Controller {
         }
     }
 
+    pub(super) fn on_deleted(&mut self, process: WorkerId, serial: Serial) {
+        if let Some(record) = self.records.get_mut(&serial).filter(|record| record.worker == process) {
+            record.is_deleted = true;
+        }
+    }
+
     pub(super) fn on_ended(&mut self, process: WorkerId, serial: Serial, cause: ExitCause, ending: ActorEnding) {
         if self.record_of(process, serial).is_none() {
             return;
@@ -112,6 +118,10 @@ impl Controller {
     ) {
         self.release_dedicated(record.worker);
         self.parts.router.release(serial);
+        if record.is_deleted {
+            self.on_name(record.stopped(name));
+            return self.child_exited(record.parent, record.address(self.place(serial)), cause);
+        }
         let process_stops = match record.stops {
             StopCause::No | StopCause::ToMove => self.is_process_stopping(record.worker),
             StopCause::ByItself => false,
@@ -179,7 +189,9 @@ impl Controller {
             let was_deactivated = self.end_deactivation(process, serial).is_some();
             match (&record.name, record.troupe()) {
                 (Some(name), _) if was_deactivated => self.on_name(record.released(name, Release::Dormant)),
-                (Some(name), _) if record.stops == StopCause::ByItself && record.unfit.is_none() => {
+                (Some(name), _)
+                    if record.is_deleted || record.stops == StopCause::ByItself && record.unfit.is_none() =>
+                {
                     self.on_name(record.stopped(name));
                 }
                 (Some(_), _) => self.name_again(&record, RestartCause::Loss),
@@ -213,7 +225,7 @@ impl Controller {
 impl ActorRecord {
     /// Returns the event for a stopped actor that held this name.
     fn stopped(&self, name: &Arc<str>) -> NameEvent<CreationReply> {
-        let dormant = self.policy.on_stop == OnStop::Dormant;
+        let dormant = self.policy.on_stop == OnStop::Dormant && !self.is_deleted;
         NameEvent::Stopped { name: name.clone(), epoch: self.epoch, dormant }
     }
 

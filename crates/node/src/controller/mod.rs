@@ -110,6 +110,7 @@ pub(crate) struct Parts {
     pub(crate) convention: convention::ConventionHandle,
     pub(crate) router: router::RouterHandle,
     pub(crate) states: StateKeeper,
+    pub(crate) workflows: crate::workflows::Workflows,
     pub(crate) builds: crate::builds::BuildStore,
     pub(crate) kit: workers::Kit,
     pub(crate) metrics: Arc<Metrics>,
@@ -204,6 +205,8 @@ struct ActorRecord {
     stops: StopCause,
     /// If it was told to stop because this host no longer meets its requirements, what the host lacks.
     unfit: Option<String>,
+    /// Whether it has deleted its state, so that its name is freed when it ends.
+    is_deleted: bool,
     /// The times of its restarts after failures. For a named actor, these are tracked with the name instead.
     restarts: Vec<Time>,
 }
@@ -252,6 +255,8 @@ impl Controller {
         let own = capabilities::Own::new(parts.config.capabilities.clone());
         let deployments = deployments::Deployments::start(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
+        let queue = events.clone();
+        parts.workflows.start(parts.stop.clone(), move || go_on(&queue, |controller, ()| controller.on_clock(), ()));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
@@ -431,6 +436,7 @@ impl Controller {
             ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
             ToAgent::ListedMovable { request, .. } => self.rebalancing.questions.answered(process, request, message),
             ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
+            ToAgent::Deleted { serial } => self.on_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)

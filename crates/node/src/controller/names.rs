@@ -265,6 +265,7 @@ impl Controller {
             on: on.clone(),
             stops: StopCause::No,
             unfit: None,
+            is_deleted: false,
             restarts: Vec::new(),
         };
         match record.policy.troupe {

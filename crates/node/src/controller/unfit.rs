@@ -101,6 +101,7 @@ mod tests {
             on: None,
             stops: StopCause::No,
             unfit: None,
+            is_deleted: false,
             restarts: Vec::new(),
         }
     }

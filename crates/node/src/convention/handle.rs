@@ -202,6 +202,11 @@ impl ConventionHandle {
         proposals::read_name(&self.shared, name).await
     }
 
+    /// Returns by how many microseconds another host's time of day is ahead of this host's, if it responds.
+    pub(crate) async fn clock_ahead(&self, node: NodeId) -> Option<i64> {
+        crate::convention::health::doctor::clock_ahead(&self.shared, node).await
+    }
+
     /// Returns whether commands of this feature level can be logged, according to the local view.
     pub(crate) fn supports(&self, level: u16) -> bool {
         self.directory(Directory::level) >= level || {

@@ -1,20 +1,21 @@
 //! The routes that create and stop actors, and that send messages to them.
 
-use super::{HttpError, HttpState, WAIT_MAX, address, duration, no_such_page, switch};
+use super::{HttpError, HttpState, WAIT_MAX, address, bad_query, duration, no_such_page, switch};
 use axum::{
     Json,
     body::Bytes,
     extract::{FromRequestParts, Path, Query, State},
-    http::{HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use odeon_protocol::{
-    Address, Direct, Reason,
+    Address, Direct, Failure, Reason,
     control::{Policy, Spec, WireCodec},
     frame::Extension,
     limits::{ASK_WAIT, TELL_WAIT},
     operator::OperatorCommand,
     trace::Span,
+    workflow::check_idempotency_key,
 };
 use odeon_transport::json_client::JsonMessage;
 use serde::Deserialize;
@@ -65,9 +66,13 @@ pub(super) async fn tell(
     State(shared): State<Arc<HttpState>>,
     Path(path): Path<String>,
     Query(query): Query<MessageQuery>,
+    headers: MessageHeaders,
     body: Bytes,
 ) -> Result<Response, HttpError> {
-    let (target, message) = split(&shared, &path)?;
+    if headers.idempotency_key.is_some() {
+        return Err(bad_query("a tell cannot have an Idempotency-Key. Send the message to /v1/ask".to_owned()));
+    }
+    let (target, message) = split(&shared, &path, &query)?;
     let message = JsonMessage { target: &target, name: message, body: &body, extensions: query.extensions()? };
     if query.settled()? {
         // An ask always finishes with a reply, an error or a timeout.
@@ -86,6 +91,7 @@ pub(super) struct MessageQuery {
     settled: Option<String>,
     timeout: Option<String>,
     strict: Option<String>,
+    create: Option<String>,
 }
 
 impl MessageQuery {
@@ -108,10 +114,12 @@ impl MessageQuery {
 }
 
 /// Splits `{target}/{message}` at its last slash, because a global name may contain slashes.
-fn split<'a>(shared: &HttpState, path: &'a str) -> Result<(Address, &'a str), HttpError> {
+fn split<'a>(shared: &HttpState, path: &'a str, query: &MessageQuery) -> Result<(Address, &'a str), HttpError> {
     let (target, message) =
         path.rsplit_once('/').filter(|(_, message)| !message.is_empty()).ok_or_else(no_such_page)?;
-    Ok((address(&shared.stored_name(target.to_owned()))?, message))
+    let target = address(&shared.stored_name(target.to_owned()))?;
+    let may_create = query.create.is_none() || switch("create", query.create.as_deref())?;
+    Ok((if may_create { target } else { target.existing() }, message))
 }
 
 /// Parses a timeout and caps it at [`WAIT_MAX`].
@@ -127,14 +135,41 @@ fn wait(timeout: Option<&str>) -> Result<Duration, HttpError> {
     Ok(wait.min(WAIT_MAX))
 }
 
-/// Extracts one header, because a copy of all headers would cost every request.
-pub(super) struct Traceparent(Option<HeaderValue>);
+/// The headers that a message can have. A copy of all headers would cost every request.
+pub(super) struct MessageHeaders {
+    traceparent: Option<HeaderValue>,
+    idempotency_key: Option<HeaderValue>,
+}
 
-impl<S: Sync> FromRequestParts<S> for Traceparent {
+impl<S: Sync> FromRequestParts<S> for MessageHeaders {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self(parts.headers.remove("traceparent")))
+        const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+        const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+        Ok(Self {
+            traceparent: parts.headers.remove(TRACEPARENT),
+            idempotency_key: parts.headers.remove(IDEMPOTENCY_KEY),
+        })
+    }
+}
+
+fn idempotency_key(header: &HeaderValue) -> Result<&str, HttpError> {
+    let key = str::from_utf8(header.as_bytes())
+        .map_err(|_| bad_query("the Idempotency-Key is not valid UTF-8".to_owned()))?;
+    check_idempotency_key(key).map(|()| key).map_err(bad_query)
+}
+
+async fn send_ask(
+    shared: &HttpState,
+    message: JsonMessage<'_>,
+    key: Option<&str>,
+    wait: Duration,
+) -> Result<Vec<u8>, Failure> {
+    match key {
+        // It is boxed so that the future of an ordinary ask stays small.
+        Some(key) => Box::pin(shared.gateway.ask_keyed(message, key, wait)).await,
+        None => shared.gateway.ask(message, wait).await,
     }
 }
 
@@ -142,18 +177,19 @@ pub(super) async fn ask(
     State(shared): State<Arc<HttpState>>,
     Path(path): Path<String>,
     Query(query): Query<MessageQuery>,
-    Traceparent(traceparent): Traceparent,
+    MessageHeaders { traceparent, idempotency_key: key }: MessageHeaders,
     body: Bytes,
 ) -> Result<Response, HttpError> {
     let wait = wait(query.timeout.as_deref())?;
-    let (target, name) = split(&shared, &path)?;
+    let key = key.as_ref().map(idempotency_key).transpose()?;
+    let (target, name) = split(&shared, &path, &query)?;
     let message = JsonMessage { target: &target, name, body: &body, extensions: query.extensions()? };
     let reply = match shared.tracer.begin(traceparent.as_ref().and_then(|header| header.to_str().ok()), "POST /v1/ask")
     {
-        None => shared.gateway.ask(message, wait).await,
+        None => send_ask(&shared, message, key, wait).await,
         Some(span) => {
             let extensions = &[message.extensions, &[Extension::Trace(span.context)]].concat();
-            let reply = shared.gateway.ask(JsonMessage { extensions, ..message }, wait).await;
+            let reply = send_ask(&shared, JsonMessage { extensions, ..message }, key, wait).await;
             let attributes =
                 vec![("url.path".to_owned(), format!("/v1/ask/{}", &path[..path.floor_char_boundary(1024)]))];
             shared.tracer.end(Span { attributes, error: reply.as_ref().err().map(ToString::to_string), ..span });
@@ -166,6 +202,7 @@ pub(super) async fn ask(
 #[derive(Deserialize)]
 pub(super) struct StopQuery {
     kill: Option<String>,
+    delete: Option<String>,
 }
 
 pub(super) async fn stop(
@@ -174,10 +211,19 @@ pub(super) async fn stop(
     Query(query): Query<StopQuery>,
 ) -> Result<StatusCode, HttpError> {
     let target = address(&shared.stored_name(target))?.to_string();
-    let kill = switch("kill", query.kill.as_deref())?;
-    shared
-        .admin(if kill { OperatorCommand::Kill { target } } else { OperatorCommand::Stop { target, forget: false } })
-        .await?;
+    let command = match (switch("kill", query.kill.as_deref())?, switch("delete", query.delete.as_deref())?) {
+        (true, true) => return Err(bad_query("kill and delete cannot be combined".to_owned())),
+        (true, false) => OperatorCommand::Kill { target },
+        (false, true) => OperatorCommand::Delete { name: target },
+        (false, false) => OperatorCommand::Stop { target, forget: false },
+    };
+    if shared.admin(command).await?["deleted"] == false {
+        return Err(HttpError::new(
+            StatusCode::NOT_FOUND,
+            "no_such_actor",
+            "there is no actor or state with this name",
+        ));
+    }
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -188,9 +234,14 @@ mod tests {
     #[test]
     fn a_tell_waits_only_if_it_is_asked_to() {
         let query = |settled: Option<&str>, timeout: Option<&str>| {
-            MessageQuery { settled: settled.map(str::to_owned), timeout: timeout.map(str::to_owned), strict: None }
-                .settled()
-                .ok()
+            MessageQuery {
+                settled: settled.map(str::to_owned),
+                timeout: timeout.map(str::to_owned),
+                strict: None,
+                create: None,
+            }
+            .settled()
+            .ok()
         };
         assert_eq!((query(None, None), query(Some("0"), None)), (Some(false), Some(false)));
         assert_eq!((query(Some("1"), None), query(Some("true"), Some("5s"))), (Some(true), Some(true)));

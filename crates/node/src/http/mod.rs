@@ -3,7 +3,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `connections`, `pipeline`, `guard` | the steps that every request passes through, including access control |
-//! | `actors`, `gateway` | creating and stopping actors, and sending messages to them |
+//! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `queries` | lists, statistics, logs and events |
 //! | `openapi` | the description of the routes and of the deployed messages |
 //! | `dashboard` | the files of the dashboard |
@@ -12,7 +12,6 @@ mod actors;
 mod connections;
 mod dashboard;
 mod error;
-mod gateway;
 mod guard;
 mod openapi;
 mod pipeline;
@@ -23,6 +22,7 @@ use crate::{
     controller::{Controller, Placement, refusal},
     convention::ConventionHandle,
     event::{Continuation, ControllerEvent},
+    inner_client,
     metrics::{Metrics, render_store},
     observe::{prometheus, traces::Tracer},
     queue::Queue,
@@ -92,7 +92,7 @@ pub(crate) async fn serve(
     let advertised =
         config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
-    let gateway = gateway::connect(socket).await?;
+    let gateway = inner_client::connect(socket, "http").await?;
     let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone(), tracer }));
     let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);
     connections::serve(listener, Arc::new(pipeline), stop).await;
@@ -112,6 +112,7 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/workers", get(|state| answer(state, OperatorCommand::Workers)))
         .route("/v1/types", get(|state, query| list(state, query, ListKind::Types)))
         .route("/v1/types/{name}", get(queries::describe_type))
+        .route("/v1/reminders", get(queries::reminders))
         .route("/v1/stats", get(|state| answer(state, OperatorCommand::Stats)))
         .route("/v1/logs", get(|state, query| queries::recent(state, query, OperatorCommand::Logs)))
         .route("/v1/events", get(|state, query| queries::recent(state, query, OperatorCommand::Events)))

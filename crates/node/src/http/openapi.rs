@@ -10,6 +10,10 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 const PAGING: &[&str] = &["type", "search", "sort", "limit", "after"];
+const ASK: &[&str] = &["timeout", "strict", "create", IDEMPOTENCY_KEY];
+const TELL: &[&str] = &["settled", "timeout", "strict", "create"];
+/// The only parameter that is a header.
+const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 const PAGING_ALL: &[&str] = &["type", "search", "limit", "after", "all"];
 
 /// The method, the path, the status, the JSON type of the response, the query parameters and the summary of each fixed route.
@@ -19,9 +23,9 @@ const ROUTES: &[Route] = &[
     ("post", "/v1/actors", "201", "object", &[], "Create an actor"),
     ("get", "/v1/actors", "200", "array", PAGING, "List the running actors"),
     ("get", "/v1/actors/{target}", "200", "object", &[], "Inspect an actor"),
-    ("delete", "/v1/actors/{target}", "202", "", &["kill"], "Stop or kill an actor"),
-    ("post", "/v1/ask/{target}/{message}", "200", "any", &["timeout", "strict"], "Ask any actor"),
-    ("post", "/v1/tell/{target}/{message}", "202", "", &["settled", "timeout", "strict"], "Tell any actor"),
+    ("delete", "/v1/actors/{target}", "202", "", &["kill", "delete"], "Stop, kill or delete an actor"),
+    ("post", "/v1/ask/{target}/{message}", "200", "any", ASK, "Ask any actor"),
+    ("post", "/v1/tell/{target}/{message}", "202", "", TELL, "Tell any actor"),
     ("get", "/v1/status", "200", "object", &[], "Summarize the cluster"),
     ("get", "/v1/hosts", "200", "array", &["search", "limit", "after"], "List the hosts"),
     ("get", "/v1/names", "200", "array", &["type", "search", "limit", "after"], "List the global names"),
@@ -29,6 +33,7 @@ const ROUTES: &[Route] = &[
     ("get", "/v1/workers", "200", "array", &[], "List this host's workers"),
     ("get", "/v1/types", "200", "array", PAGING_ALL, "List the actor types"),
     ("get", "/v1/types/{name}", "200", "object", &[], "Describe an actor type"),
+    ("get", "/v1/reminders", "200", "array", &["type", "after"], "List the reminders"),
     ("get", "/v1/stats", "200", "object", &[], "Show rates, errors and latencies"),
     ("get", "/v1/logs", "200", "array", &["since", "host", "actor", "level", "limit"], "List recent log lines"),
     ("get", "/v1/events", "200", "array", &["since", "host", "actor", "limit"], "List recent events"),
@@ -82,10 +87,7 @@ fn document(types: &[TypeDetail]) -> Value {
 
 /// Adds the ask and the tell of one message to the actor `{type}/{key}`.
 fn add_message(paths: &mut Value, type_name: &str, message: &MessageDetail) {
-    for (verb, query, response) in [
-        ("ask", &["timeout", "strict"][..], ("200", Some(message.reply.clone()))),
-        ("tell", &["settled", "timeout", "strict"][..], ("202", None)),
-    ] {
+    for (verb, query, response) in [("ask", ASK, ("200", Some(message.reply.clone()))), ("tell", TELL, ("202", None))] {
         let path = format!("/v1/{verb}/{type_name}/{{key}}/{}", message.name);
         let mut post = operation(&path, query, response);
         post["operationId"] = format!("{verb}.{type_name}.{}", message.name).into();
@@ -103,10 +105,11 @@ fn operation(path: &str, query: &[&str], (status, schema): (&str, Option<Value>)
     let in_query = query.iter().map(|name| {
         let kind = match *name {
             "limit" => "integer",
-            "all" | "kill" | "settled" | "strict" => "boolean",
+            "all" | "create" | "delete" | "kill" | "settled" | "strict" => "boolean",
             _ => "string",
         };
-        json!({ "name": name, "in": "query", "schema": { "type": kind } })
+        let place = if *name == IDEMPOTENCY_KEY { "header" } else { "query" };
+        json!({ "name": name, "in": place, "schema": { "type": kind } })
     });
     let mut success = json!({ "description": "Success" });
     if let Some(schema) = schema {

@@ -77,6 +77,14 @@ pub(super) async fn list(
     Ok(respond(shared.get(OperatorCommand::List { list, query }).await?))
 }
 
+pub(super) async fn reminders(
+    State(shared): Shared,
+    Query(given_as): Query<Parameters>,
+) -> Result<Response, HttpError> {
+    let type_name = given(given_as.type_name).map(|name| shared.stored_name(name));
+    Ok(respond(shared.get(OperatorCommand::Reminders { type_name, after: given(given_as.after) }).await?))
+}
+
 pub(super) async fn recent(
     State(shared): Shared,
     Query(given_as): Query<Parameters>,

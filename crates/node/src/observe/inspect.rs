@@ -4,11 +4,12 @@ use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
 use crate::{controller::refusal, states::KnownName};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
-    api::{ActorDetail, ActorStatus},
+    api::{ActorDetail, ActorStatus, WorkflowDetail},
     control::Refusal,
     directory::{NameRecord, NameState},
     shape::{json, read_fields},
     state::StateSave,
+    workflow::WorkflowRecord,
 };
 use serde_json::{Map, Value};
 use std::{cmp::Reverse, mem, sync::Arc};
@@ -106,6 +107,10 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
     let Some(state) = &save.state else { return };
     if detail.type_name.is_empty() {
         (detail.type_name, detail.epoch) = (save.type_name.to_string(), save.id.epoch);
+    }
+    match WorkflowRecord::of_state(&state.0) {
+        Ok(record) => detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record)),
+        Err(why) => detail.notes.push(why.to_string()),
     }
     if state.0.len() > STATE_SHOWN_BYTES {
         return detail.notes.push(format!("the state has {} KiB. Use `odeon state show`", state.0.len() >> 10));

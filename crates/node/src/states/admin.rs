@@ -9,17 +9,19 @@ use crate::{
     },
 };
 use odeon_cluster::{
-    directory::{Answer, Command, Declaration, Denied, Directory},
+    directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
     states::{
         Condition, ListedState, ReplicaCommand, ReplicaReport, SaveId, StateBytes, StateOutcome, StateRequest,
         StateSave,
     },
+    workflow::{DueEntry, UnixMillis, wakes::DuePage},
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     address::check_name,
     api::{StoredState, StoredStates},
     control::{Refusal, encode},
+    level::DUE_INDEX_LEVEL,
     limits::STATE_BYTES_MAX,
     peer::PeerRequest,
     state::hex,
@@ -31,13 +33,15 @@ use std::{
 };
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 /// An import is repeated this often if the actor restarts meanwhile.
 const IMPORT_ATTEMPTS: u32 = 10;
 /// For a killed actor to release its name, and for an adopted replica to serve.
 const SETTLE_WAIT: Duration = Duration::from_secs(20);
+/// The local view of the name directory rarely lags this far behind.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One state that an operator imports.
@@ -96,6 +100,19 @@ impl StateKeeper {
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
         self.check_backend()?;
         self.backend.page(after, whole).await
+    }
+
+    /// Returns the entries of the due index after one that are due at `until`.
+    pub(crate) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, Refusal> {
+        self.check_backend()?;
+        if self.is_unused() {
+            return Ok(DuePage::default());
+        }
+        if self.has_replicas() && !self.convention.supports(DUE_INDEX_LEVEL) {
+            let text = "dormant actors are not woken for their reminders until every host has been upgraded";
+            return Err(refusal(Reason::Unsupported, text));
+        }
+        self.backend.due_page(after, until).await
     }
 
     pub(crate) async fn show(&self, name: &str) -> Result<Value, Refusal> {
@@ -163,8 +180,31 @@ impl StateKeeper {
         Ok(json!({ "free": true, "unknown": false }))
     }
 
+    /// Deletes the state of a name that has no holder, and frees the name. Returns `false` if its actor has started meanwhile.
+    pub(crate) async fn forget(&self, NameRecord { name, epoch, .. }: &NameRecord) -> Result<bool, Refusal> {
+        // The state is deleted first, so that a new actor under the freed name does not start with it.
+        match self.delete(name, *epoch).await {
+            Err(why) if why.reason == Reason::Fenced => return Ok(false),
+            deleted => deleted?,
+        }
+        let is_free =
+            self.convention.propose(Command::Forget { name: name.clone(), epoch: *epoch }).await? == Answer::Done;
+        if is_free {
+            self.until_record_is_gone(name, *epoch).await;
+        }
+        Ok(is_free)
+    }
+
+    /// Waits briefly for the local view of the name directory to catch up. Otherwise the next request could still find the name.
+    pub(crate) async fn until_record_is_gone(&self, name: &str, epoch: u64) {
+        let is_known = |directory: &Directory| directory.name(name).is_some_and(|record| record.epoch <= epoch);
+        let mut changes = self.convention.changes();
+        let caught_up = async { while self.convention.directory(is_known) && changes.changed().await.is_ok() {} };
+        _ = timeout(CATCH_UP_WAIT, caught_up).await;
+    }
+
     /// Deletes the state of a name that no actor holds. `epoch` is at least that of its last instance.
-    pub(crate) async fn delete(&self, name: &Arc<str>, epoch: u64) -> Result<(), Refusal> {
+    async fn delete(&self, name: &Arc<str>, epoch: u64) -> Result<(), Refusal> {
         if self.is_unused() {
             return Ok(());
         }

@@ -9,7 +9,11 @@ use super::{
 use crate::convention::ConventionHandle;
 use odeon_cluster::{
     Liveness,
-    states::{ListedState, StateAnswers, StateCopies, StateRequest, StateSave, merged, sources_needed},
+    states::{
+        ListedState, ReplicaReply, ReplicaRequest, StateAnswers, StateCopies, StateRequest, StateSave, merged,
+        sources_needed,
+    },
+    workflow::{DueEntry, UnixMillis, wakes::DuePage},
 };
 use odeon_protocol::{
     Boot, NodeId, Reason,
@@ -98,6 +102,23 @@ impl StateBackend {
         }
     }
 
+    /// Returns the entries of the due index after one that are due at `until`.
+    pub(super) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, Refusal> {
+        let pages = match self {
+            Self::Replicas(convention) => {
+                let request = |_| PeerRequest::Replica(ReplicaRequest::Due { after: after.clone(), until });
+                let page =
+                    |reply| if let PeerReply::Replica(ReplicaReply::Due(page)) = reply { Some(page) } else { None };
+                ask_quorum(convention, request, page).await?
+            }
+            Self::Postgres(database) => {
+                let page = database.due_page(after.as_ref(), until).await;
+                vec![page.map_err(|text| Refusal { reason: Reason::Unreachable, text })?]
+            }
+        };
+        Ok(DuePage::merge(pages, until))
+    }
+
     pub(super) async fn cut(&self) -> Result<StateCut, String> {
         match self {
             Self::Replicas(convention) => ReplicaCut::take(convention).await.map(StateCut::Replicas),
@@ -108,41 +129,51 @@ impl StateBackend {
     }
 }
 
-/// Merges the pages of a quorum. The other replicas are asked only if one of the quorum fails or is slow.
+/// Merges the pages of a quorum.
 async fn page_of_replicas(
     convention: &ConventionHandle,
     after: Option<Arc<str>>,
     whole: bool,
 ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+    let request = |number| PeerRequest::StatePage { number, after: after.clone(), is_list: !whole };
+    let page = |reply| if let PeerReply::StatePage(page) = reply { page } else { None };
+    Ok(merged(ask_quorum::<StatePage>(convention, request, page).await?))
+}
+
+/// Returns the answers of enough replicas to include every committed save. The others are asked only if one of those fails or is slow.
+///
+/// `request` is given the number of the replica set.
+async fn ask_quorum<T: Send + 'static>(
+    convention: &ConventionHandle,
+    request: impl Fn(u64) -> PeerRequest,
+    answer: fn(PeerReply) -> Option<T>,
+) -> Result<Vec<T>, Refusal> {
     let mut copies = convention.directory(|directory| directory.state_copies().clone());
     copies.now.sort_by_key(|node| (*node != convention.me(), convention.liveness(*node) != Liveness::Up));
     let (number, needed) = (copies.number, sources_needed(copies.now.len()));
     let failed = CancellationToken::new();
     let ask = |node| {
         let (failed, is_spare) = (failed.clone(), copies.now.iter().skip(needed).any(|spare| *spare == node));
-        let (convention, request) =
-            (convention.clone(), PeerRequest::StatePage { number, after: after.clone(), is_list: !whole });
+        let (convention, request) = (convention.clone(), request(number));
         async move {
             if is_spare {
                 _ = timeout(HEDGE_DELAY, failed.cancelled()).await;
             }
             let failure = failed.drop_guard();
             observe::report_of(&convention, node).await.filter(|report| observe::is_source(report, number))?;
-            let Ok(PeerReply::StatePage(Some(page))) = convention.call(node, request, REPLICA_TIMEOUT).await else {
-                return None;
-            };
+            let page = answer(convention.call(node, request, REPLICA_TIMEOUT).await.ok()?)?;
             failure.disarm();
             Some(page)
         }
     };
-    let pages = observe::gather(&copies.now, ask, |pages: &BTreeMap<NodeId, StatePage>| pages.len() >= needed).await;
+    let pages = observe::gather(&copies.now, ask, |pages: &BTreeMap<NodeId, T>| pages.len() >= needed).await;
     if pages.len() < needed {
         let text = "the state store cannot reach a quorum of its replicas. \
             Run `odeon backup FILE` to save the states from the remaining replicas"
             .to_owned();
         return Err(Refusal { reason: Reason::NoQuorum, text });
     }
-    Ok(merged(pages.into_values().collect()))
+    Ok(pages.into_values().collect())
 }
 
 impl StateCut {

@@ -230,6 +230,11 @@ impl StateKeeper {
         self.replica.serve(request).await
     }
 
+    /// Returns once [`Self::stop`] has been called.
+    pub(crate) async fn stopped(&self) {
+        self.stopped.cancelled().await;
+    }
+
     /// Stops saving and loading, and closes the replica.
     pub(crate) async fn stop(&self) {
         self.stopped.cancel();

@@ -66,6 +66,18 @@ impl Kit {
     pub(crate) fn next_id(&self) -> WorkerId {
         WorkerId(self.ids.fetch_add(1, Ordering::Relaxed))
     }
+
+    /// Opens a link for a client or worker that runs in this process.
+    pub(crate) fn connect(&self) -> Socket {
+        let (ours, theirs) = self.router.link_inside();
+        let (kit, id) = (self.clone(), self.next_id());
+        self.router.spawn(async move {
+            if let Err(why) = greet(&kit, id, ProcessGreeting::Embedded, ours).await {
+                warn!(process = %id, "link closed: {why}");
+            }
+        });
+        theirs
+    }
 }
 
 /// How a unit's processes are started.
@@ -384,9 +396,10 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), S
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
             let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
-            let [keeps_states, may_decline, reports_activity] =
-                [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY].map(|flag| frame.header.has(flag));
-            Ok((ProcessHello { hello, keeps_states, may_decline, reports_activity }, memory))
+            let [keeps_states, may_decline, reports_activity, has_workflows] =
+                [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY, flags::WORKFLOWS]
+                    .map(|flag| frame.header.has(flag));
+            Ok((ProcessHello { hello, keeps_states, may_decline, reports_activity, has_workflows }, memory))
         }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \
@@ -411,7 +424,7 @@ fn control_frame(message: &FromAgent) -> Frame {
     Frame::new(
         Header {
             class: Class::Urgent,
-            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY,
+            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS,
             ..Header::new(Kind::Control)
         },
         NONE,

@@ -139,6 +139,22 @@ impl Admin {
         Ok(String::from_utf8_lossy(&reply.await?).into_owned())
     }
 
+    /// Does the same as [`Admin::ask_json`] with an [idempotency key](crate::Ask::idempotency_key). It does not retry.
+    ///
+    /// # Errors
+    ///
+    /// Also fails with [`Reason::Unsupported`] if the actor is not durable, or if the key was used for another message.
+    pub async fn ask_json_with_key(
+        &self,
+        (target, key): (&Address, &str),
+        message: &str,
+        json: &str,
+        wait: Duration,
+    ) -> Result<String, Failure> {
+        let message = JsonMessage { target, name: message, body: json.as_bytes(), extensions: &[] };
+        Ok(String::from_utf8_lossy(&self.client.ask_keyed(message, key, wait).await?).into_owned())
+    }
+
     /// Sends a JSON message as a tell and waits up to `wait` for the outcome.
     ///
     /// Returns `true` if the message was handled, or `false` if it is still in flight or queued.

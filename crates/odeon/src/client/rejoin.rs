@@ -19,6 +19,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, Serial,
+    api::Page,
     control::{Placed, Refusal, Role, Spec, Value},
     operator::OperatorCommand,
     state::{StateBytes, StateSave},
@@ -129,6 +130,9 @@ impl Backend for Rejoining {
         fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
         fn find_cached(&self, name: &str) -> Option<Address>;
         fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
+        fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
+        fn deleted(&self, cell: &Arc<dyn AnyCell>);
+        fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>>;
         fn end(&self, target: Address, kill: bool);
         fn disown(&self, parent: Serial, child: Direct);
         fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>);

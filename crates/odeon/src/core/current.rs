@@ -194,6 +194,12 @@ pub(crate) fn hold(slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
     }
 }
 
+/// Returns whether the running actor stores this slot's outcome with its state.
+#[cold]
+pub(crate) fn records(slot: &dyn AnySlot) -> bool {
+    head().and_then(|head| head.saves.as_ref()).is_some_and(|saves| slot.is_recorded_by(saves))
+}
+
 /// The default timeout of an ask.
 const ASK_WAIT_NANOS: u64 = odeon_protocol::limits::ASK_WAIT.as_nanos() as u64;
 

@@ -12,6 +12,7 @@ use super::{
     reply::{AnySlot, ReplyHandle},
     scratch::{PollStep, Scratch},
     wire::Writable,
+    workflow::Builtin,
 };
 use crate::{
     actor::Handler,
@@ -223,6 +224,8 @@ pub(crate) struct MessageTable {
     pub(crate) reads: bool,
     /// The handler may await.
     pub(crate) awaits: bool,
+    /// The runtime handles the message itself. It is a barrier or a [`Builtin`].
+    pub(crate) is_builtin: bool,
     start: unsafe fn(*mut Payload, *const (), &mut Scratch, &mut Context<'_>) -> PollStep,
     drop: unsafe fn(*mut Payload),
     value: unsafe fn(*const Payload) -> *const dyn Writable,
@@ -495,6 +498,7 @@ impl<M: Message> Unaddressed<M> {
         is_ask: false,
         reads: false,
         awaits: false,
+        is_builtin: M::TYPE_ID == Builtin::TYPE_ID,
         start: |payload, _, _, _| {
             // SAFETY: V-1.
             drop(unsafe { take::<M>(payload) });
@@ -541,6 +545,7 @@ static FENCE: MessageTable = MessageTable {
     is_ask: false,
     reads: true,
     awaits: false,
+    is_builtin: true,
     start: |_, _, _, _| PollStep::Done(super::scratch::StepEnd::Ok),
     drop: |_| (),
     value: |_| &(),

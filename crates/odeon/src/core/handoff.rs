@@ -11,11 +11,10 @@ use super::{
     cell::{self, AnyCell, Head},
     clock,
     saves::wake_after,
-    timers::Later,
 };
 use odeon_protocol::limits::MOVE_OWED_WAIT;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::{sync::oneshot, task};
+use tokio::task;
 
 /// A bit of [`Head::signals`] and of the checks between messages. It orders the actor to hand its name over to the next instance.
 pub(crate) const HANDS_OFF: u8 = 32;
@@ -105,13 +104,7 @@ impl Head {
     pub(crate) async fn wait_while(&self, most: Duration, holds: impl Fn() -> bool) {
         let until = clock::fine() + clock::nanos(most);
         while holds() && clock::fine() < until {
-            let (ring, rung) = oneshot::channel();
-            self.system
-                .timers
-                .arm(clock::fine() + clock::nanos(FAST_POLL_INTERVAL), Later::new(move || _ = ring.send(())));
-            if rung.await.is_err() {
-                return;
-            }
+            self.system.timers.sleep(FAST_POLL_INTERVAL).await;
         }
     }
 }

@@ -16,6 +16,8 @@
 //! | `deadlines` | orders timers by deadline |
 //! | `registry` | maps serial numbers to cells |
 //! | `saves` | saves the state of durable actors, and holds replies until the commit |
+//! | `workflow` | reminders, deliveries, idempotency keys and deletion |
+//! | `system_clock` | the time that actors see |
 //! | `activity` | counts and times handlers, and describes actors for operators |
 //! | `current` | tracks which actor the current thread is running |
 //! | `types` | runtime metadata of actor types |
@@ -37,6 +39,7 @@ pub(crate) mod current;
 mod deadlines;
 pub(crate) mod envelope;
 pub(crate) mod gate;
+pub(crate) mod handler_names;
 pub(crate) mod handoff;
 pub(crate) mod registry;
 pub(crate) mod replies;
@@ -50,12 +53,14 @@ pub(crate) mod scheduler;
 pub(crate) mod scratch;
 mod serde_check;
 pub(crate) mod spin;
+pub(crate) mod system_clock;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timers;
 pub(crate) mod types;
 pub(crate) mod unsaved;
 pub(crate) mod wire;
+pub(crate) mod workflow;
 
 pub(crate) use cell::{AnyCell, Cell, CellPtr};
 pub(crate) use envelope::{Envelope, MailboxEntry, MessageOrigin};

@@ -22,7 +22,13 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use super::{activity::span::OpenSpan, clock, current, saves::HeldSlot, spin::SpinLock, wire};
+use super::{
+    activity::span::OpenSpan,
+    clock, current,
+    saves::{ActorSaves, HeldSlot},
+    spin::SpinLock,
+    wire,
+};
 
 /// The metadata of an ask.
 pub(crate) struct AskFacts {
@@ -106,7 +112,7 @@ pub(crate) enum ReplyRoute {
 /// A boxed `Option<R>` that can be passed to [`AnySlot::answer`].
 pub(crate) type BoxedReply = Box<dyn Any + Send>;
 
-fn take_reply<R: Send + 'static>(reply: &mut dyn Any) -> Option<BoxedReply> {
+pub(super) fn take_reply<R: Send + 'static>(reply: &mut dyn Any) -> Option<BoxedReply> {
     Some(Box::new(reply.downcast_mut::<Option<R>>()?.take()))
 }
 
@@ -135,6 +141,10 @@ pub(crate) trait AnySlot: Send + Sync {
     /// Returns the slot if its outcome waits for a commit.
     fn as_held(&self) -> Option<&HeldSlot> {
         None
+    }
+    /// Returns whether this actor stores the outcome with its state, and passes it on only after that commit.
+    fn is_recorded_by(&self, _saves: &ActorSaves) -> bool {
+        false
     }
 }
 
@@ -178,7 +188,8 @@ impl ReplyHandle {
 
 #[inline(never)]
 fn answer_as_named<R: Send + 'static>(slot: Arc<dyn AnySlot>, reply: R) {
-    if let Some(fenced) = current::fenced(true) {
+    // A recorded reply is fenced by its save. Storing the error instead would make it permanent.
+    if let Some(fenced) = current::fenced(true).filter(|_| !current::records(&*slot)) {
         slot.fail(fenced);
     } else {
         answer(&*current::hold(slot), reply);

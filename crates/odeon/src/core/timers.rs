@@ -22,6 +22,7 @@ use std::{
     task::Waker,
     time::Duration,
 };
+use tokio::sync::oneshot;
 
 pub(crate) use super::deadlines::Expire;
 
@@ -101,7 +102,24 @@ impl Timers {
 
     /// Runs the actions that are due. Returns when the next one is due.
     pub(crate) fn turn(&self) -> u64 {
-        let now = clock::fine();
+        self.turn_at(clock::fine())
+    }
+
+    /// Returns a time before which no action is due.
+    pub(crate) fn next(&self) -> u64 {
+        self.next.load(Ordering::SeqCst)
+    }
+
+    /// Completes after a delay on the machine's clock. Simulations control these timers, unlike those of tokio.
+    pub(crate) async fn sleep(&self, delay: Duration) {
+        let (ring, rung) = oneshot::channel();
+        self.arm(clock::fine().saturating_add(clock::nanos(delay)), Later::new(move || _ = ring.send(())));
+        // An error means that the timers were dropped.
+        _ = rung.await;
+    }
+
+    /// Does the same as [`Self::turn`] for another clock.
+    pub(crate) fn turn_at(&self, now: u64) -> u64 {
         if now < self.next.load(Ordering::SeqCst) {
             return self.next.load(Ordering::SeqCst);
         }
@@ -267,7 +285,7 @@ impl ActorTimers {
 
 /// Sets a timer of an actor and returns its number.
 pub(crate) fn set(cell: &Arc<dyn AnyCell>, type_id: u64, body: Vec<u8>, span: u64, period: u64) -> u64 {
-    let at = clock::fine().saturating_add(span);
+    let at = cell.head().system.clock.monotonic().saturating_add(span);
     let is_set = Arc::new(());
     let weak = Arc::downgrade(&is_set);
     let id = cell.head().with_extra(|extra| {
@@ -281,7 +299,7 @@ pub(crate) fn set(cell: &Arc<dyn AnyCell>, type_id: u64, body: Vec<u8>, span: u6
 }
 
 fn arm_actor(cell: &Arc<dyn AnyCell>, (id, is_set): (u64, Weak<()>), at: u64) {
-    cell.head().system.timers.arm(at, Arc::new(ActorDue { cell: Arc::downgrade(cell), id, is_set }));
+    cell.head().system.clock.timers.arm(at, Arc::new(ActorDue { cell: Arc::downgrade(cell), id, is_set }));
 }
 
 struct ActorDue {
@@ -308,7 +326,7 @@ impl Expire for ActorDue {
 /// The timer is re-armed only here, so a slow actor has at most one tick of each timer in its mailbox.
 pub(crate) fn ring(cell: &Arc<dyn AnyCell>, id: u64) -> Option<super::envelope::Envelope> {
     let head = cell.head();
-    let now = clock::fine();
+    let now = head.system.clock.monotonic();
     let (type_id, body, again) = head.with_extra(|extra| {
         let place = extra.timers.list.iter().position(|timer| timer.id == id)?;
         let timer = &mut extra.timers.list[place];

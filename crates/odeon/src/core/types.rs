@@ -3,10 +3,11 @@
 use super::{
     cell::{AnyCell, Birth, Cell, Head},
     current,
-    envelope::{self, Envelope, MessageOrigin, MessageTable},
-    reply::{AskFacts, RemoteSlot, ReplyHandle},
+    envelope::{self, AskPath, Envelope, MessageOrigin, MessageTable, TellPath},
+    reply::{self, AskFacts, BoxedReply, RemoteSlot, ReplyHandle},
     serde_check::needs_self_description,
     wire,
+    workflow::Builtin,
 };
 use crate::{
     actor::{Actor, Handler, HandlerTable},
@@ -54,10 +55,20 @@ type Make = fn(&Arc<SystemInner>, &'static ActorType, WireCodec, &[u8], Birth) -
 /// Deserializes a message.
 type Read = fn(&WrittenAs, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<Envelope, Box<Unread>>;
 /// Makes the handle of an ask whose asker is in another process.
+type WriteReply = fn(&mut dyn Any, Codec) -> Option<Result<Vec<u8>>>;
+
 type Remote = fn(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
 
 /// The types that are already described. Descriptions are immutable, so the systems of a process can share them.
 static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType, FastHash>>> = LazyLock::new(RwLock::default);
+
+/// The entry for the message that the runtime handles for every actor. It is not listed among the handlers of any type.
+pub(crate) static BUILTIN: LazyLock<HandlerEntry> = LazyLock::new(|| {
+    HandlerEntry::with::<Builtin>(
+        (TellPath::<Builtin>::to_any().table(), AskPath::<Builtin>::to_any().table()),
+        read_builtin,
+    )
+});
 
 impl ActorType {
     /// Returns the description of `A`.
@@ -104,6 +115,9 @@ impl ActorType {
 
     #[cold]
     fn find_renamed(&self, type_id: u64) -> Option<&HandlerEntry> {
+        if type_id == Builtin::TYPE_ID {
+            return Some(&BUILTIN);
+        }
         self.handlers().find(|entry| entry.other_type_ids().any(|other| other == type_id))
     }
 
@@ -212,6 +226,10 @@ pub(crate) struct HandlerEntry {
     pub(super) reply_shape: fn() -> ShapeWriter,
     read: Read,
     remote: Remote,
+    /// See [`AnySlot::take_reply`](super::reply::AnySlot::take_reply).
+    pub(super) take_reply: fn(&mut dyn Any) -> Option<BoxedReply>,
+    /// Takes the reply out of an `Option<R>` and serializes it. Returns `None` if the type does not match.
+    pub(super) write_reply: WriteReply,
     /// Whether the message or its reply needs a self-describing format. See [`needs_self_description`].
     needs_self_description: fn() -> bool,
 }
@@ -231,7 +249,10 @@ impl fmt::Debug for HandlerEntry {
 
 impl HandlerEntry {
     pub(crate) fn of<A: Handler<M>, M: Message>() -> Self {
-        let (tell, ask) = envelope::tables::<A, M>();
+        Self::with::<M>(envelope::tables::<A, M>(), read::<A, M>)
+    }
+
+    fn with<M: Message>((tell, ask): (&'static MessageTable, &'static MessageTable), read: Read) -> Self {
         let silent = M::Reply::FINGERPRINT == <()>::FINGERPRINT;
         let reply = (!silent).then_some(M::Reply::FINGERPRINT);
         let needs_self_description = || needs_self_description::<M>() || needs_self_description::<M::Reply>();
@@ -245,7 +266,9 @@ impl HandlerEntry {
             doc: M::DOC_COMMENT,
             shape: ShapeWriter::written::<M>,
             reply_shape: ShapeWriter::written::<M::Reply>,
-            read: read::<A, M>,
+            read,
+            take_reply: reply::take_reply::<M::Reply>,
+            write_reply: write_reply::<M::Reply>,
             remote: remote::<M>,
             needs_self_description,
         }
@@ -299,6 +322,23 @@ fn read<A: Handler<M>, M: Message>(
         (Ok(message), Some(handle)) => Ok(Envelope::ask::<A, M>(message, handle, origin)),
         (Err(error), handle) => Err(Box::new(Unread { error, origin, handle })),
     }
+}
+
+fn read_builtin(
+    written: &WrittenAs,
+    bytes: &[u8],
+    origin: MessageOrigin,
+    handle: Option<ReplyHandle>,
+) -> Result<Envelope, Box<Unread>> {
+    match (written.read::<Builtin>(bytes), handle) {
+        (Ok(message), None) => Ok(TellPath::to_any().envelope(message, origin)),
+        (Ok(message), Some(handle)) => Ok(AskPath::to_any().envelope(message, handle, origin)),
+        (Err(error), handle) => Err(Box::new(Unread { error, origin, handle })),
+    }
+}
+
+fn write_reply<R: Schema + 'static>(reply: &mut dyn Any, codec: Codec) -> Option<Result<Vec<u8>>> {
+    Some(wire::write(codec, &reply.downcast_mut::<Option<R>>()?.take()?))
 }
 
 fn remote<M: Message>(facts: AskFacts, to: (Direct, u64, Codec), system: Arc<SystemInner>) -> ReplyHandle {

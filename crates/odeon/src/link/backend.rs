@@ -10,6 +10,7 @@ use crate::{
 use bytes::BytesMut;
 use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, Reason, Serial,
+    api::Page,
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     frame::{self, Class, Extension, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
@@ -17,6 +18,7 @@ use odeon_protocol::{
     shape::strip_shape,
     state::{SaveId, StateBytes, StateSave},
 };
+use serde::de::DeserializeOwned;
 use std::{
     sync::{Arc, atomic::Ordering},
     task::Waker,
@@ -86,6 +88,23 @@ impl Backend for LinkBackend {
         let is_free =
             |said: String| serde_json::from_str(&said).is_ok_and(|said: serde_json::Value| said["free"] == true);
         Box::pin(async move { answer.await.map(is_free) })
+    }
+
+    fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
+        let answer = self.operate(&OperatorCommand::Delete { name: name.to_string() });
+        Box::pin(async move { Ok(parse::<serde_json::Value>(answer.await)?["deleted"] == true) })
+    }
+
+    fn deleted(&self, cell: &Arc<dyn AnyCell>) {
+        // An agent of an earlier release keeps the name dormant.
+        if self.0.has_workflows.load(Ordering::Relaxed) {
+            self.0.say(&ToAgent::Deleted { serial: cell.head().serial });
+        }
+    }
+
+    fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>> {
+        let answer = self.operate(&OperatorCommand::Keys { type_name: type_name.to_owned(), after });
+        Box::pin(async move { parse(answer.await) })
     }
 
     fn end(&self, target: Address, kill: bool) {
@@ -306,6 +325,17 @@ impl Link {
                 }
             }
         }
+    }
+}
+
+/// Parses the answer to an operator command that an older agent may not know.
+fn parse<T: DeserializeOwned>(answer: Result<String, Refusal>) -> Result<T, Refusal> {
+    match answer {
+        Err(why) if why.reason == Reason::Protocol && why.text.contains("unknown variant") => {
+            let text = "this host's agent is older than this program. Upgrade Odeon on it".to_owned();
+            Err(Refusal { reason: Reason::Unsupported, text })
+        }
+        answer => serde_json::from_str(&answer?).map_err(|_| odd()),
     }
 }
 

@@ -216,6 +216,7 @@ impl Link {
             FromAgent::ListMovable { request } => {
                 self.say(&ToAgent::ListedMovable { request, actors: movable(system) })
             }
+            FromAgent::Clock(clock) => system.clock.follow(clock),
             FromAgent::Serve => _ = system.service.send_replace(ServicePhase::Serving),
             FromAgent::Retire => _ = system.service.send_replace(ServicePhase::Retired),
             other => tracing::debug!(?other, "ignoring an unexpected control message from the agent"),

@@ -26,6 +26,8 @@ pub(crate) struct Admitted {
     pub(crate) deactivates: bool,
     /// See [`flags::REPORTS_ACTIVITY`].
     pub(crate) takes_activity: bool,
+    /// See [`flags::WORKFLOWS`].
+    pub(crate) has_workflows: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
 }
@@ -57,7 +59,7 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
         let hello = control_frame(&ToAgent::Hello(hello));
         let shares = if offer.is_some() { flags::SHARES_MEMORY } else { 0 };
         let hello = hello.with_header(Header {
-            flags: flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | shares,
+            flags: flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS | shares,
             ..hello.header
         });
         let passed: Vec<_> = offer.iter().map(AsFd::as_fd).collect();
@@ -89,8 +91,18 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
             let (deactivates, is_staged) = (frame.header.has(flags::DEACTIVATES), frame.header.has(flags::STAGED));
-            let takes_activity = frame.header.has(flags::REPORTS_ACTIVITY);
-            Ok(Admitted { welcome, listeners, is_wide, keeps_states, deactivates, takes_activity, is_staged })
+            let [takes_activity, has_workflows] =
+                [flags::REPORTS_ACTIVITY, flags::WORKFLOWS].map(|flag| frame.header.has(flag));
+            Ok(Admitted {
+                welcome,
+                listeners,
+                is_wide,
+                keeps_states,
+                deactivates,
+                takes_activity,
+                has_workflows,
+                is_staged,
+            })
         }
         FromAgent::Welcome(welcome) => Err(wrong(format!(
             "the number of listeners announced ({}) differs from the number passed ({})",

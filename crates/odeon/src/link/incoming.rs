@@ -11,16 +11,19 @@ use crate::{
         activity::span::OpenSpan,
         cell, clock, current,
         envelope::{RemoteFlow, RemoteOrigin},
+        handler_names::find_external,
         reply::{AnySlot, AskFacts, ReplyHandle},
+        types::BUILTIN,
+        workflow::Builtin,
     },
     error::Error,
+    message::Message,
     supervision::{Returned, ReturnedBody},
     system::SystemInner,
 };
 use bytes::BytesMut;
 use odeon_protocol::{
     Address, Direct, Reason,
-    control::MessageInfo,
     frame::{Codec, Extension, Frame, Header, Kind, flags},
     planted::{self, Fault},
     ring::Ring,
@@ -348,49 +351,12 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
         let name = frame
             .message_name()
             .ok_or_else(|| Error::new(Reason::Protocol, "the frame does not specify a message type"))?;
-        return find_by_name(head, name).and_then(refuse_internal);
+        return if name == Builtin::NAME { Ok(&BUILTIN) } else { find_external(head, name) };
     }
     head.kind.find(header.type_id).ok_or_else(|| {
         let text = format!("{} has no handler for message type {:x}", head.label(), header.type_id);
         Error::new(Reason::Unsupported, text)
     })
-}
-
-fn refuse_internal(entry: &HandlerEntry) -> Result<&HandlerEntry, Error> {
-    if !entry.is_internal {
-        return Ok(entry);
-    }
-    let text = format!("{} is internal, so it cannot be sent over HTTP or from the command line", entry.tell.name);
-    Err(Error::new(Reason::Unsupported, text))
-}
-
-/// Finds the handler for a message name, which may omit the crate prefix.
-#[inline(never)]
-fn find_by_name<'a>(head: &'a cell::Head, name: &str) -> Result<&'a HandlerEntry, Error> {
-    let messages = head.kind.info().messages;
-    let short = |whole: &str| whole.rsplit('.').next().is_some_and(|short| short == name);
-    let mut fitting: Vec<_> = messages.iter().filter(|message| message.name == name).collect();
-    if fitting.is_empty() {
-        fitting = messages.iter().filter(|message| short(&message.name)).collect();
-    }
-    let was_named = |entry: &&HandlerEntry| entry.former_names.iter().any(|former| *former == name || short(former));
-    if let Some(entry) = head.kind.handlers().find(was_named).filter(|_| fitting.is_empty()) {
-        return Ok(entry);
-    }
-    let names = |messages: &mut dyn Iterator<Item = &MessageInfo>| {
-        messages.map(|message| message.name.as_str()).collect::<Vec<_>>().join(", ")
-    };
-    let text = match &fitting[..] {
-        [only] => match head.kind.find(only.type_id) {
-            Some(entry) => return Ok(entry),
-            None => format!("{} has no handler for {name}", head.label()),
-        },
-        [] => format!("{} has no handler for {name}. It handles {}", head.label(), names(&mut messages.iter())),
-        several => {
-            format!("{name} is ambiguous for {}. Use one of {}", head.label(), names(&mut several.iter().copied()))
-        }
-    };
-    Err(Error::new(Reason::Unsupported, text))
 }
 
 fn ask_facts(receiver: &cell::Head, entry: &HandlerEntry, frame: &Frame) -> AskFacts {

@@ -148,6 +148,8 @@ pub(crate) struct Link {
     observed: Mutex<activity::Observed>,
     /// Whether this is a worker whose agent accepts reports of its activity.
     reports_activity: AtomicBool,
+    /// Whether the agent supports workflows.
+    pub(crate) has_workflows: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
@@ -186,6 +188,7 @@ impl Link {
             counting: CountsChange::default(),
             observed: Mutex::default(),
             reports_activity: AtomicBool::new(false),
+            has_workflows: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),
             is_wide: AtomicBool::new(true),

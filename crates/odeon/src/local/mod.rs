@@ -10,6 +10,7 @@
 mod names;
 mod states;
 mod troupe;
+mod workflows;
 
 use crate::{
     backend::{Backend, BoxFuture, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
@@ -28,6 +29,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, HostInfo, Reason, Serial,
+    api::Page,
     control::{OnStop, Placed, Policy, Refusal, Restart, Spec, Value, WireCodec},
     state::{StateBytes, StateSave},
 };
@@ -39,12 +41,16 @@ use std::{
     path::Path,
     sync::{Arc, Weak},
     task::Waker,
+    time::Duration,
 };
 use troupe::LocalTroupe;
 
 /// See the module documentation.
 pub(crate) struct LocalSystem {
+    me: Weak<Self>,
     system: Weak<SystemInner>,
+    /// When the alarm for the next due actor rings.
+    wake_alarm: Mutex<Option<u64>>,
     names: LocalNames,
     states: LocalStates,
     troupes: Mutex<HashMap<Serial, Arc<LocalTroupe>>>,
@@ -59,6 +65,9 @@ struct LocalDeclaration {
     policy: Policy,
     parent: Serial,
 }
+
+/// The first wake waits for this long, because the program may register its types after it has chosen its folder.
+const REGISTRATION_TIME: Duration = Duration::from_millis(50);
 
 /// The advice for an actor type that is not registered.
 const LIST_IT: &str = "Add the type to `worker![..]`, or call `register` on the system";
@@ -94,8 +103,10 @@ impl LocalDeclaration {
 
 impl LocalSystem {
     pub(crate) fn new(system: &Arc<SystemInner>) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|me| Self {
+            me: me.clone(),
             system: Arc::downgrade(system),
+            wake_alarm: Mutex::default(),
             names: LocalNames::default(),
             states: LocalStates::default(),
             troupes: Mutex::default(),
@@ -106,6 +117,11 @@ impl LocalSystem {
         self.system
             .upgrade()
             .ok_or_else(|| Error::ActorStopped { text: "the system has stopped".to_owned(), may_have_run: false })
+    }
+
+    /// Returns a name whose actor is about to start, if there is one.
+    pub(crate) fn starting_name(&self) -> Option<Arc<str>> {
+        self.names.starting_name()
     }
 
     /// Checks that this host may run the actor.
@@ -174,7 +190,11 @@ impl Backend for LocalSystem {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
-            Address::Named { name, starts, .. } => self.names.send(system, (name, *starts), (envelope, force), waker),
+            Address::Named { name, starts, .. } => {
+                // An actor that has a state is dormant, even if it has never run in this program.
+                let starts = *starts || self.names.find(name).is_none() && self.states.contains(name);
+                self.names.send(system, (name, starts), (envelope, force), waker)
+            }
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));
                 match found {
@@ -204,6 +224,25 @@ impl Backend for LocalSystem {
         // An actor that has a state is dormant, even if it has never run in this program.
         let state = self.states.read(name.clone());
         Box::pin(async move { Ok(state.await?.map(|_| placed(Address::named(name, true)))) })
+    }
+
+    fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
+        let me = self.me.upgrade();
+        Box::pin(async move {
+            let Some(me) = me else { return Ok(false) };
+            Ok(me.delete_named(name).await?)
+        })
+    }
+
+    fn deleted(&self, cell: &Arc<dyn AnyCell>) {
+        if let Some(identity) = &cell.head().identity {
+            self.names.free_at_end(&identity.name);
+            self.states.deleted(&identity.name);
+        }
+    }
+
+    fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>> {
+        Box::pin(ready(Ok(self.page_of_keys(type_name, after.as_deref()))))
     }
 
     fn end(&self, target: Address, kill: bool) {
@@ -291,6 +330,7 @@ impl Backend for LocalSystem {
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.states.save(save, receipt);
+        self.schedule_wakes(Duration::ZERO);
     }
 
     fn closed(&self) {
@@ -298,7 +338,9 @@ impl Backend for LocalSystem {
     }
 
     fn keep_states_in(&self, folder: &Path) -> Result {
-        self.states.keep_in(folder).map(|latest_epoch| self.names.continue_after(latest_epoch))
+        self.names.continue_after(self.states.keep_in(folder)?);
+        self.schedule_wakes(REGISTRATION_TIME);
+        Ok(())
     }
 
     fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {

@@ -20,8 +20,9 @@ use crate::{
 use odeon_protocol::{Address, Direct, ExitCause, Serial, control::Placed};
 use parking_lot::Mutex;
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     mem,
+    ops::Bound,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -48,7 +49,7 @@ impl Default for LocalNames {
 
 #[derive(Default)]
 struct LocalNameTable {
-    names: HashMap<Arc<str>, LocalName>,
+    names: BTreeMap<Arc<str>, LocalName>,
     /// No holder is started any more.
     closed: bool,
 }
@@ -67,6 +68,8 @@ struct LocalName {
     wanted: bool,
     /// Set if the actor was told to stop while it was starting. `true` means kill.
     ending: Option<bool>,
+    /// The actor was deleted, so its name does not become dormant.
+    is_freed: bool,
     restarts: Restarts,
 }
 
@@ -95,6 +98,7 @@ impl LocalName {
             before: None,
             wanted: false,
             ending: None,
+            is_freed: false,
             restarts: Restarts::default(),
         }
     }
@@ -181,6 +185,31 @@ impl LocalNames {
 
     pub(super) fn find(&self, name: &Arc<str>) -> Option<Address> {
         self.table.lock().names.get(name).map(|found| found.address(name))
+    }
+
+    /// Returns up to `most` names that follow `after`.
+    pub(super) fn names_after(&self, after: &str, most: usize) -> Vec<Arc<str>> {
+        let table = self.table.lock();
+        let names = table.names.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        names.take(most).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn starting_name(&self) -> Option<Arc<str>> {
+        let is_between = |found: &LocalName| matches!(found.state, LocalNameState::Starting | LocalNameState::Stopping);
+        self.table.lock().names.iter().find(|(_, found)| is_between(found)).map(|(name, _)| name.clone())
+    }
+
+    pub(super) fn is_troupe(&self, name: &str) -> bool {
+        self.table.lock().names.get(name).is_some_and(|found| matches!(found.state, LocalNameState::Troupe(_)))
+    }
+
+    /// Frees the name when its holder has ended.
+    pub(super) fn free_at_end(&self, name: &str) {
+        self.table.lock().names.get_mut(name).into_iter().for_each(|found| found.is_freed = true);
+    }
+
+    pub(super) fn is_being_freed(&self, name: &str) -> bool {
+        self.table.lock().names.get(name).is_some_and(|found| found.is_freed)
     }
 
     pub(super) fn send(
@@ -356,7 +385,12 @@ impl LocalNames {
         if failure.is_none() && !found.wanted {
             found.before = None;
         }
-        let failed = !told_to_stop && matches!(cause, ExitCause::Panicked(_) | ExitCause::Failed(_));
+        let is_freed = mem::take(&mut found.is_freed);
+        if is_freed {
+            (found.proven, found.before) = (false, None);
+            found.held.iter_mut().for_each(|held| held.starts = held.envelope.origin.starts());
+        }
+        let failed = !told_to_stop && !is_freed && matches!(cause, ExitCause::Panicked(_) | ExitCause::Failed(_));
         let rest = (failed && !closed).then(|| found.restarts.allow(found.declaration.policy.restart, clock::fine()));
         if let Some(rest) = rest.flatten() {
             found.state = LocalNameState::Starting;
@@ -366,10 +400,11 @@ impl LocalNames {
         }
         let error = failure
             .cloned()
+            .or_else(|| is_freed.then(|| nobody(name)))
             .unwrap_or_else(|| Error::ActorStopped { text: format!("{name}: {cause}"), may_have_run: false });
         let failed_for_good = matches!(failure, Some(Error::NotFound)) || (failure.is_some() && !found.proven);
         let forget = failed_for_good && found.before.is_none();
-        let stays = (sleeps(&found.declaration.policy) || failure.is_some()) && !forget;
+        let stays = (sleeps(&found.declaration.policy) || failure.is_some()) && !forget && !is_freed;
         let wanted = mem::take(&mut found.wanted);
         let asked_for = found.held.iter().any(|held| stays || held.starts);
         let mut aftermath = Aftermath::default();

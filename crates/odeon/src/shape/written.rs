@@ -63,6 +63,10 @@ impl WrittenShape {
         Self { shape, conversions: Mutex::default() }
     }
 
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        self.shape.to_bytes()
+    }
+
     #[cold]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
         wire::caught(|| {

@@ -88,6 +88,8 @@ pub(crate) struct StatePolicy {
     pub(crate) within: Duration,
     /// The time without a message after which the actor is deactivated.
     pub(crate) idle: Option<Duration>,
+    /// The time without a message after which the actor is deleted.
+    pub(crate) expire: Option<Duration>,
     /// Whether the actor has fields besides its state, which a move would reset.
     pub(crate) has_unsaved_fields: bool,
 }
@@ -104,7 +106,8 @@ impl<A: 'static> Durable<A> {
                 always: false,
                 within: WITHIN,
                 idle: None,
-                has_unsaved_fields: size_of::<A>() > size_of::<S>(),
+                expire: None,
+                has_unsaved_fields: size_of::<A>() > size_of::<S>() || S::SKIPS,
             },
         }
     }
@@ -142,6 +145,13 @@ impl<A: 'static> Durable<A> {
     #[must_use]
     pub fn idle(mut self, idle: Duration) -> Self {
         self.policy.idle = Some(idle);
+        self
+    }
+
+    /// Deletes the actor and its state when it has received no message for this long. Its own timers and reminders do not count.
+    #[must_use]
+    pub fn expire(mut self, expire: Duration) -> Self {
+        self.policy.expire = Some(expire);
         self
     }
 
@@ -295,7 +305,9 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
 
     fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), String> {
         let state = (self.get_mut)(actor);
-        *state = loading.read(&self.layout.split(state).map_err(|error| error.to_string())?)?;
+        let mut loaded: S = loading.read(&self.layout.split(state).map_err(|error| error.to_string())?)?;
+        loaded.swap_skipped(state);
+        *state = loaded;
         Ok(())
     }
 

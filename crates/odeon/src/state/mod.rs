@@ -15,8 +15,10 @@ use odeon_protocol::{Reason, shape::SavedStateError};
 
 /// Reads the fields of a saved state.
 pub(crate) fn read_fields(bytes: &[u8]) -> Result<Vec<SavedField>> {
-    odeon_protocol::shape::read_fields(bytes).map_err(|error| {
-        let reason = if matches!(error, SavedStateError::Format(_)) { Reason::Unsupported } else { Reason::Decode };
-        Error::new(reason, error.to_string())
-    })
+    odeon_protocol::shape::read_fields(bytes).map_err(unreadable_state)
+}
+
+pub(crate) fn unreadable_state(error: SavedStateError) -> Error {
+    let reason = if matches!(error, SavedStateError::Format(_)) { Reason::Unsupported } else { Reason::Decode };
+    Error::new(reason, error.to_string())
 }

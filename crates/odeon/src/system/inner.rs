@@ -12,6 +12,7 @@ use crate::{
         replies::Replies,
         reply::{AskFacts, ReplyRoute, chain_places},
         scheduler::Scheduler,
+        system_clock::SystemClock,
         timers::Timers,
         unsaved::UnsavedActors,
     },
@@ -48,6 +49,8 @@ pub(crate) struct SystemConfig {
     pub(crate) restless: bool,
     /// The first block of serials. More are added by [`SystemInner::add_block`].
     pub(crate) block: u64,
+    /// Whether only a test moves the actors' clock.
+    pub(crate) is_clock_paused: bool,
 }
 
 impl Default for SystemConfig {
@@ -63,6 +66,7 @@ impl Default for SystemConfig {
             io_threads: 2,
             restless: false,
             block: 1,
+            is_clock_paused: false,
         }
     }
 }
@@ -96,6 +100,7 @@ pub(crate) struct SystemInner {
     pub(crate) registry: Registry,
     pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) timers: Arc<Timers>,
+    pub(crate) clock: SystemClock,
     pub(crate) replies: Replies,
     pub(crate) gate: Gate,
     pub(crate) counters: Counters,
@@ -203,6 +208,7 @@ impl SystemInner {
             host: config.host,
             registry: Registry::new(),
             scheduler: Scheduler::new(config.runners),
+            clock: if config.is_clock_paused { SystemClock::paused() } else { SystemClock::running(timers.clone()) },
             timers,
             replies: Replies::default(),
             gate: Gate::default(),
@@ -277,6 +283,11 @@ impl SystemInner {
             self.types.write().insert(kind.name, kind);
             self.replied.write().extend(kind.handlers().filter_map(|entry| Some((entry.reply_type, entry.reply?))));
         }
+    }
+
+    /// Makes the names of one actor type start actors of another type.
+    pub(crate) fn replace_type(&self, name: &'static str, kind: &'static ActorType) {
+        self.types.write().insert(name, kind);
     }
 
     /// Returns the fingerprint of a reply type of a known actor type, or 0 if there is none.

@@ -6,6 +6,7 @@ mod deploy;
 mod hosts;
 mod inner;
 mod letters;
+mod life_cycle;
 mod returns;
 
 pub use creation::{Create, Creation};
@@ -13,6 +14,7 @@ pub use deploy::{Deploy, Deployed, Rollout};
 pub use hosts::{Host, HostChange, Hosts};
 pub(crate) use inner::{ServicePhase, SystemConfig, SystemInner, own_serial};
 pub use letters::DeadLetters;
+pub use life_cycle::Keys;
 pub use returns::ReturnedMessages;
 
 use crate::{

@@ -3,11 +3,16 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod data;
+mod deliveries;
 mod durable;
 mod families;
 mod folder;
+mod idempotency;
 mod life;
+mod life_cycle;
 mod macros;
 mod messages;
 mod poll;
+mod reminders;
 mod stop;
+mod test_kit;

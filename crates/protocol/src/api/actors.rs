@@ -1,6 +1,6 @@
 //! Lists of actors, global names and troupes (pools), and the details of one actor.
 
-use super::Listed;
+use super::{Listed, WorkflowDetail};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{borrow::Cow, fmt};
@@ -188,6 +188,8 @@ pub struct ActorDetail {
     pub senders: Vec<QueuedMessages>,
     /// Its timers, the next one first.
     pub timers: Vec<ActorTimer>,
+    /// The reminders, deliveries and idempotency keys in its last saved state, if it has any.
+    pub workflow: Option<WorkflowDetail>,
     /// Its recent failures, the newest first.
     pub last_failures: Vec<HandlerFailure>,
     /// Why parts of this reply are missing.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `cluster` | the status, hosts, workers, links and state replicas |
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
+//! | `workflows` | reminders and deliveries |
 //! | `types` | actor types and their messages |
 //! | `deployments` | deployments and their history |
 //! | `operations` | the reports of drain, move, rebalance, backup and tokens, and the stored states |
@@ -21,6 +22,7 @@ mod operations;
 mod recent;
 mod stats;
 mod types;
+mod workflows;
 
 pub use actors::{
     ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TroupeRow,
@@ -37,3 +39,4 @@ pub use operations::{
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use types::{MessageDetail, TypeDetail, TypeRow};
+pub use workflows::{DeliveryRow, ReminderRow, WorkflowDetail};

@@ -123,6 +123,8 @@ pub mod flags {
     pub const DEACTIVATES: u16 = 1 << 11;
     /// On a greeting and on the agent's reply: the sender supports the reports and queries of [`activity`](crate::activity).
     pub const REPORTS_ACTIVITY: u16 = 1 << 12;
+    /// On a greeting and on the agent's reply: the sender supports [workflows](crate::workflow).
+    pub const WORKFLOWS: u16 = 1 << 13;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

@@ -30,7 +30,7 @@ pub use check::{Misfit, ValueCheck};
 pub use conversion::{Conversion, FieldStep};
 pub use names::pair;
 pub use read::{Postcard, Unfit, next, unfit};
-pub use saved::{SavedField, SavedStateError, append_field, begin_state, read_fields};
+pub use saved::{SavedField, SavedStateError, append_field, begin_state, read_fields, value_of_field};
 pub use state::{CONVERTED, Route, StateSchema};
 pub use tree::{FieldDefault, Plain, Shape, ShapeField, tag};
 

@@ -7,12 +7,14 @@
 //! ```
 //!
 //! A state without named fields, such as an enum, is one field with an empty name. The writer's own fields come first, and then those
-//! that it carries for other versions. The aliases of a field are a reserved field without a value, as in a shape.
+//! that it carries for other versions. The aliases of a field are a reserved field without a value, as in a shape. Another reserved
+//! field holds the actor's [workflow data](crate::workflow).
 
 use super::{
     Plain, Shape, ShapeField,
     tree::{names_entry, parse_names_entry},
 };
+use crate::workflow::WORKFLOW_FIELD;
 
 /// The only version so far.
 const VERSION: u8 = 1;
@@ -74,7 +76,25 @@ fn append_parts(out: &mut Vec<u8>, parts: [&[u8]; 3]) {
     }
 }
 
-/// Reads the fields of a state.
+/// Takes the name, the shape and the value of the next field.
+fn next_field<'a>(rest: &mut &'a [u8]) -> Option<[&'a [u8]; 3]> {
+    let mut next = || {
+        let (length, after) = rest.split_first_chunk()?;
+        let (part, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        *rest = after;
+        Some(part)
+    };
+    Some([next()?, next()?, next()?])
+}
+
+/// Returns the value of one field without copying anything, or `None` if there is no such field or the state is damaged.
+#[must_use]
+pub fn value_of_field<'a>(state: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+    let mut rest = state.strip_prefix(&[VERSION])?;
+    std::iter::from_fn(|| next_field(&mut rest)).find(|[name, ..]| *name == wanted.as_bytes()).map(|[.., value]| value)
+}
+
+/// Reads the fields of a state, apart from its workflow data.
 ///
 /// # Errors
 /// See [`SavedStateError`].
@@ -85,23 +105,16 @@ pub fn read_fields(bytes: &[u8]) -> Result<Vec<SavedField>, SavedStateError> {
     }
     let mut fields = Vec::<SavedField>::new();
     while !rest.is_empty() {
-        let mut next = || -> Option<&[u8]> {
-            let (length, after) = rest.split_first_chunk()?;
-            let (part, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-            rest = after;
-            Some(part)
-        };
-        let (Some(name), Some(shape), Some(value)) =
-            (next().and_then(|name| str::from_utf8(name).ok()), next(), next())
-        else {
-            return Err(SavedStateError::Damaged("truncated"));
-        };
+        let field =
+            next_field(&mut rest).and_then(|[name, shape, value]| Some((str::from_utf8(name).ok()?, shape, value)));
+        let (name, shape, value) = field.ok_or(SavedStateError::Damaged("truncated"))?;
         match parse_names_entry(name).filter(|_| value.is_empty()) {
             Some((name, aliases)) => {
                 if let Some(field) = fields.iter_mut().find(|field| field.name == name) {
                     field.aliases = aliases;
                 }
             }
+            None if name == WORKFLOW_FIELD => {}
             None => fields.push(SavedField {
                 name: name.into(),
                 aliases: Vec::new(),

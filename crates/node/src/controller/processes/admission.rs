@@ -25,7 +25,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { mut hello, keeps_states, may_decline, reports_activity }: ProcessHello,
+        ProcessHello { mut hello, keeps_states, may_decline, reports_activity, has_workflows }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
@@ -52,12 +52,14 @@ impl Controller {
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
                 let worker = WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, ..worker });
+                self.workers
+                    .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
             }
             (Role::Worker, ProcessGreeting::Embedded) => {
                 Types::check(&hello.types)?;
                 let worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
-                self.workers.insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, ..worker });
+                self.workers
+                    .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
             }
             (Role::Worker, _) => {
                 return Err("workers must be started by their agent. Use `odeon run PATH` or --worker".to_owned());
@@ -99,6 +101,7 @@ impl Controller {
         let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
         self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));
         let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
+        self.tell_clock(id);
         self.tell_lease(id, *self.parts.convention.lease().borrow());
         self.deployments.broadcast(&RolloutEvent::Process(unit, ProcessState::Running));
         if let Some(unit) = self.units.get_mut(&unit) {
@@ -114,6 +117,17 @@ impl Controller {
             self.offer_types(id);
         }
         self.reconcile_deployments();
+    }
+
+    /// Gives all workers the time of day that this host has chosen.
+    pub(in crate::controller) fn on_clock(&self) {
+        self.workers.keys().for_each(|id| self.tell_clock(*id));
+    }
+
+    fn tell_clock(&self, id: WorkerId) {
+        if self.workers.get(&id).is_some_and(|worker| worker.admitted && worker.has_workflows) {
+            self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
+        }
     }
 
     /// Makes the worker available for new actors of its types.

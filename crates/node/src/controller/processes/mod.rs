@@ -118,6 +118,8 @@ pub(super) struct WorkerProcess {
     pub(super) may_decline: bool,
     /// Whether it reports its activity and answers queries.
     pub(super) reports_activity: bool,
+    /// Whether it supports workflows.
+    pub(super) has_workflows: bool,
     pub(super) dedicated: bool,
     /// The expiry of the lease since which its named actors have been paused.
     rests_since: Option<Time>,
@@ -170,6 +172,7 @@ impl WorkerProcess {
             keeps_states: false,
             may_decline: false,
             reports_activity: false,
+            has_workflows: false,
             dedicated,
             rests_since: None,
             closed: false,

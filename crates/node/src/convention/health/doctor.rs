@@ -188,6 +188,12 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
     }
 }
 
+/// Returns by how many microseconds a host's clock is ahead.
+pub(in crate::convention) async fn clock_ahead(shared: &ConventionCore, node: NodeId) -> Option<i64> {
+    timeout(ASK, shared.peers.control(node)).await.ok()?.ok()?;
+    said(shared, node).await.ok()?.map(|(_, clock)| clock.ahead_us)
+}
+
 /// Queries a connected host for its version and clock. Returns `None` if its release does not support the request.
 async fn said(shared: &ConventionCore, node: NodeId) -> Result<Option<(About, ClockReport)>, String> {
     let (begun, before) = (Instant::now(), wall());

@@ -2,7 +2,7 @@
 
 import { encodeTarget, request, withQuery } from './api.js';
 import { h, patch } from './dom.js';
-import { count, duration, sentence } from './format.js';
+import { count, duration, plural, sentence } from './format.js';
 import { isObject, pretty } from './json.js';
 import { sendPanel } from './send.js';
 import { failureTable, logList, waitingFor } from './tables.js';
@@ -19,6 +19,7 @@ const STATUS_NOTES = {
   unplaced: 'The actor is waiting for a host that can run it. See `odeon hosts`.',
   unknown: 'The host or the worker of this actor did not report details.',
 };
+const DELETING = 'The actor is deleted as soon as its deliveries have finished.';
 const STOP = { action: 'Stop', query: '', text: 'The actor handles the messages in its mailbox, and then stops. A saved state is kept.' };
 const KILL = {
   action: 'Kill',
@@ -52,6 +53,8 @@ export function actorPage(page, target) {
   const details = h('div', { class: 'page', hidden: true },
     columns('two', panel(page, { id: 'state', title: 'State', aside: 'As last saved', feed }, stateTable), sendPanel(page, target, feed)),
     columns('two', panel(page, { title: 'Mailbox', feed }, senderTable), panel(page, { title: 'Timers', feed }, timerTable)),
+    columns('two', panel(page, { id: 'reminders', title: 'Reminders', aside: 'As last saved', feed }, reminderTable),
+      panel(page, { id: 'deliveries', title: 'Deliveries', aside: 'As last saved', feed }, deliveryTable)),
     panel(page, { title: 'Recent failures', feed }, (actor) => failureTable(actor.last_failures, { withActor: false })
       ?? empty('No recent failures', '`odeon top` shows the error rates of all actor types.')));
   feed.subscribe(page.signal, () => {
@@ -83,10 +86,12 @@ function summarize(actor) {
       ['Handled', count(actor.handled)],
       actor.name && ['Epoch', count(actor.epoch)],
       ['Address', code(actor.address)],
+      actor.workflow?.idempotency_keys > 0 && ['Idempotency keys', count(actor.workflow.idempotency_keys)],
+      actor.workflow?.expires != null && ['Expires', when(actor.workflow.expires)],
     ]),
     // This row is always present, so that the form does not move when a handler starts or finishes.
     facts([['Running handler', running ? [code(running.message), ` for ${duration(running.for_ms)}. `, waitingFor(running)] : 'None']]),
-    [STATUS_NOTES[actor.status], ...actor.notes].filter(Boolean).map((note) => notice('plain', prose(sentence(note)))),
+    [STATUS_NOTES[actor.status], actor.workflow?.deleting && DELETING, ...actor.notes].filter(Boolean).map((note) => notice('plain', prose(sentence(note)))),
   ];
 }
 
@@ -122,4 +127,31 @@ function timerTable({ timers }) {
     ['Due in', (timer) => duration(timer.due_in_ms), 'number'],
     ['Repeats', (timer) => (timer.every_ms == null ? 'no' : `every ${duration(timer.every_ms)}`), 'number'],
   ]) ?? empty('No timers', 'Timers that the actor sets appear here and in `odeon inspect NAME`.');
+}
+
+function when(time) {
+  const left = time - Date.now();
+  return h('time', { title: new Date(time).toLocaleString() }, left >= 0 ? `in ${duration(left)}` : `${duration(-left)} ago`);
+}
+
+const failures = ({ failures: number, error }) => (number ? [badge(plural(number, 'failure'), 'bad'), ' ', error] : muted('none'));
+const more = (shown, total) => total > shown.length && h('p', { class: 'note' }, `${count(total - shown.length)} more are not shown.`);
+
+function reminderTable({ workflow }) {
+  if (!workflow?.reminder_count) return empty('No reminders', '`odeon reminders` lists those of all actors.');
+  return [table(workflow.reminders, (reminder) => reminder.key, [
+    ['Key', (reminder) => reminder.key, 'name'],
+    ['Message', (reminder) => code(reminder.message)],
+    ['Due', (reminder) => [when(reminder.due), reminder.every_ms != null && muted(` · every ${duration(reminder.every_ms)}`)]],
+    ['Failures', failures],
+  ]), more(workflow.reminders, workflow.reminder_count)];
+}
+
+function deliveryTable({ workflow }) {
+  if (!workflow?.delivery_count) return empty('No deliveries are waiting', 'A message from `ctx.deliver` appears here until it is answered.');
+  return [table(workflow.deliveries.map((delivery, index) => ({ ...delivery, index })), (delivery) => delivery.index, [
+    ['Receiver', (delivery) => actorLink(delivery.to), 'name'],
+    ['Message', (delivery) => code(delivery.message)],
+    ['Failures', failures],
+  ]), more(workflow.deliveries, workflow.delivery_count)];
 }

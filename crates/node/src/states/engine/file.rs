@@ -1,26 +1,28 @@
-//! `states.redb`: its tables, checkpoints, and the migration from format 2.
+//! `states.redb`: its tables, checkpoints, and the migration from earlier formats.
 //!
 //! | table | key | value |
 //! |---|---|---|
 //! | `heads` | a name | a [`Head`] and its checksum |
 //! | `states` | a name | a large state, as a [`StoredSave`] |
+//! | `due`, `due_of_name` | a time and a name; a name | nothing; a time. See [`due`](super::due) |
 //! | `meta` | `owner` | the convention |
-//! | | `format` | 3 |
+//! | | `format` | 4 |
 //! | | `engine` | [`FileMeta`] |
 //! | | `mark` | no bytes. An agent of format 2 cannot decode that, so it refuses the file |
 //!
-//! Format 2 had every state in `states`, the promises in `promises`, and its mark in `mark`.
+//! Format 2 had every state in `states`, the promises in `promises`, and its mark in `mark`. Format 3 had no due index.
 
 use super::{
     EngineError, Outcome,
-    record::{Entry, Head},
+    due::{DueReader, DueWriter},
+    record::{Body, Entry, Head},
 };
 use crate::{
     convention::clock::{random, unix_now},
     medium::Medium,
 };
 use odeon_cluster::states::{Condition, CopyRecord, ReplicaMark, SaveId, StateBytes, StateSave};
-use odeon_protocol::ConventionId;
+use odeon_protocol::{ConventionId, workflow::due_of};
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -28,7 +30,7 @@ use std::{
     sync::Arc,
 };
 
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 const CACHE_BYTES: usize = 32 << 20;
 
 type Bytes = TableDefinition<'static, &'static str, &'static [u8]>;
@@ -74,21 +76,23 @@ impl StateFile {
         if let Some(other) = get::<ConventionId>(&table, "owner")?.filter(|other| *other != owner) {
             return Err(EngineError::OtherConvention(other));
         }
-        match get(&table, "format")? {
-            Some(FORMAT) => {
-                return get(&table, "engine")?.ok_or_else(|| EngineError::Damaged("its header is missing".to_owned()));
-            }
+        let header = || get(&table, "engine")?.ok_or_else(|| EngineError::Damaged("its header is missing".to_owned()));
+        let meta = match get(&table, "format")? {
+            Some(FORMAT) => return header(),
+            Some(3) => header()?,
             Some(later) => return Err(EngineError::LaterFormat(later)),
-            None => {}
-        }
-        let condition = match get::<(u64, bool)>(&table, "mark")? {
-            Some((_, true)) => Condition::Complete,
-            Some((_, false)) => Condition::Lost,
-            None => Condition::Blank,
+            None => {
+                let condition = match get::<(u64, bool)>(&table, "mark")? {
+                    Some((_, true)) => Condition::Complete,
+                    Some((_, false)) => Condition::Lost,
+                    None => Condition::Blank,
+                };
+                migrate(&transaction)?;
+                let mark = ReplicaMark { condition, ..ReplicaMark::default() };
+                FileMeta { id: random(), sequence: 0, is_open: false, mark }
+            }
         };
-        let mark = ReplicaMark { condition, ..ReplicaMark::default() };
-        let meta = FileMeta { id: random(), sequence: 0, is_open: false, mark };
-        migrate(&transaction)?;
+        build_due_index(&transaction)?;
         set(&mut table, "owner", &owner)?;
         set(&mut table, "format", &FORMAT)?;
         set(&mut table, "engine", &meta)?;
@@ -107,7 +111,9 @@ impl StateFile {
         let transaction = self.begin()?;
         {
             let (mut heads, mut states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
-            for (name, Entry { head, large }) in entries {
+            let mut index = DueWriter::open(&transaction)?;
+            for (name, entry @ Entry { head, large }) in entries {
+                entry.due().map(|due| index.set(name, due)).transpose()?;
                 let before = match head {
                     Some(head) => heads.insert(&**name, head.encode(name)?.as_slice())?,
                     None => heads.remove(&**name)?,
@@ -130,7 +136,8 @@ impl StateFile {
     /// Returns the contents as of the last checkpoint.
     pub(super) fn read(&self) -> Outcome<FileContents> {
         let transaction = self.0.begin_read()?;
-        Ok(FileContents { heads: transaction.open_table(HEADS)?, states: transaction.open_table(STATES)? })
+        let (heads, states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+        Ok(FileContents { heads, states, due: DueReader::open(&transaction)? })
     }
 
     /// Returns unused space to the file system. No [`FileContents`] may exist.
@@ -167,6 +174,22 @@ fn migrate(transaction: &WriteTransaction) -> Outcome {
     Ok(())
 }
 
+/// An older replica can have states with reminders, because newer hosts of its cluster have saved them.
+fn build_due_index(transaction: &WriteTransaction) -> Outcome {
+    let (heads, states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+    let mut index = DueWriter::open(transaction)?;
+    for row in heads.iter()? {
+        let (name, head) = row?;
+        let state = match Head::decode(name.value(), head.value())?.body {
+            Body::Inline(state) => Some(state),
+            Body::Large { .. } => get::<StoredSave>(&states, name.value())?.and_then(|(.., state)| state),
+            Body::Unsaved | Body::Deleted => None,
+        };
+        index.set(name.value(), state.and_then(|state| due_of(&state.0)))?;
+    }
+    Ok(())
+}
+
 fn get<T: DeserializeOwned>(table: &impl ReadableTable<&'static str, &'static [u8]>, key: &str) -> Outcome<Option<T>> {
     Ok(table.get(key)?.map(|bytes| postcard::from_bytes(bytes.value())).transpose()?)
 }
@@ -180,6 +203,7 @@ fn set(table: &mut Table<'_, &'static str, &'static [u8]>, key: &str, value: &im
 pub(super) struct FileContents {
     heads: ReadOnlyTable<&'static str, &'static [u8]>,
     states: ReadOnlyTable<&'static str, &'static [u8]>,
+    pub(super) due: DueReader,
 }
 
 impl FileContents {

@@ -6,9 +6,9 @@ use super::{
     record::{Body, Entry, Head, checksum},
 };
 use odeon_cluster::states::{CopyRecord, StateBytes, StateRecord, StateSave};
-use odeon_protocol::limits::STATE_PAGE_BYTES;
+use odeon_protocol::{limits::STATE_PAGE_BYTES, workflow::DueEntry};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     mem,
     ops::{Bound, ControlFlow},
     sync::Arc,
@@ -31,6 +31,8 @@ pub(crate) struct Snapshot {
     active: Arc<Layer>,
     /// The frames that a checkpoint is writing.
     frozen: Option<Arc<Layer>>,
+    /// The due times of the states in `active` and in `frozen`.
+    pub(super) due: [Arc<BTreeSet<DueEntry>>; 2],
     base: Option<Arc<FileContents>>,
     /// Counts the clones, because they keep the file from being compacted.
     clones: Arc<()>,
@@ -38,7 +40,13 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(base: FileContents) -> Self {
-        Self { active: Arc::default(), frozen: None, base: Some(Arc::new(base)), clones: Arc::default() }
+        Self {
+            active: Arc::default(),
+            frozen: None,
+            due: Default::default(),
+            base: Some(Arc::new(base)),
+            clones: Arc::default(),
+        }
     }
 
     pub(super) fn is_shared(&self) -> bool {
@@ -55,6 +63,7 @@ impl Snapshot {
 
     /// Hands the active layer to a checkpoint. There must be no frozen layer.
     pub(super) fn freeze(&mut self) -> &Layer {
+        self.due[1] = mem::take(&mut self.due[0]);
         self.frozen.insert(mem::take(&mut self.active))
     }
 
@@ -68,15 +77,22 @@ impl Snapshot {
 
     /// Drops the frozen layer, which the file now contains.
     pub(super) fn thaw(&mut self, base: FileContents) {
-        (self.frozen, self.base) = (None, Some(Arc::new(base)));
+        (self.frozen, self.due[1], self.base) = (None, Arc::default(), Some(Arc::new(base)));
     }
 
     pub(super) fn apply(&mut self, entries: impl IntoIterator<Item = (Arc<str>, Entry)>) {
         let active = Arc::make_mut(&mut self.active);
         for (name, Entry { head, large }) in entries {
-            let entry = active.entry(name).or_default();
+            let entry = active.entry(name.clone()).or_default();
+            let due_before = entry.due().flatten();
             let keeps_state = head.as_ref().is_some_and(Head::is_large);
             *entry = Entry { large: large.or_else(|| entry.large.take().filter(|_| keeps_state)), head };
+            let due = entry.due().flatten();
+            if due != due_before {
+                let index = Arc::make_mut(&mut self.due[0]);
+                due_before.into_iter().for_each(|before| _ = index.remove(&(before, name.clone())));
+                index.extend(due.map(|due| (due, name)));
+            }
         }
     }
 
@@ -91,11 +107,11 @@ impl Snapshot {
         Ok(())
     }
 
-    fn base(&self) -> Outcome<&FileContents> {
+    pub(super) fn base(&self) -> Outcome<&FileContents> {
         self.base.as_deref().ok_or_else(|| EngineError::Unwritable("the file could not be reopened".to_owned()))
     }
 
-    fn entries(&self, name: &str) -> impl Iterator<Item = &Entry> {
+    pub(super) fn entries(&self, name: &str) -> impl Iterator<Item = &Entry> {
         self.active.get(name).into_iter().chain(self.frozen.as_ref().and_then(|frozen| frozen.get(name)))
     }
 

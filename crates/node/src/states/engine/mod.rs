@@ -14,6 +14,7 @@
 
 mod batch;
 mod checkpoint;
+mod due;
 mod error;
 mod file;
 mod layers;

@@ -2,6 +2,7 @@
 
 use super::{EngineError, Outcome};
 use odeon_cluster::states::{CopyRecord, SaveId, StateBytes, StateSave};
+use odeon_protocol::workflow::{UnixMillis, due_of};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -52,6 +53,15 @@ impl Entry {
             (_, Some(state)) => Body::Large { bytes: state.0.len() as u64, checksum: checksum(&save.name, &state.0) },
         };
         Self { head: Some(Head { promised, id: save.id, at: save.at, type_name: save.type_name.clone(), body }), large }
+    }
+
+    /// Returns the due time of the state that the entry stores. The outer `None` means that it leaves the state as it is.
+    pub(super) fn due(&self) -> Option<Option<UnixMillis>> {
+        match self.head.as_ref().map(|head| &head.body) {
+            None | Some(Body::Unsaved | Body::Deleted) => Some(None),
+            Some(Body::Inline(state)) => Some(due_of(&state.0)),
+            Some(Body::Large { .. }) => self.large.as_ref().map(|state| due_of(&state.0)),
+        }
     }
 
     /// Returns whether the entry can only free space.

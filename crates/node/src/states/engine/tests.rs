@@ -273,6 +273,32 @@ fn the_migration_from_format_2_survives_a_loss_of_power_at_any_write() {
     }
 }
 
+/// A new worker can have saved reminders before its agent was upgraded.
+#[test]
+fn the_migration_from_format_3_indexes_the_states_in_the_file_and_in_the_log() {
+    let (disk, medium, mut engine) = create();
+    let save = |engine: &mut Engine, name, bytes, due| {
+        let state = super::due::tests::state(bytes, due).into();
+        engine.commit(|batch| batch.save(&save_of(name, 1, Some(state)))).unwrap();
+    };
+    for (name, bytes, due) in [("small", 1, Some(3)), ("large", 3000, Some(2)), ("plain", 1, None)] {
+        save(&mut engine, name, bytes, due);
+    }
+    engine.flush().unwrap();
+    save(&mut engine, "logged", 1, Some(1));
+    crash(&disk, Some(engine), || false);
+    let database = medium.open(1 << 20).unwrap();
+    let transaction = database.begin_write().unwrap();
+    transaction.open_table(OLD_META).unwrap().insert("format", &[3][..]).unwrap();
+    for table in ["due", "due_of_name"] {
+        assert!(transaction.delete_table(TableDefinition::<(), ()>::new(table)).unwrap());
+    }
+    transaction.commit().unwrap();
+    drop(database);
+    let listed = Engine::open(&medium, OWNER).unwrap().snapshot().due_page(None, 9).unwrap();
+    assert_eq!(listed, [(1, "logged".into()), (2, "large".into()), (3, "small".into())]);
+}
+
 #[test]
 fn agents_refuse_formats_that_they_do_not_know() {
     let (_disk, medium, engine) = create();
@@ -282,10 +308,10 @@ fn agents_refuse_formats_that_they_do_not_know() {
     let mut meta = transaction.open_table(OLD_META).unwrap();
     let old_mark = meta.remove("mark").unwrap().map(|mark| postcard::from_bytes::<(u64, bool)>(mark.value()));
     assert!(old_mark.unwrap().is_err(), "an agent of format 2 stops here");
-    meta.insert("format", &[4][..]).unwrap();
+    meta.insert("format", &[5][..]).unwrap();
     drop(meta);
     transaction.commit().unwrap();
     drop(database);
-    assert_eq!(Engine::open(&medium, OWNER).err(), Some(EngineError::LaterFormat(4)));
+    assert_eq!(Engine::open(&medium, OWNER).err(), Some(EngineError::LaterFormat(5)));
     assert_eq!(Engine::open(&medium, ConventionId(8)).err(), Some(EngineError::OtherConvention(OWNER)));
 }

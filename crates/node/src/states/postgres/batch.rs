@@ -5,9 +5,10 @@
 
 use super::{
     database::Database,
+    due::COLUMN_IS_MISSING,
     fault::{FaultKind, Outcome},
     session::{Isolation, STATEMENT_LIMIT, Session},
-    tables::{self, SAVE, SaveColumns},
+    tables::{self, SAVE, SAVE_WITHOUT_DUE, SaveColumns},
 };
 use odeon_cluster::states::{SaveId, StateReply, StateRequest, StateSave};
 use odeon_protocol::limits::STATE_REQUEST_BYTES;
@@ -58,7 +59,8 @@ pub(super) async fn answer(
     session: &mut Session,
     requests: &[StateRequest],
 ) -> Outcome<Vec<StateReply>> {
-    let mut replies: Vec<Option<StateReply>> = requests.iter().map(refuse_unstorable).collect();
+    let mut replies: Vec<Option<StateReply>> =
+        requests.iter().map(|request| refuse_unstorable(request, database.due.exists())).collect();
     let storable: Vec<usize> = (0..requests.len()).filter(|index| replies[*index].is_none()).collect();
     let mut batch = Batch { database, session, budget: STATE_REQUEST_BYTES };
     let (mut groups, deadline) = (vec![&storable[..]], Instant::now() + STATEMENT_LIMIT);
@@ -81,9 +83,10 @@ pub(super) async fn answer(
     Ok(replies.into_iter().flatten().collect())
 }
 
-fn refuse_unstorable(request: &StateRequest) -> Option<StateReply> {
+fn refuse_unstorable(request: &StateRequest, has_due_column: bool) -> Option<StateReply> {
     let why = match request {
         _ if request.name().contains('\0') => "Postgres cannot store a name that contains a NUL character",
+        StateRequest::Save(save) if !has_due_column && save.due().is_some() => COLUMN_IS_MISSING,
         StateRequest::Save(_) | StateRequest::Load { .. } | StateRequest::Read { .. } => return None,
         _ => "this version of Odeon does not support the request",
     };
@@ -113,7 +116,8 @@ impl Batch<'_> {
             return Ok(vec![false; requests.len()]);
         }
         self.database.begin(self.session, Isolation::ReadCommitted).await?;
-        let rows = self.session.write_and_commit(SAVE, &columns.values()).await?;
+        let statement = if self.database.due.exists() { SAVE } else { SAVE_WITHOUT_DUE };
+        let rows = self.session.write_and_commit(statement, &columns.values()).await?;
         let written = rows.iter().map(|row| row.try_get(0)).collect::<Result<BTreeSet<&str>, _>>()?;
         let is_written =
             |save: &StateSave| written.contains(&*save.name) && columns.epoch_of(&save.name) == Some(save.id.epoch);

@@ -7,6 +7,7 @@
 use super::{
     PostgresUrl,
     connect::Connector,
+    due::DueColumn,
     fault::{Outcome, PostgresFault},
     link::{Link, Turn},
     session::{Isolation, STATEMENT_LIMIT, Session},
@@ -34,6 +35,7 @@ const TAKE_OVER: &str = "
 pub(super) struct Database {
     pub(super) url: PostgresUrl,
     pub(super) link: Link,
+    pub(super) due: DueColumn,
     convention: ConventionHandle,
     convention_id: String,
     marked: Mutex<Option<Instant>>,
@@ -64,7 +66,7 @@ impl Database {
     pub(super) fn new(url: PostgresUrl, convention: ConventionHandle) -> Self {
         let convention_id = convention.id().to_string();
         let link = Link::new(Connector::new(&url, &format!("{convention_id} {}", convention.me())));
-        Self { url, link, convention, convention_id, marked: Mutex::default() }
+        Self { url, link, due: DueColumn::default(), convention, convention_id, marked: Mutex::default() }
     }
 
     /// Takes a turn on the connection, and creates the tables if this convention has never used a database.
@@ -77,7 +79,10 @@ impl Database {
         {
             return turn.finish(Err(fault));
         }
-        Ok(turn)
+        match self.due.ensure(&turn.session, turn.is_new).await {
+            Ok(()) => Ok(turn),
+            Err(fault) => turn.finish(Err(fault)),
+        }
     }
 
     async fn create_tables(&self, session: &Session) -> Outcome<()> {

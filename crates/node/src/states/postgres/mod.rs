@@ -1,7 +1,7 @@
 //! Stores the states of durable actors in Postgres instead of on the voters' disks. See `docs/postgres.md`.
 //!
 //! ```text
-//! batch, census, backup      the statements for saves and loads, metrics, and backups
+//! batch, due, census, backup the statements for saves and loads, the due index, metrics, and backups
 //! database                   checks in each transaction that this is the right database
 //! link, session              the agent's connection, its transactions and their deadlines
 //! connect, socket, tls, url  finds a server and logs in, following libpq
@@ -12,6 +12,7 @@ mod batch;
 mod census;
 mod connect;
 mod database;
+mod due;
 mod fault;
 mod link;
 mod session;
@@ -27,6 +28,7 @@ use crate::{convention::ConventionHandle, metrics::Metrics, task::boxed};
 use database::Database;
 use fault::Outcome;
 use odeon_cluster::states::{ListedState, StateReply, StateRequest};
+use odeon_protocol::workflow::{DueEntry, UnixMillis};
 use session::Isolation;
 use std::sync::Arc;
 use tokio::{task::AbortHandle, try_join};
@@ -92,6 +94,20 @@ impl PostgresStore {
         let outcome = async {
             self.database.begin(&mut turn.session, Isolation::ReadCommitted).await?;
             try_join!(biased; tables::page(&turn.session, after, whole), turn.session.end())
+        };
+        let outcome = outcome.await.map(|(page, ())| page);
+        self.explain(turn.finish(outcome))
+    }
+
+    /// Reads a page of the due index.
+    pub(super) async fn due_page(&self, after: Option<&DueEntry>, until: UnixMillis) -> Result<Vec<DueEntry>, String> {
+        let mut turn = self.explain(self.database.turn().await)?;
+        let outcome = async {
+            if !self.database.due.exists() {
+                return Ok((Vec::new(), ()));
+            }
+            self.database.begin(&mut turn.session, Isolation::ReadCommitted).await?;
+            try_join!(biased; due::page(&turn.session, after, until), turn.session.end())
         };
         let outcome = outcome.await.map(|(page, ())| page);
         self.explain(turn.finish(outcome))

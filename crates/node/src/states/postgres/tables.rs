@@ -2,6 +2,7 @@
 //! row for each actor name.
 
 use super::{
+    due,
     fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
 };
@@ -37,13 +38,21 @@ const STORE: &str = "
 /// Refuses the same saves as [`odeon_cluster::states::CopyRecord`], and returns the names that it has written.
 ///
 /// It locks a row even if it does not change it. The commit of a repeated save therefore waits for the standbys too.
-pub(super) const SAVE: &str = "
-    INSERT INTO odeon_states AS kept (name, promised, epoch, number, type, saved, state)
-    SELECT * FROM unnest($1, $2, $2, $3, $4, $5, $6)
-    ON CONFLICT (name) DO UPDATE SET promised = excluded.promised, epoch = excluded.epoch, number = excluded.number,
-        type = excluded.type, saved = excluded.saved, state = excluded.state
-    WHERE kept.promised <= excluded.epoch AND (kept.epoch, kept.number) < (excluded.epoch, excluded.number)
-    RETURNING name";
+macro_rules! save {
+    ($column:literal, $parameter:literal, $assignment:literal) => {
+        concat!(
+            "INSERT INTO odeon_states AS kept (name, promised, epoch, number, type, saved, state", $column, ")
+            SELECT * FROM unnest($1, $2, $2, $3, $4, $5, $6", $parameter, ")
+            ON CONFLICT (name) DO UPDATE SET promised = excluded.promised, epoch = excluded.epoch, number = excluded.number,
+                type = excluded.type, saved = excluded.saved, state = excluded.state", $assignment, "
+            WHERE kept.promised <= excluded.epoch AND (kept.epoch, kept.number) < (excluded.epoch, excluded.number)
+            RETURNING name"
+        )
+    };
+}
+pub(super) const SAVE: &str = save!(", due", ", $7", ", due = excluded.due");
+/// The same for a table that lacks the column `due`. It does not use the last parameter.
+pub(super) const SAVE_WITHOUT_DUE: &str = save!("", "", "");
 
 const PAGE: &str = "
     SELECT name, epoch, number, type, saved, CASE WHEN $2 THEN state END, bytes FROM (
@@ -87,6 +96,7 @@ pub(super) async fn exist(session: &Session) -> Outcome<bool> {
 /// Creates the missing tables in the current transaction. A new `odeon_store` belongs to `convention`.
 pub(super) async fn create(session: &Session, convention: &str) -> Outcome<()> {
     session.execute(CREATE).await?;
+    due::add_if_missing(session).await?;
     let insert = "INSERT INTO odeon_store (format, convention, id) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
     let id = (random() >> 1).cast_signed();
     session.query(insert, &[(&FORMAT, Type::INT4), (&convention, Type::TEXT), (&id, Type::INT8)]).await.map(drop)
@@ -103,6 +113,7 @@ pub(super) struct SaveColumns<'a> {
     types: Vec<&'a str>,
     times: Vec<i64>,
     states: Vec<Option<&'a [u8]>>,
+    dues: Vec<Option<i64>>,
 }
 
 impl<'a> SaveColumns<'a> {
@@ -122,6 +133,7 @@ impl<'a> SaveColumns<'a> {
             columns.types.push(&save.type_name);
             columns.times.push(save.at.cast_signed());
             columns.states.push(save.state.as_ref().map(|state| &state.0[..]));
+            columns.dues.push(save.due().map(u64::cast_signed));
         }
         columns
     }
@@ -135,7 +147,7 @@ impl<'a> SaveColumns<'a> {
         self.names.binary_search(&name).ok().map(|index| self.epochs[index].cast_unsigned())
     }
 
-    pub(super) fn values(&self) -> [(&(dyn ToSql + Sync), Type); 6] {
+    pub(super) fn values(&self) -> [(&(dyn ToSql + Sync), Type); 7] {
         [
             (&self.names, Type::TEXT_ARRAY),
             (&self.epochs, Type::INT8_ARRAY),
@@ -143,6 +155,7 @@ impl<'a> SaveColumns<'a> {
             (&self.types, Type::TEXT_ARRAY),
             (&self.times, Type::INT8_ARRAY),
             (&self.states, Type::BYTEA_ARRAY),
+            (&self.dues, Type::INT8_ARRAY),
         ]
     }
 }

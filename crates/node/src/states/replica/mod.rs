@@ -123,7 +123,13 @@ impl Replica {
                 let page = self.writer.run(move |local| local.snapshot_page(id, after.as_deref())).await;
                 return page.map(ReplicaReply::Page);
             }
-            ReplicaRequest::Differences { .. } if !self.is_member() => return Err("it has no replica".to_owned()),
+            ReplicaRequest::Differences { .. } | ReplicaRequest::Due { .. } if !self.is_member() => {
+                return Err("it has no replica".to_owned());
+            }
+            ReplicaRequest::Due { after, until } => {
+                let read = move |local: &mut LocalReplica| local.read(|states| states.due_page(after.as_ref(), until));
+                return self.writer.run(read).await.map(ReplicaReply::Due);
+            }
             ReplicaRequest::Differences { after, ranges } => {
                 let compare = move |local: &mut LocalReplica| local.read(|states| states.differences(after, &ranges));
                 return self.writer.run(compare).await.map(ReplicaReply::Differences);

@@ -12,6 +12,7 @@ use crate::{
         scratch::{PollStep, Scratch, StepEnd},
         types::{ActorType, read_args},
         wire::caught,
+        workflow,
     },
     error::Error,
     message::Message,
@@ -137,6 +138,7 @@ impl<A: Actor> Cell<A> {
         };
         let Some(saved) = saved else { return Ok(()) };
         let carried = durable.read(actor, &saved.0)?;
+        saves.workflow.load(head, &saved.0)?;
         saves.loaded(&saved.0, carried);
         Ok(())
     }
@@ -146,11 +148,16 @@ impl<A: Actor> Cell<A> {
         let (Some(saves), Some(durable)) = (&self.head.saves, self.head.kind.durable_of::<A>()) else {
             return Err(Error::other("the actor's type is not durable"));
         };
-        caught(|| durable.write(actor, &saves.carried()))
+        let mut state = caught(|| durable.write(actor, &saves.carried()))?;
+        saves.workflow.append_to(&self.head, saves, &mut state);
+        Ok(state)
     }
 
     /// Runs `stopping`. A durable actor's state is then saved for the next instance.
     async fn stop(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
+        if self.head.saves.as_ref().is_some_and(|saves| saves.workflow.is_erasing()) {
+            return Box::pin(workflow::erase(ctx.cell().shared_any())).await;
+        }
         let stopped = actor.stopping(ctx).await;
         if self.head.identity.is_some() {
             // Boxed: most actors have no name, and their future stays small.

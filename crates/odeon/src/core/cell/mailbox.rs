@@ -53,7 +53,7 @@ impl Mailbox {
     #[cold]
     fn push_timed(&mut self, entry: MailboxEntry) {
         let entry = match entry {
-            MailboxEntry::Message(envelope) if !envelope.is_fence() => {
+            MailboxEntry::Message(envelope) if !envelope.table().is_builtin => {
                 self.intake = Intake::Open;
                 MailboxEntry::Timed(Box::new((envelope, clock::fine())))
             }

@@ -34,6 +34,7 @@ impl RunningCell<'_> {
                 self.give_consumed_back(table, Reason::Failed, &said);
             }
             self.settle();
+            self.note_workflow_panic(&said);
         }
         match self.body().phase {
             CellPhase::Starting => self.not_started(Error::StartFailed(format!("{}: {said}", self.head.label()))),

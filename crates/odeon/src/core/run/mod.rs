@@ -8,6 +8,7 @@ mod deactivation;
 mod ending;
 mod sampling;
 mod saving;
+mod workflow;
 
 pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
@@ -22,6 +23,7 @@ use super::{
     scheduler::{self, RunnerSeat, Task, schedule_last},
     scratch::{PollStep, Scratch, StepEnd, panic_text},
     timers,
+    workflow::WORKFLOW_TICK,
 };
 use crate::supervision::{Returned, ReturnedBody};
 use odeon_protocol::{ExitCause, Reason};
@@ -196,7 +198,7 @@ impl RunningCell<'_> {
         // away only by the actor's end, which comes after the entry was read.
         unsafe {
             match &mut *entry.as_ptr() {
-                MailboxEntry::Message(envelope) if !envelope.is_fence() => self.handle(envelope),
+                MailboxEntry::Message(envelope) if !envelope.table().is_builtin => self.handle(envelope),
                 _ => self.take(entry.read()),
             }
         }
@@ -334,11 +336,12 @@ impl RunningCell<'_> {
                 }
                 return NextStep::Go;
             }
-            MailboxEntry::Message(envelope) => return self.handle_made(envelope),
+            MailboxEntry::Message(request) => return self.take_request(request),
             MailboxEntry::Timed(timed) => {
                 self.head.system.activity.dequeued((self.head.kind.name, timed.0.table().name), timed.1);
                 return self.handle_made(timed.0);
             }
+            MailboxEntry::Tick(WORKFLOW_TICK) => return self.take_due_work(),
             MailboxEntry::Tick(id) => {
                 return timers::ring(self.task, id).map_or(NextStep::Go, |made| self.handle_made(made));
             }
@@ -371,8 +374,11 @@ impl RunningCell<'_> {
             return NextStep::Go;
         }
         self.body().doing = Some(table);
-        if let Some(saves) = &self.head.saves {
-            self.before_handler(saves, table);
+        if let Some(saves) = &self.head.saves
+            && let Some(refusal) = self.before_handler(saves, envelope)
+        {
+            // SAFETY: as the caller says, and nothing was taken out.
+            return self.refuse(unsafe { place.read() }, *refusal);
         }
         // Nobody has a reference to `current` while the handler runs: it makes its own.
         self.current().origin = mem::take(&mut envelope.origin);
@@ -404,10 +410,7 @@ impl RunningCell<'_> {
         let name = envelope.table().name;
         let Some(handle) = envelope.handle() else { return false };
         let is_late = handle.slot().is_some_and(|slot| slot.facts().deadline <= clock::coarse());
-        if is_late {
-            self.fail_late(mem::take(handle), name);
-        }
-        is_late
+        is_late && self.fail_late(handle, name)
     }
 
     #[cold]
@@ -419,10 +422,15 @@ impl RunningCell<'_> {
         self.save_if_due();
     }
 
+    /// Returns `false` for a keyed ask, which has to run because it is already recorded.
     #[cold]
-    fn fail_late(&self, handle: ReplyHandle, message: &str) {
+    fn fail_late(&self, handle: &mut ReplyHandle, message: &str) -> bool {
+        if self.head.saves.as_ref().is_some_and(|saves| saves.workflow.is_managed()) {
+            return false;
+        }
         self.head.system.counters.late.fetch_add(1, Ordering::Relaxed);
-        handle.fail(reply::too_late(&self.head.address(), message, false));
+        mem::take(handle).fail(reply::too_late(&self.head.address(), message, false));
+        true
     }
 
     /// What follows from the end, or not, of a future.
@@ -443,6 +451,7 @@ impl RunningCell<'_> {
                     self.head.note_failure(table.name, &text.0);
                     self.give_failed_back(table, &text.0);
                     self.settle();
+                    self.end_workflow_step(Some(&text.0));
                     self.save_if_due();
                     NextStep::Go
                 }
@@ -456,6 +465,7 @@ impl RunningCell<'_> {
                 if let Some(saves) = &self.head.saves {
                     // Nothing of it is kept yet, or `started` has changed it.
                     saves.may_change();
+                    self.start_workflow(saves);
                     saves.look_for_idleness(self.task);
                     self.save_if_due();
                 }
@@ -513,6 +523,9 @@ impl RunningCell<'_> {
     /// Returns a tell whose handler returned an error. Under `durable = "always"` that waits for the commit (SV-3).
     fn give_failed_back(&self, table: &'static MessageTable, text: &str) {
         let Some(saves) = self.head.always_saves() else { return self.give_consumed_back(table, Reason::Failed, text) };
+        if saves.workflow.is_managed() {
+            return;
+        }
         let (origin, mut returned) = self.take_consumed(table, Reason::Failed, text);
         let system = self.head.system.clone();
         saves.owe(Box::new(move |unsaved| {

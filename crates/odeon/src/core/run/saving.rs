@@ -1,10 +1,14 @@
 //! The steps of the message loop that save a durable actor.
 
 use super::{NextStep, RunningCell};
-use crate::core::{
-    envelope::{Envelope, MailboxEntry, MessageTable},
-    handoff::HANDS_OFF,
-    saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
+use crate::{
+    core::{
+        envelope::{Envelope, MailboxEntry, MessageTable},
+        handoff::HANDS_OFF,
+        saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
+        workflow::Workflow,
+    },
+    error::Error,
 };
 use std::sync::atomic::Ordering;
 
@@ -12,7 +16,10 @@ impl RunningCell<'_> {
     /// Saves the actor, unless the next message can share that save (SV-6).
     #[cold]
     pub(super) fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
-        let is_quick_change = |next: &Envelope| !next.is_fence() && !next.table().awaits && !next.table().reads;
+        if saves.workflow.is_present() {
+            self.end_workflow_step(None);
+        }
+        let is_quick_change = |next: &Envelope| !next.table().is_builtin && !next.table().awaits && !next.table().reads;
         let shares = handler.is_some_and(|handler| handler.is_ask)
             && !self.head.kind.options.blocking
             && self.body().batch.first().and_then(MailboxEntry::envelope).is_some_and(is_quick_change)
@@ -22,12 +29,23 @@ impl RunningCell<'_> {
         }
     }
 
+    /// Returns the error with which the message is refused, if it is.
     #[cold]
-    pub(super) fn before_handler(&self, saves: &ActorSaves, table: &MessageTable) {
-        self.capture_if_slow(saves, table.awaits);
-        if !table.reads {
+    pub(super) fn before_handler(&self, saves: &ActorSaves, envelope: &Envelope) -> Option<Box<Error>> {
+        if saves.workflow.is_present() {
+            // The record already says that a managed message was handled, so nothing may be captured before its handler has run.
+            if saves.workflow.is_managed() {
+                return None;
+            }
+            if let Err(refusal) = Workflow::open(self.task, saves).admit_message(envelope) {
+                return Some(Box::new(refusal));
+            }
+        }
+        self.capture_if_slow(saves, envelope.table().awaits);
+        if !envelope.table().reads {
             saves.may_change();
         }
+        None
     }
 
     pub(super) fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
@@ -65,6 +83,11 @@ impl RunningCell<'_> {
         self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF;
         let saves = self.head.saves.as_ref()?;
         if looks & SAVE_DUE != 0 {
+            if saves.workflow.is_present()
+                && let Some(next) = self.poll_workflow(saves)
+            {
+                return Some(next);
+            }
             // SAFETY: C-1; nothing is parked.
             saves.save_if_due(self.task, || unsafe { self.task.state() });
         }
@@ -76,6 +99,6 @@ impl RunningCell<'_> {
             }
             saves.look_for_idleness(self.task);
         }
-        saves.holds_messages().then(|| self.suspend())
+        (saves.holds_messages() || saves.workflow.is_full() && self.waits_for_outbox(saves)).then(|| self.suspend())
     }
 }

@@ -20,8 +20,16 @@ pub(super) fn call_after<F>(cell: &Arc<dyn AnyCell>, delay: Duration, call: F)
 where
     F: Fn(&Arc<dyn AnyCell>) + Send + Sync + 'static,
 {
-    let alarm = Arc::new(CellAlarm { cell: Arc::downgrade(cell), call });
-    cell.head().system.timers.arm(clock::fine().saturating_add(clock::nanos(delay)), alarm);
+    let time = &cell.head().system.clock;
+    time.timers.arm(time.monotonic().saturating_add(clock::nanos(delay)), alarm(cell, call));
+}
+
+/// Returns a timer action that calls a function, unless the cell was dropped.
+pub(crate) fn alarm<F>(cell: &Arc<dyn AnyCell>, call: F) -> Arc<dyn Expire>
+where
+    F: Fn(&Arc<dyn AnyCell>) + Send + Sync + 'static,
+{
+    Arc::new(CellAlarm { cell: Arc::downgrade(cell), call })
 }
 
 struct CellAlarm<F> {

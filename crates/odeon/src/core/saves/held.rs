@@ -26,7 +26,7 @@ impl ActorSaves {
     /// Makes the outcome wait for the changes made so far.
     pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
         let uncommitted = self.lock().machine.uncommitted();
-        if uncommitted.is_some() { HeldSlot::wrap(slot, self, uncommitted) } else { slot }
+        if uncommitted.is_some() && !slot.is_recorded_by(self) { HeldSlot::wrap(slot, self, uncommitted) } else { slot }
     }
 
     /// Does the same as [`Self::hold`] for a handle.
@@ -36,6 +36,9 @@ impl ActorSaves {
 
     /// Makes the outcome wait for the changes that will have been made when it is sent.
     pub(crate) fn hold_deferred(self: &Arc<Self>, mut handle: ReplyHandle) -> ReplyHandle {
+        if handle.slot().is_some_and(|slot| slot.is_recorded_by(self)) {
+            return handle;
+        }
         handle.take().map_or(handle, |slot| ReplyHandle::new(HeldSlot::wrap(slot, self, None)))
     }
 

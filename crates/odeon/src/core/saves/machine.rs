@@ -24,7 +24,7 @@ const CONGESTION_DELAY: Duration = Duration::from_millis(50);
 
 /// Counts the handlers and hooks that may have changed an actor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Version(u64);
+pub(super) struct Version(pub(super) u64);
 
 impl Version {
     const ALL: Self = Self(u64::MAX);
@@ -81,6 +81,8 @@ pub(super) struct SaveMachine {
     version: Version,
     /// The latest version that the store has acknowledged.
     committed: Version,
+    /// The changes up to this version are saved at once, whatever the policy.
+    urgent: Version,
     /// The number of the latest save.
     number: u64,
     /// The hash of the state that was loaded or last sent. `None` after a failure, which leaves the stored state unknown.
@@ -97,6 +99,7 @@ impl SaveMachine {
             phase: Phase::Clean,
             version: Version::default(),
             committed: Version::default(),
+            urgent: Version::default(),
             number: 0,
             stored_hash: None,
             is_timer_set: false,
@@ -114,6 +117,14 @@ impl SaveMachine {
         self.version.0 += 1;
         if matches!(self.phase, Phase::Clean | Phase::Unsavable) {
             self.phase = Phase::Dirty { is_due: self.policy.always };
+        }
+    }
+
+    /// Makes the save of the changes so far due at once.
+    pub(super) const fn urge(&mut self) {
+        self.urgent = self.version;
+        if let Phase::Dirty { is_due } = &mut self.phase {
+            *is_due = true;
         }
     }
 
@@ -204,6 +215,10 @@ impl SaveMachine {
         self.version
     }
 
+    pub(super) const fn committed(&self) -> Version {
+        self.committed
+    }
+
     pub(super) fn is_committed(&self, version: Version) -> bool {
         version <= self.committed
     }
@@ -252,7 +267,7 @@ impl SaveMachine {
         match &self.written_off {
             _ if self.is_committed(self.version) => Phase::Clean,
             Some((up_to, _)) if self.version <= *up_to => Phase::Unsavable,
-            _ => Phase::Dirty { is_due: self.policy.always },
+            _ => Phase::Dirty { is_due: self.policy.always || !self.is_committed(self.urgent) },
         }
     }
 

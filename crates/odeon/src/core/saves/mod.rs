@@ -24,7 +24,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use alarm::wake_after;
+pub(crate) use alarm::{alarm, wake_after};
 pub(crate) use held::HeldSlot;
 pub(crate) use machine::RETRY;
 pub(crate) use store::{SaveReceipt, SaveWaiter};
@@ -34,6 +34,7 @@ use super::{
     clock, current,
     envelope::Envelope,
     scratch::panic_text,
+    workflow::WorkflowSlot,
 };
 use crate::{
     error::{Error, Result},
@@ -61,7 +62,7 @@ use std::{
 };
 use store::Snapshot;
 
-/// Bit of [`Head::signals`]: a save may be due.
+/// Bit of [`Head::signals`]: a save may be due, or the workflow may have work.
 pub(crate) const SAVE_DUE: u8 = 4;
 /// Bit of [`Head::signals`]: the actor may be idle.
 pub(crate) const IDLE_DUE: u8 = 8;
@@ -77,6 +78,7 @@ pub(crate) type LateAnswer = Box<dyn FnOnce(Option<Error>) + Send>;
 /// The saves of one durable actor with a global name.
 pub(crate) struct ActorSaves {
     pub(crate) policy: StatePolicy,
+    pub(crate) workflow: WorkflowSlot,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
     changes: AtomicU64,
     /// The value of `changes` when the runner last checked whether a save is due.
@@ -154,6 +156,7 @@ impl ActorSaves {
         };
         Self {
             policy,
+            workflow: WorkflowSlot::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
             sharing: SaveSharing::default(),
@@ -188,6 +191,18 @@ impl ActorSaves {
     #[inline]
     pub(crate) fn may_change(&self) {
         self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
+
+    /// Saves the changes so far at once, also under a lazy policy. The runner then has to call [`Self::save_if_due`].
+    pub(crate) fn urge(&self) {
+        self.lock().machine.urge();
+    }
+
+    /// Returns the number of the actor's current version, and that of the latest committed one. A save contains everything that was
+    /// changed before its version began.
+    pub(crate) fn versions(&self) -> (u64, u64) {
+        let state = self.lock();
+        (state.machine.version().0, state.machine.committed().0)
     }
 
     /// Returns whether the actor may have changed since the last [`Self::save_if_due`].
@@ -261,6 +276,9 @@ impl ActorSaves {
             }
         };
         self.release(state);
+        if result.is_ok() && self.workflow.awaits_commit() {
+            cell::signal(cell, SAVE_DUE);
+        }
         store::notify(waiter, result);
     }
 
@@ -281,6 +299,9 @@ impl ActorSaves {
         if result.as_ref().is_err_and(|error| error.reason() == Reason::Fenced) {
             // Another instance holds the name.
             return cell::end(cell, true);
+        }
+        if result.is_ok() && self.workflow.awaits_commit() {
+            cell::signal(cell, SAVE_DUE);
         }
         self.resume(cell);
     }
@@ -309,8 +330,10 @@ impl ActorSaves {
     /// Records that the actor has ended. Replies fail unless a save that is committed or in flight covers them.
     pub(crate) fn end(&self, head: &Head) {
         let text = format!("{} stopped before its state was saved", head.label());
+        let error = Error::ActorStopped { text, may_have_run: true };
+        self.workflow.close(&error);
         let mut state = self.lock();
-        state.record(head, |machine| machine.end(Error::ActorStopped { text, may_have_run: true }));
+        state.record(head, |machine| machine.end(error));
         self.release(state);
     }
 
@@ -321,12 +344,14 @@ impl ActorSaves {
 
     /// Returns whether everything is committed and no message was handled since the previous call.
     pub(crate) fn is_idle(&self, handled: u64) -> bool {
+        let has_work = self.workflow.has_work();
         let mut state = self.lock();
-        state.handled.replace(handled) == Some(handled) && state.machine.is_clean()
+        state.handled.replace(handled) == Some(handled) && state.machine.is_clean() && !has_work
     }
 
     /// Prepares for a deactivation. Returns the number of the last save, or `None` if some change is not committed.
     pub(crate) fn unload(&self) -> Option<u64> {
+        self.workflow.close(&Error::ActorStopped { text: "the actor was deactivated".to_owned(), may_have_run: true });
         let mut state = self.lock();
         (state.carried, state.handled) = (Vec::new(), None);
         state.machine.last_committed()
@@ -353,9 +378,9 @@ impl ActorSaves {
 impl ActorSaves {
     /// Returns whether the actor must take no messages for now. If so, it is woken when it may continue.
     pub(crate) fn holds_messages(&self) -> bool {
-        self.policy.always && {
+        (self.policy.always || self.workflow.is_present()) && {
             let mut state = self.lock();
-            state.is_held = state.must_hold();
+            state.is_held = state.must_hold() && (self.policy.always || state.owed.len() > 0);
             state.is_held
         }
     }

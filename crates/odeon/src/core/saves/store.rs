@@ -73,7 +73,8 @@ pub(super) fn send(cell: &Arc<dyn AnyCell>, save: Save, bytes: StateBytes, waite
         id: SaveId { epoch: identity.epoch, number: save.number },
         type_name: head.kind.name.into(),
         at: unix_now(),
-        state: Some(bytes),
+        // A state is never empty, so no bytes stand for its deletion.
+        state: (size > 0).then_some(bytes),
     };
     head.system.backend().save_state(request, receipt);
 }

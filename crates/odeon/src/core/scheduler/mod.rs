@@ -198,6 +198,11 @@ impl Scheduler {
         }
     }
 
+    /// Returns whether no cell is queued and every runner sleeps.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.injector.is_empty() && self.used().iter().all(|seat| !seat.awake.load(Ordering::SeqCst))
+    }
+
     fn add_runner(self: &Arc<Self>, spare: bool) -> std::io::Result<()> {
         let Some(seat) = self.take_seat() else { return Ok(()) };
         let scheduler = self.clone();

@@ -26,7 +26,7 @@ pub(super) type Loaded = Result<Option<StateBytes>, Refusal>;
 
 pub(super) enum Request {
     Write(StateFile, Option<SaveReceipt>),
-    Remove(Arc<str>),
+    Remove(Arc<str>, Option<SaveReceipt>),
     Read(Arc<str>, oneshot::Sender<Loaded>),
 }
 
@@ -39,8 +39,8 @@ pub(super) struct StateFolder {
 }
 
 impl StateFolder {
-    /// Locks the folder and verifies every file in it, one at a time.
-    pub(super) fn open(folder: &Path) -> Result<Self> {
+    /// Locks the folder and verifies every file in it, one at a time. `found` is called for each.
+    pub(super) fn open(folder: &Path, mut found: impl FnMut(&StateFile)) -> Result<Self> {
         let at = |path: &Path, error: &dyn Display| {
             Error::other(format!("cannot store states at {}: {error}", path.display()))
         };
@@ -56,6 +56,7 @@ impl StateFolder {
             if path.extension().is_some_and(|extension| extension == "state") {
                 let file = StateFile::read(&path).map_err(|error| at(&path, &error))?;
                 latest_epoch = latest_epoch.max(file.id.epoch);
+                found(&file);
             }
         }
         // The program may change its working directory later.
@@ -100,7 +101,11 @@ fn serve(folder: &Path, queue: &mpsc::Receiver<Request>, _lock: &File) {
                     change.file = Some(file);
                     change.receipts.extend(receipt);
                 }
-                Request::Remove(name) => changes.entry(name).or_default().file = None,
+                Request::Remove(name, receipt) => {
+                    let change = changes.entry(name).or_default();
+                    change.file = None;
+                    change.receipts.extend(receipt);
+                }
                 Request::Read(name, reply) => reads.push((name, reply)),
             }
         }

@@ -2,6 +2,7 @@
 
 mod file;
 mod folder;
+mod index;
 
 use crate::{
     backend::BoxFuture,
@@ -10,10 +11,12 @@ use crate::{
 };
 use file::{StateFile, path_of};
 use folder::{Loaded, Request, StateFolder};
+use index::StateIndex;
 use odeon_protocol::{
     Reason,
     control::Refusal,
     state::{SaveId, StateSave},
+    workflow::{UnixMillis, due_of},
 };
 use parking_lot::Mutex;
 use std::{collections::HashMap, future::ready, mem, path::Path, sync::Arc};
@@ -26,6 +29,7 @@ pub(super) struct LocalStates(Mutex<Store>);
 struct Store {
     order: SaveOrder,
     place: Place,
+    index: StateIndex,
 }
 
 enum Place {
@@ -82,7 +86,8 @@ fn closed() -> Refusal {
 impl LocalStates {
     /// Stores states in the folder from now on. Returns the largest epoch in its files.
     pub(super) fn keep_in(&self, path: &Path) -> Result<u64> {
-        let folder = StateFolder::open(path)?;
+        let mut found = Vec::new();
+        let folder = StateFolder::open(path, |file| found.push((file.name.clone(), due_of(&file.state.0))))?;
         let mut store = self.0.lock();
         let Place::Memory(states) = &mut store.place else {
             folder.close();
@@ -94,6 +99,7 @@ impl LocalStates {
         for file in mem::take(states).into_values().filter(|file| !path_of(&folder.path, &file.name).exists()) {
             folder.send(Request::Write(file, None));
         }
+        found.into_iter().for_each(|(name, due)| store.index.insert(&name, due));
         let latest_epoch = folder.latest_epoch;
         store.place = Place::Folder(folder);
         Ok(latest_epoch)
@@ -128,18 +134,30 @@ impl LocalStates {
         self.read(name)
     }
 
-    pub(super) fn save(&self, save: StateSave, receipt: SaveReceipt) {
-        let file = StateFile { name: save.name, id: save.id, state: save.state.unwrap_or_default() };
+    /// Saves or deletes a state.
+    pub(super) fn save(&self, StateSave { name, id, state, .. }: StateSave, receipt: SaveReceipt) {
         let mut store = self.0.lock();
-        let result = match (store.order.save(&file.name, file.id), &mut store.place) {
+        let Store { order, place, index } = &mut *store;
+        let accepted = order.save(&name, id).inspect(|()| match &state {
+            Some(state) => index.insert(&name, due_of(&state.0)),
+            None => index.remove(&name),
+        });
+        let file = state.map(|state| StateFile { name: name.clone(), id, state });
+        let result = match (accepted, place) {
             (Err(refusal), _) => Err(refusal),
             (Ok(()), Place::Closed) => Err(closed()),
             (Ok(()), Place::Memory(states)) => {
-                states.insert(file.name.clone(), file);
+                match file {
+                    Some(file) => states.insert(name, file),
+                    None => states.remove(&name),
+                };
                 Ok(())
             }
             (Ok(()), Place::Folder(folder)) => {
-                let unsent = folder.send(Request::Write(file, Some(receipt)));
+                let unsent = folder.send(match file {
+                    Some(file) => Request::Write(file, Some(receipt)),
+                    None => Request::Remove(name, Some(receipt)),
+                });
                 drop(store);
                 return drop(unsent);
             }
@@ -152,11 +170,36 @@ impl LocalStates {
     pub(super) fn forget(&self, name: &Arc<str>) {
         let mut store = self.0.lock();
         store.order.forget(name);
+        store.index.remove(name);
         match &mut store.place {
             Place::Memory(states) => drop(states.remove(name)),
-            Place::Folder(folder) => drop(folder.send(Request::Remove(name.clone()))),
+            Place::Folder(folder) => drop(folder.send(Request::Remove(name.clone(), None))),
             Place::Closed => {}
         }
+    }
+
+    /// Frees the memory for a name whose state was deleted.
+    pub(super) fn deleted(&self, name: &str) {
+        self.0.lock().order.forget(name);
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.0.lock().index.contains(name)
+    }
+
+    /// Returns up to `most` stored names that follow `after`.
+    pub(super) fn names_after(&self, after: &str, most: usize) -> Vec<Arc<str>> {
+        self.0.lock().index.names_after(after).take(most).cloned().collect()
+    }
+
+    /// Returns when the next actor has to be woken.
+    pub(super) fn next_wake(&self) -> Option<UnixMillis> {
+        self.0.lock().index.next_wake()
+    }
+
+    /// Returns the actors to wake now.
+    pub(super) fn take_due(&self, now: UnixMillis) -> Vec<Arc<str>> {
+        self.0.lock().index.take_due(now)
     }
 }
 

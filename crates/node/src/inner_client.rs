@@ -1,4 +1,4 @@
-//! The gateway's connection to the actors: a client that runs inside the agent's process and sends JSON messages.
+//! A client that runs inside the agent's process and sends JSON messages to actors. The HTTP interface and the workflows each have one.
 
 use odeon_protocol::{
     PROTOCOL_VERSION,
@@ -12,12 +12,12 @@ use odeon_transport::{
 use std::io;
 
 /// Performs the handshake with the agent.
-pub(super) async fn connect(mut socket: Socket) -> io::Result<JsonClient> {
+pub(crate) async fn connect(mut socket: Socket, name: &str) -> io::Result<JsonClient> {
     let hello = Hello {
         protocol: PROTOCOL_VERSION,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         role: Role::Client,
-        name: "http".to_owned(),
+        name: name.to_owned(),
         pid: std::process::id(),
         types: Vec::new(),
         listeners: Vec::new(),

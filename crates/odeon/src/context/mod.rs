@@ -1,5 +1,7 @@
 //! The context that is passed to an actor's handlers and lifecycle hooks.
 
+mod workflow;
+
 use crate::{
     actor::{Actor, Deferred, Forwarded, Handler},
     core::{
@@ -73,6 +75,10 @@ impl<A: Actor> Context<A> {
         Self { cell }
     }
 
+    pub(crate) const fn cell(&self) -> &CellPtr<A> {
+        &self.cell
+    }
+
     /// Returns a reference to this actor. If the actor has a global name, the reference addresses it by that name.
     #[must_use]
     pub fn me(&self) -> ActorRef<A> {
@@ -99,6 +105,12 @@ impl<A: Actor> Context<A> {
     #[must_use]
     pub fn global_name(&self) -> Option<&str> {
         self.cell.head().identity.as_ref().map(|identity| &*identity.name)
+    }
+
+    /// Returns the key that was passed to `named`, which is the part of the global name after its first `/`.
+    #[must_use]
+    pub fn key(&self) -> Option<&str> {
+        self.global_name()?.split_once('/').map(|(_, key)| key)
     }
 
     /// Returns the epoch under which this instance holds its global name, or zero if the actor is anonymous.
@@ -142,6 +154,12 @@ impl<A: Actor> Context<A> {
     #[must_use]
     pub fn named<B: Actor>(&self, key: impl AsRef<str>) -> ActorRef<B> {
         self.system().named(key)
+    }
+
+    /// Returns a reference that never creates the actor. See [`System::existing`].
+    #[must_use]
+    pub fn existing<B: Actor>(&self, key: impl AsRef<str>) -> ActorRef<B> {
+        self.system().existing(key)
     }
 
     /// Looks up the actor of type `B` with the given key, without creating it. See [`System::find`].
@@ -292,7 +310,7 @@ impl<A: Actor> Context<A> {
     ///
     /// # Errors
     ///
-    /// Returns `Error::Other` if the actor type is not durable or the actor has no global name. If the state cannot be persisted,
+    /// Returns `Error::Other` if the actor type is not durable or is `transactional`, or if the actor has no global name. If the state cannot be persisted,
     /// returns the cause, for example `Error::NoQuorum`.
     pub fn save(&self, actor: &A) -> impl Future<Output = Result> + Send + use<A> {
         self.save_at(actor, SavePoint::MidHandler)
@@ -302,6 +320,11 @@ impl<A: Actor> Context<A> {
         let head = self.cell.head();
         let (waiter, saved) = oneshot::channel();
         match &head.saves {
+            Some(saves) if saves.workflow.is_in_transaction() => {
+                let text =
+                    format!("{} is transactional, so its handlers cannot save a part of their changes", head.label());
+                drop(waiter.send(Err(Error::other(text))));
+            }
             Some(saves) => saves.save(&self.cell.shared_any(), self.cell.write(actor), point, Some(waiter)),
             None if head.kind.durable().is_none() => {
                 let text = format!("cannot save the state of {}, because its type is not durable", head.label());

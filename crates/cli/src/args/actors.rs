@@ -1,0 +1,53 @@
+//! The arguments of `odeon ask`, `odeon delete` and `odeon reminders`.
+
+use super::duration;
+use clap::Args;
+use odeon_protocol::workflow::check_idempotency_key;
+use std::time::Duration;
+
+#[derive(Debug, Args)]
+pub(crate) struct AskArgs {
+    /// The actor's global name or address.
+    pub(crate) target: String,
+    /// The message's name, such as `Get` or `probe.Get`.
+    pub(crate) message: String,
+    /// The message's fields as JSON. `@FILE` reads them from a file, and `-` from standard input.
+    #[arg(value_name = "JSON")]
+    pub(crate) fields: Option<String>,
+    /// How long to wait for the reply.
+    #[arg(long, default_value = "5s", value_parser = duration)]
+    pub(crate) timeout: Duration,
+    /// Fail if the actor does not exist, instead of creating it.
+    #[arg(long)]
+    pub(crate) existing: bool,
+    /// Let a durable actor handle the message only once for this key. Repeating the command prints the same reply.
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    pub(crate) idempotency_key: Option<String>,
+}
+
+fn idempotency_key(key: &str) -> Result<String, String> {
+    check_idempotency_key(key).map(|()| key.to_owned())
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    /// The actor's global name.
+    #[arg(required_unless_present = "type_name", conflicts_with = "type_name")]
+    pub(crate) name: Option<String>,
+    /// Delete every actor whose global name is TYPE/KEY. The command asks for confirmation.
+    #[arg(long = "type", value_name = "TYPE")]
+    pub(crate) type_name: Option<String>,
+    /// Do not ask. Without a terminal, `--type` requires this flag.
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemindersArgs {
+    /// Only those of this actor type.
+    #[arg(long = "type", value_name = "TYPE")]
+    pub(crate) type_name: Option<String>,
+    /// At most this many.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<usize>,
+}

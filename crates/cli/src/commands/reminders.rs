@@ -1,0 +1,46 @@
+//! `odeon reminders`: lists the reminders of all durable actors.
+
+use crate::{args::RemindersArgs, client::AgentClient, failure::CommandOutcome, output};
+use odeon_protocol::{
+    api::{Page, ReminderRow},
+    operator::OperatorCommand,
+};
+
+pub(crate) async fn run(
+    client: &AgentClient,
+    RemindersArgs { type_name, limit }: RemindersArgs,
+    as_json: bool,
+) -> CommandOutcome {
+    let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.unwrap_or(usize::MAX));
+    loop {
+        let page: Page<_> = client.get(OperatorCommand::Reminders { type_name: type_name.clone(), after }).await?;
+        rows.extend(page.items);
+        after = page.next;
+        if after.is_none() || rows.len() >= limit {
+            break;
+        }
+    }
+    // An actor is listed again if its next work has moved to a later page meanwhile. The later row is the current one.
+    rows.reverse();
+    rows.sort_by(|one, other| (&one.name, &one.key).cmp(&(&other.name, &other.key)));
+    rows.dedup_by(|one, other| (&one.name, &one.key) == (&other.name, &other.key));
+    rows.sort_by_key(|row| row.due);
+    rows.truncate(limit);
+    if as_json {
+        output::json(&rows);
+    } else if rows.is_empty() {
+        output::line("no reminders");
+    } else {
+        output::table(
+            &["NAME", "KEY", "MESSAGE", "DUE", "EVERY", "FAILURES", "ERROR"],
+            &Vec::from_iter(rows.into_iter().map(cells)),
+        );
+    }
+    Ok(())
+}
+
+fn cells(row: ReminderRow) -> Vec<String> {
+    let every = row.every_ms.map(|every| output::millis(every as f64));
+    let [every, error] = [every, row.error].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+    vec![row.name, row.key, row.message, output::utc(row.due), every, row.failures.to_string(), error]
+}

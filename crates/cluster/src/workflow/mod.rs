@@ -1,0 +1,64 @@
+//! The rules of durable workflows. They change an actor's [`WorkflowRecord`], which is saved in the same write as its fields.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
+//! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
+//! | [`reminders`] | schedules, retries and expiry |
+//! | [`replies`] | idempotency keys and their retention |
+//! | [`wakes`] | how often a dormant actor with overdue work is woken |
+//! | [`clock`] | which time a host uses if its own clock is wrong |
+//!
+//! ```text
+//! sender                                        receiver
+//!   commit: the change and the delivery
+//!   Deliver ──────────────────────────────────▶ commit: the effect and the receipt
+//!           ◀────────────────────────────────── Delivered
+//!   commit: the answer
+//!   Release ──────────────────────────────────▶ commit: the removal of the receipt
+//!           ◀────────────────────────────────── Done
+//!   commit: the removal of the delivery
+//! ```
+//!
+//! The last three commits are not urgent, so they usually share a save that happens anyway.
+//!
+//! - **WF-1.** A delivery is sent only after it is committed, and is repeated until it is answered.
+//! - **WF-2.** A receipt is committed together with the delivery's effect, and a delivery with a receipt never runs again.
+//! - **WF-3.** A receipt is released only after the sender has committed the answer, so no instance of the sender repeats the delivery. If an
+//!   earlier attempt may still arrive, the receipt stays for [`DELIVERY_LINGERS`](odeon_protocol::limits::DELIVERY_LINGERS).
+//! - **WF-4.** The deliveries from one sender to one receiver take effect in order.
+//! - **WF-5.** A reminder is removed or advanced in the same commit as the effect of its handler.
+//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty.
+
+pub mod clock;
+pub mod outbox;
+pub mod receipts;
+pub mod reminders;
+pub mod replies;
+#[cfg(test)]
+mod tests;
+pub mod wakes;
+
+pub use odeon_protocol::workflow::*;
+
+use std::time::Duration;
+
+/// Converts a duration to milliseconds, rounding up so that nothing happens early.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// Returns the time after a duration. It is never the maximum, because that stands for "no due time".
+#[must_use]
+pub fn after(time: UnixMillis, duration: Duration) -> UnixMillis {
+    time.saturating_add(millis(duration)).min(LATEST)
+}
+
+/// The latest time that every store can index.
+const LATEST: UnixMillis = i64::MAX.unsigned_abs();
+
+/// Returns the delay that starts at `first` and doubles with each further failure.
+fn backoff(first: Duration, failures: u32, max: Duration) -> Duration {
+    first.saturating_mul(1 << failures.saturating_sub(1).min(30)).min(max)
+}

@@ -1,0 +1,143 @@
+//! Decides when reminders fire and are retried (WF-5), and when an unused actor expires.
+
+use super::{Expiry, LATEST, Reminder, StoredMessage, UnixMillis, WorkflowRecord, after, backoff};
+use std::{sync::Arc, time::Duration};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
+/// An actor expires up to this fraction of its `expire` late. In return, only one message in that time causes a save.
+const EXPIRY_SLACK_SHARE: u32 = 100;
+
+/// Sets a reminder, or replaces the one with that key. `period` is 0 for one that fires once.
+///
+/// An existing reminder keeps its due time if the period is the same and either `is_starting` is set or the reminder repeats. Otherwise a
+/// `started` hook that sets a reminder would postpone it whenever the actor is woken, so it would never fire.
+pub fn set(
+    record: &mut WorkflowRecord,
+    key: Arc<str>,
+    message: StoredMessage,
+    (due, period): (UnixMillis, u64),
+    is_starting: bool,
+) {
+    match record.reminders.get_mut(&key) {
+        Some(existing) if existing.period == period && (is_starting || period > 0) => existing.message = message,
+        _ => {
+            let reminder = Reminder { message, due: due.min(LATEST), period, failures: 0, retry_at: 0, error: None };
+            record.reminders.insert(key, reminder);
+        }
+    }
+}
+
+/// Returns when the next reminder fires.
+#[must_use]
+pub fn next(record: &WorkflowRecord) -> Option<UnixMillis> {
+    record.reminders.values().map(Reminder::next_attempt).min()
+}
+
+/// Takes the earliest reminder that is due. A repeating one stays, with the first due time of its schedule that is in the future.
+pub fn take_due(record: &mut WorkflowRecord, now: UnixMillis) -> Option<(Arc<str>, Reminder)> {
+    let (key, _) = record.reminders.iter().min_by_key(|(_, reminder)| reminder.next_attempt())?;
+    let key = Some(key.clone()).filter(|key| record.reminders[key].next_attempt() <= now)?;
+    let reminder = record.reminders.remove(&key)?;
+    if let Some(missed) = (now - reminder.due).checked_div(reminder.period) {
+        let due = reminder.due.saturating_add((missed + 1).saturating_mul(reminder.period));
+        set(record, key.clone(), reminder.message.clone(), (due, reminder.period), false);
+    }
+    Some((key, reminder))
+}
+
+/// Puts back a reminder whose handler has failed, so that it is retried after a delay.
+pub fn fail(record: &mut WorkflowRecord, key: Arc<str>, reminder: Reminder, error: &str, now: UnixMillis) {
+    let failures = reminder.failures.saturating_add(1);
+    let retry_at = after(now, backoff(RETRY_DELAY, failures, RETRY_DELAY_MAX));
+    record
+        .reminders
+        .insert(key, Reminder { failures, retry_at, error: Some(WorkflowRecord::shorten(error)), ..reminder });
+}
+
+/// Records that the actor is in use. Returns whether the record has changed.
+pub fn note_use(record: &mut WorkflowRecord, expire: Duration, now: UnixMillis) -> bool {
+    if record.expiry.is_some_and(|expiry| now <= expiry.used_until) {
+        return false;
+    }
+    let used_until = after(now, expire / EXPIRY_SLACK_SHARE);
+    record.expiry = Some(Expiry { used_until, at: after(used_until, expire) });
+    true
+}
+
+/// Applies the `expire` of the running build to a record that another build may have saved.
+pub fn apply_expiry(record: &mut WorkflowRecord, expire: Option<Duration>, now: UnixMillis) {
+    match (expire, &mut record.expiry) {
+        (None, expiry) => *expiry = None,
+        (Some(expire), Some(expiry)) => expiry.at = after(expiry.used_until, expire),
+        (Some(expire), None) => _ = note_use(record, expire, now),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workflow::tests::message;
+
+    fn with(due: UnixMillis, period: u64) -> WorkflowRecord {
+        let mut record = WorkflowRecord::default();
+        set(&mut record, "r".into(), message(1), (due, period), false);
+        record
+    }
+
+    #[test]
+    fn a_reminder_fires_once_and_never_early() {
+        let mut record = with(100, 0);
+        assert_eq!(take_due(&mut record, 99), None);
+        assert!(take_due(&mut record, 100).is_some());
+        assert!(record.is_empty());
+    }
+
+    #[test]
+    fn missed_periods_fire_once_and_the_schedule_does_not_drift() {
+        let mut record = with(100, 10);
+        assert!(take_due(&mut record, 157).is_some());
+        assert_eq!((take_due(&mut record, 157), next(&record)), (None, Some(160)));
+    }
+
+    #[test]
+    fn setting_a_reminder_again_postpones_it_only_if_that_is_meant() {
+        for (period, again, is_starting, expected) in
+            [(0, 0, false, 500), (0, 0, true, 100), (10, 10, false, 100), (10, 10, true, 100), (10, 20, true, 500)]
+        {
+            let mut record = with(100, period);
+            set(&mut record, "r".into(), message(2), (500, again), is_starting);
+            assert_eq!((next(&record), &record.reminders["r"].message), (Some(expected), &message(2)));
+        }
+    }
+
+    #[test]
+    fn a_failing_reminder_is_retried_with_backoff_and_then_returns_to_its_schedule() {
+        let (mut record, mut now, mut delays) = (with(0, 3_600_000), 0, Vec::new());
+        for _ in 0..12 {
+            let (key, reminder) = take_due(&mut record, now).unwrap();
+            fail(&mut record, key, reminder, "no", now);
+            let retry = next(&record).unwrap();
+            delays.push((retry - std::mem::replace(&mut now, retry)) / 1000);
+        }
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600]);
+        assert_eq!(take_due(&mut record, now).unwrap().1.failures, 12);
+        assert_eq!((next(&record), record.reminders["r"].failures), (Some(3_600_000), 0));
+    }
+
+    #[test]
+    fn an_actor_never_expires_early_and_few_messages_change_its_record() {
+        let (mut record, expire) = (WorkflowRecord::default(), Duration::from_secs(100));
+        let mut changes = 0;
+        for now in (0..10_000).step_by(10) {
+            changes += u32::from(note_use(&mut record, expire, now));
+            assert!((now + 100_000..=now + 101_000).contains(&record.due().unwrap()));
+        }
+        assert_eq!(changes, 10);
+        let used_until = record.expiry.unwrap().used_until;
+        apply_expiry(&mut record, Some(2 * expire), 50_000);
+        assert_eq!(record.due(), Some(used_until + 200_000));
+        apply_expiry(&mut record, None, 50_000);
+        assert!(record.is_empty());
+    }
+}

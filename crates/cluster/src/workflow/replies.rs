@@ -1,0 +1,112 @@
+//! Decides whether an ask with an idempotency key is new, and how long its reply is kept.
+
+use super::{StoredReply, StoredValue, UnixMillis, WorkflowRecord, after};
+use odeon_protocol::limits::{
+    IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEPT, IDEMPOTENCY_KEPT_MIN, IDEMPOTENCY_KEYS_KEPT, STORED_REPLY_BYTES_MAX,
+};
+use std::sync::Arc;
+
+/// The size of a stored reply without its key and its value, roughly.
+const REPLY_BYTES: usize = 30;
+
+/// The decision about a keyed ask.
+#[derive(Debug, PartialEq, Eq)]
+pub enum KeyAdmission {
+    /// The handler has to run.
+    New,
+    /// The message has been handled. The outcome is `None` if its reply was deferred and has not come.
+    Repeat(Option<Result<StoredValue, String>>),
+    /// The key was used for another message.
+    Conflict,
+    /// There is no room, because too many keys were used within [`IDEMPOTENCY_KEPT_MIN`].
+    Full,
+}
+
+/// Drops the keys that need not be kept any longer, and decides about an ask.
+pub fn admit(record: &mut WorkflowRecord, key: &str, message_hash: u64, now: UnixMillis) -> KeyAdmission {
+    let replies = &mut record.replies;
+    match replies.iter().rev().find(|reply| *reply.key == *key && now < after(reply.at, IDEMPOTENCY_KEPT)) {
+        Some(reply) if reply.message_hash == message_hash => return KeyAdmission::Repeat(reply.outcome.clone()),
+        Some(_) => return KeyAdmission::Conflict,
+        None => {}
+    }
+    let mut bytes: usize = replies.iter().map(size_of_reply).sum();
+    while let Some(oldest) = replies.front() {
+        let has_room = replies.len() < IDEMPOTENCY_KEYS_KEPT && bytes < IDEMPOTENCY_BYTES_MAX / 2;
+        if now < after(oldest.at, if has_room { IDEMPOTENCY_KEPT } else { IDEMPOTENCY_KEPT_MIN }) {
+            break;
+        }
+        bytes -= size_of_reply(oldest);
+        replies.pop_front();
+    }
+    if bytes < IDEMPOTENCY_BYTES_MAX { KeyAdmission::New } else { KeyAdmission::Full }
+}
+
+/// Records that the handler of a keyed ask begins.
+pub fn begin(record: &mut WorkflowRecord, key: Arc<str>, message_hash: u64, now: UnixMillis) {
+    record.replies.push_back(StoredReply { key, message_hash, at: now, outcome: None });
+}
+
+/// Stores the outcome of a keyed ask.
+pub fn finish(record: &mut WorkflowRecord, key: &str, outcome: &Result<StoredValue, String>) {
+    let Some(reply) = record.replies.iter_mut().rev().find(|reply| *reply.key == *key) else { return };
+    reply.outcome = Some(match outcome {
+        Ok(value) if value.bytes.0.len() <= STORED_REPLY_BYTES_MAX => Ok(value.clone()),
+        Ok(_) => Err(format!(
+            "the message was handled, but its reply was not stored because it exceeds {STORED_REPLY_BYTES_MAX} bytes"
+        )),
+        Err(error) => Err(WorkflowRecord::shorten(error)),
+    });
+}
+
+fn size_of_reply(reply: &StoredReply) -> usize {
+    let outcome =
+        reply.outcome.as_ref().map(|outcome| outcome.as_ref().map_or_else(String::len, |value| value.bytes.0.len()));
+    REPLY_BYTES + reply.key.len() + outcome.unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn value(bytes: usize) -> StoredValue {
+        StoredValue { fingerprint: 1, bytes: vec![0; bytes].into() }
+    }
+
+    fn ask(record: &mut WorkflowRecord, key: u64, reply_bytes: usize, now: UnixMillis) -> KeyAdmission {
+        let (key, admission) = (key.to_string(), admit(record, &key.to_string(), 7, now));
+        if admission == KeyAdmission::New {
+            begin(record, key.as_str().into(), 7, now);
+            finish(record, &key, &Ok(value(reply_bytes)));
+        }
+        admission
+    }
+
+    #[test]
+    fn a_repeat_gets_the_stored_reply_for_a_day_and_another_message_is_refused() {
+        let mut record = WorkflowRecord::default();
+        ask(&mut record, 1, 3, 0);
+        assert_eq!(ask(&mut record, 1, 4, 23 * HOUR), KeyAdmission::Repeat(Some(Ok(value(3)))));
+        assert_eq!(admit(&mut record, "1", 8, 0), KeyAdmission::Conflict);
+        assert_eq!((ask(&mut record, 1, 4, 24 * HOUR), record.replies.len()), (KeyAdmission::New, 1));
+    }
+
+    #[test]
+    fn a_busy_actor_refuses_new_keys_instead_of_forgetting_recent_ones() {
+        let mut record = WorkflowRecord::default();
+        let refused = (0..).find(|key| ask(&mut record, *key, 8, 0) == KeyAdmission::Full).unwrap();
+        assert!((5000..10_000).contains(&refused), "{refused}");
+        assert!(matches!(ask(&mut record, 0, 8, 59_999), KeyAdmission::Repeat(_)));
+        assert_eq!(ask(&mut record, refused, 8, 60_000), KeyAdmission::New);
+        assert_eq!(record.replies.len(), IDEMPOTENCY_KEYS_KEPT);
+    }
+
+    #[test]
+    fn a_reply_that_is_too_large_is_remembered_as_an_error() {
+        let mut record = WorkflowRecord::default();
+        ask(&mut record, 1, STORED_REPLY_BYTES_MAX + 1, 0);
+        assert!(matches!(ask(&mut record, 1, 0, 0), KeyAdmission::Repeat(Some(Err(_)))));
+    }
+}

@@ -1,0 +1,248 @@
+//! Tests the sender's and the receiver's side of deliveries together.
+
+use super::{
+    outbox::{Attempt, Outbox, Pressure},
+    receipts::{self, Admission},
+    *,
+};
+use odeon_protocol::{
+    Address, Failure, Reason, Time,
+    limits::{DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_DELIVERIES, RECEIPTS_MAX},
+};
+use proptest::prelude::*;
+use std::sync::Arc;
+
+/// Returns a message whose type id is its number.
+pub(super) fn message(number: u64) -> StoredMessage {
+    StoredMessage { name: "m".into(), type_id: number, value: StoredValue { fingerprint: 1, bytes: vec![0].into() } }
+}
+
+fn delivery(to: &str, message: StoredMessage) -> Delivery {
+    let to = Address::named(to, true);
+    Delivery { to, is_to_durable: true, message: Some(message), is_in_doubt: false, failures: 0, error: None }
+}
+
+fn failure(reason: Reason, may_have_run: bool) -> Result<WorkflowReply, Failure> {
+    Err(Failure { reason, text: "no".into(), may_have_run })
+}
+
+#[derive(Default)]
+struct Sender {
+    record: WorkflowRecord,
+    outbox: Outbox,
+    /// The number of messages so far. It stands for the actor's own fields.
+    sent: u64,
+    saved: (WorkflowRecord, u64),
+    epoch: u64,
+    version: u64,
+    committed: u64,
+    now: Time,
+}
+
+impl Sender {
+    fn deliver(&mut self, to: &str) {
+        (self.sent, self.version) = (self.sent + 1, self.version + 1);
+        self.outbox.add(&mut self.record, delivery(to, message(self.sent)), self.epoch, self.version);
+    }
+
+    fn commit(&mut self) {
+        self.version += 1;
+        (self.saved, self.committed) = ((self.record.clone(), self.sent), self.version);
+    }
+
+    fn restart(&mut self) {
+        (self.record, self.sent) = self.saved.clone();
+        (self.outbox, self.epoch) = (Outbox::load(&mut self.record, self.now), self.epoch + 1);
+    }
+
+    fn poll(&mut self) -> Vec<Attempt> {
+        self.outbox.poll(&self.record, &"s".into(), self.committed, self.now)
+    }
+
+    fn answer(&mut self, attempt: &Attempt, outcome: &Result<WorkflowReply, Failure>) {
+        self.outbox.answered(&mut self.record, &attempt.ids, outcome, (self.version + 1, self.now));
+    }
+}
+
+/// A receiver that commits every request before it answers.
+#[derive(Default)]
+struct Receiver {
+    record: WorkflowRecord,
+    effects: Vec<u64>,
+}
+
+impl Receiver {
+    fn take(&mut self, request: &WorkflowRequest) -> Result<WorkflowReply, Failure> {
+        match request {
+            WorkflowRequest::Deliver { sender, id, previous, message } => {
+                match receipts::admit(&self.record, sender, *id, *previous) {
+                    Admission::New => {
+                        receipts::note(&mut self.record, sender.clone(), *id, None);
+                        self.effects.push(message.message.type_id);
+                    }
+                    Admission::Repeat(_) => {}
+                    Admission::OutOfOrder | Admission::Full => return failure(Reason::Full, false),
+                }
+                Ok(WorkflowReply::Delivered { has_receipt: true, rejection: None })
+            }
+            WorkflowRequest::Release { sender, deliveries, .. } => {
+                receipts::release(&mut self.record, sender, deliveries, 0);
+                Ok(WorkflowReply::Done)
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// A network that loses, delays and reorders. An attempt is awaited while its sender neither has timed out nor has restarted.
+#[derive(Default)]
+struct World {
+    sender: Sender,
+    receiver: Receiver,
+    network: Vec<(Attempt, bool)>,
+}
+
+impl World {
+    fn step(&mut self, action: u8, choice: usize) {
+        let Self { sender, receiver, network } = self;
+        let index = choice.checked_rem(network.len());
+        match (action, index) {
+            (0..=2, _) => sender.deliver("r"),
+            (3..=5, _) => sender.commit(),
+            (6, _) => {
+                sender.restart();
+                network.iter_mut().for_each(|(_, is_awaited)| *is_awaited = false);
+            }
+            (7 | 8, Some(index)) => {
+                if std::mem::take(&mut network[index].1) {
+                    sender.answer(&network[index].0, &failure(Reason::Deadline, true));
+                }
+                if action == 8 {
+                    network.remove(index);
+                }
+            }
+            (_, Some(index)) => {
+                let (attempt, is_awaited) = network.remove(index);
+                let outcome = receiver.take(&attempt.request);
+                if is_awaited {
+                    sender.answer(&attempt, &outcome);
+                }
+            }
+            _ => sender.now = sender.now + Duration::from_secs(10),
+        }
+        network.extend(sender.poll().into_iter().map(|attempt| (attempt, true)));
+    }
+}
+
+proptest! {
+    #[test]
+    fn each_committed_delivery_takes_effect_once_and_in_order(
+        steps in prop::collection::vec((0_u8..16, any::<usize>()), 0..300),
+    ) {
+        let mut world = World::default();
+        for (action, choice) in steps {
+            world.step(action, choice);
+        }
+        for _ in 0..10_000 {
+            if world.sender.record.outbox.is_empty() && world.network.is_empty() {
+                break;
+            }
+            world.step(3, 0);
+            world.step(15, 0);
+        }
+        prop_assert_eq!(&world.receiver.effects, &Vec::from_iter(1..=world.sender.sent));
+        prop_assert_eq!(receipts::expire(&mut world.receiver.record, millis(DELIVERY_LINGERS)), None);
+        prop_assert!(world.sender.record.is_empty() && world.receiver.record.is_empty());
+    }
+}
+
+#[test]
+fn deliveries_overlap_only_after_the_receiver_has_shown_a_receipt() {
+    let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+    (0..200).for_each(|_| sender.deliver("r"));
+    assert_eq!(sender.poll(), [], "nothing is committed");
+    sender.commit();
+    let [first] = &sender.poll()[..] else { panic!("one delivery is sent at first") };
+    sender.answer(first, &receiver.take(&first.request));
+    assert_eq!(sender.poll().len(), DELIVERIES_IN_FLIGHT_MAX);
+}
+
+#[test]
+fn a_receiver_that_fails_is_retried_with_backoff_and_delays_no_other() {
+    let mut sender = Sender::default();
+    sender.deliver("down");
+    sender.commit();
+    let mut delays = Vec::new();
+    for _ in 0..12 {
+        let attempt = sender.poll().remove(0);
+        sender.answer(&attempt, &failure(Reason::NoSuchType, false));
+        let next = sender.outbox.next_retry(sender.now).unwrap_or(sender.now);
+        delays.push(next.since(sender.now).as_millis());
+        sender.now = if delays.len() < 12 { next } else { sender.now };
+    }
+    assert_eq!(delays, [0, 20, 40, 80, 160, 320, 640, 1280, 2560, 5120, 10_000, 10_000]);
+    ["down", "up"].into_iter().for_each(|to| sender.deliver(to));
+    sender.commit();
+    assert_eq!(Vec::from_iter(sender.poll().into_iter().map(|attempt| attempt.to)), [Address::named("up", true)]);
+}
+
+#[test]
+fn a_delivery_to_a_missing_actor_is_returned_once_no_attempt_can_arrive() {
+    for is_in_doubt in [false, true] {
+        let mut sender = Sender::default();
+        sender.deliver("gone");
+        sender.commit();
+        if is_in_doubt {
+            sender.restart();
+        }
+        while !sender.outbox.has_returned() {
+            sender.now = sender.outbox.next_retry(sender.now).unwrap_or(sender.now);
+            let attempt = sender.poll().remove(0);
+            sender.answer(&attempt, &failure(Reason::NoSuchActor, false));
+        }
+        assert_eq!(sender.now.since(Time::ZERO) >= DELIVERY_LINGERS, is_in_doubt);
+        let returned = sender.outbox.take_returned(&mut sender.record, 9).unwrap();
+        assert_eq!((returned.message, returned.rejection.may_have_run), (message(1), false));
+        assert!(sender.record.is_empty() && sender.outbox.take_returned(&mut sender.record, 9).is_none());
+    }
+}
+
+#[test]
+fn a_rejection_without_a_receipt_says_nothing_about_an_earlier_attempt() {
+    for has_receipt in [false, true] {
+        let mut sender = Sender::default();
+        sender.deliver("r");
+        sender.commit();
+        sender.restart();
+        let (attempt, rejection) = (sender.poll().remove(0), Some(Rejection::new(Reason::Decode, "no", false)));
+        sender.answer(&attempt, &Ok(WorkflowReply::Delivered { has_receipt, rejection }));
+        assert_eq!(sender.outbox.take_returned(&mut sender.record, 9).unwrap().rejection.may_have_run, !has_receipt);
+    }
+}
+
+#[test]
+fn an_outbox_fills_up_by_count_or_by_size() {
+    let mut sender = Sender::default();
+    (1..OUTBOX_DELIVERIES).for_each(|_| sender.deliver("r"));
+    assert_eq!(sender.outbox.pressure(), Pressure::High);
+    sender.deliver("r");
+    assert_eq!(sender.outbox.pressure(), Pressure::Full);
+    let value = StoredValue { fingerprint: 1, bytes: vec![0; 2 * OUTBOX_BYTES].into() };
+    sender.outbox.add(&mut sender.record, delivery("r", StoredMessage { value, ..message(0) }), 0, 1);
+    assert_eq!(sender.outbox.pressure(), Pressure::Overfull);
+}
+
+#[test]
+fn receipts_are_bounded_and_a_repeat_is_recognized_also_then() {
+    for (name_bytes, most) in [(1, RECEIPTS_MAX), (500, 600)] {
+        let (mut record, sender) = (WorkflowRecord::default(), Arc::<str>::from("s".repeat(name_bytes)));
+        let id = |number| DeliveryId { epoch: 1, number };
+        let mut count = 0;
+        while receipts::admit(&record, &sender, id(count), None) == Admission::New {
+            receipts::note(&mut record, sender.clone(), id(count), None);
+            count += 1;
+        }
+        assert!((most / 2..=most).contains(&(count as usize)), "{count}");
+        assert_eq!(receipts::admit(&record, &sender, id(0), None), Admission::Repeat(None));
+    }
+}

@@ -1,0 +1,55 @@
+//! Implements `#[data(skip)]`, which leaves a field out of the saved state.
+
+use proc_macro2::TokenStream;
+use quote::{quote, quote_spanned};
+use syn::{Field, parse_quote, spanned::Spanned};
+
+pub(crate) const SKIP_MISPLACED: &str = "`skip` must be on a named field of a struct";
+
+/// Collects the statements of `Schema::SKIPS` and `Schema::swap_skipped` for one struct.
+#[derive(Default)]
+pub(crate) struct SkippedFields {
+    skips: TokenStream,
+    swaps: TokenStream,
+}
+
+fn conditions(field: &Field) -> TokenStream {
+    let conditions = field.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+    quote!(#(#conditions)*)
+}
+
+impl SkippedFields {
+    /// Leaves a field out. Deserializing the struct gives the field its default.
+    pub(crate) fn skip(&mut self, field: &mut Field) {
+        field.attrs.push(parse_quote!(#[serde(skip)]));
+        let (conditions, name) = (conditions(field), &field.ident);
+        self.skips.extend(quote! { #conditions let skips = skips | true; });
+        self.swaps.extend(quote! { #conditions ::core::mem::swap(&mut self.#name, &mut other.#name); });
+    }
+
+    /// Includes the skipped fields of a field's own type.
+    pub(crate) fn look_into(&mut self, field: &Field) {
+        let (conditions, name, ty) = (conditions(field), &field.ident, &field.ty);
+        let schema = quote_spanned!(ty.span()=> <#ty as ::odeon::Schema>);
+        self.skips.extend(quote! { #conditions let skips = skips | #schema::SKIPS; });
+        self.swaps.extend(quote! { #conditions #schema::swap_skipped(&mut self.#name, &mut other.#name); });
+    }
+
+    /// Returns the items for `impl Schema`.
+    pub(crate) fn into_items(self) -> Option<TokenStream> {
+        let Self { skips, swaps } = self;
+        (!swaps.is_empty()).then(|| {
+            quote! {
+                const SKIPS: bool = {
+                    let skips = false;
+                    #skips
+                    skips
+                };
+                #[allow(unused_variables, deprecated, reason = "all fields may be conditional")]
+                fn swap_skipped(&mut self, other: &mut Self) {
+                    #swaps
+                }
+            }
+        })
+    }
+}

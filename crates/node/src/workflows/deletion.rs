@@ -1,0 +1,114 @@
+//! Deletes an actor's state and frees its global name.
+//!
+//! An actor that is running or has unfinished deliveries deletes itself. Any other one is deleted without starting it, which also works if
+//! its type no longer exists.
+
+use super::Workflows;
+use crate::controller::refusal;
+use odeon_cluster::{
+    directory::NameRecord,
+    workflow::{WorkflowRecord, WorkflowRequest},
+};
+use odeon_protocol::{
+    Address, Direct, Reason,
+    control::{Refusal, ToAgent},
+    limits::DELETE_WAIT,
+};
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long an actor that has deleted its state may take to end.
+const END_WAIT: Duration = Duration::from_secs(2);
+
+impl Workflows {
+    pub(crate) async fn delete(self, target: String) -> Result<Value, Refusal> {
+        let name = match target.parse() {
+            Ok(Address::Named { name, .. }) => name,
+            Ok(_) => {
+                return Err(refusal(Reason::Unsupported, format!("{target} has no global name, so stop it instead")));
+            }
+            Err(error) => return Err(refusal(Reason::Protocol, format!("{target}: {error}"))),
+        };
+        let (began, mut has_existed) = (Instant::now(), false);
+        while began.elapsed() < DELETE_WAIT {
+            let record = self.states.record_without_idle_holder(&name).await?;
+            let state = self.states.read(name.clone()).await?.and_then(|save| save.state);
+            if record.is_none() && state.is_none() {
+                return Ok(json!({ "deleted": has_existed }));
+            }
+            has_existed = true;
+            let workflow = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
+            let has_deliveries = workflow.is_some_and(|workflow| workflow.has_deliveries());
+            let is_deleted = match &record {
+                _ if has_deliveries => self.ask_to_delete(&name, record.as_ref(), true).await?,
+                Some(NameRecord { holder: Some(_), .. }) => self.ask_to_delete(&name, record.as_ref(), false).await?,
+                Some(record) => self.states.forget(record).await?,
+                None => self.states.delete_unrecorded(&name).await?["free"] == true,
+            };
+            if is_deleted {
+                return Ok(json!({ "deleted": true }));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(refusal(
+            Reason::Deadline,
+            format!("{name} was not deleted, because it keeps running. Stop its senders first"),
+        ))
+    }
+
+    /// Returns `false` if the actor has to be looked at again.
+    async fn ask_to_delete(
+        &self,
+        name: &Arc<str>,
+        record: Option<&NameRecord>,
+        has_deliveries: bool,
+    ) -> Result<bool, Refusal> {
+        if record.and_then(|record| record.holder).is_some_and(|holder| holder.serial.is_troupe()) {
+            return self.stop(name).await;
+        }
+        let Err(failure) = self.ask(name, record.is_none(), &WorkflowRequest::Delete, DELETE_WAIT).await else {
+            self.until_freed(name).await?;
+            return Ok(true);
+        };
+        match failure.reason {
+            Reason::Deadline => Err(refusal(
+                Reason::Deadline,
+                format!("{name} is still handling messages or finishing its deliveries. See `odeon inspect {name}`"),
+            )),
+            // Its worker is too old for the request.
+            Reason::Unsupported if !has_deliveries => self.stop(name).await,
+            Reason::Unsupported | Reason::StartFailed | Reason::NoSuchType | Reason::NoHost if has_deliveries => {
+                Err(refusal(
+                    failure.reason,
+                    format!(
+                        "{name} has to finish its deliveries first, but cannot run: {failure}. To delete it and lose them, run \
+                     `odeon state forget {name}`"
+                    ),
+                ))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn stop(&self, name: &Arc<str>) -> Result<bool, Refusal> {
+        let end =
+            ToAgent::End { target: Address::named(name.clone(), false), kill: false, sender: Direct::NONE, flow: 0 };
+        let sent = self.client().await.and_then(|client| client.notify(&end));
+        sent.map(|()| false).map_err(|failure| refusal(failure.reason, failure.text))
+    }
+
+    /// Waits until the instance that has deleted its state has given up its name. A new actor may have the name by then.
+    async fn until_freed(&self, name: &str) -> Result<(), Refusal> {
+        let (began, local) = (Instant::now(), self.convention.directory(|directory| Some(directory.name(name)?.epoch)));
+        let mut record = self.convention.linear_read_name(name).await?;
+        let Some(epoch) = record.as_ref().map(|record| record.epoch).or(local) else { return Ok(()) };
+        while record.is_some_and(|record| record.epoch == epoch) && began.elapsed() < END_WAIT {
+            sleep(POLL_INTERVAL / 10).await;
+            record = self.convention.linear_read_name(name).await?;
+        }
+        self.states.until_record_is_gone(name, epoch).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! While this agent leads, it wakes the actors that the store's due index lists.
+//!
+//! A wake only starts the actor. The actor itself decides what is due, so a needless or repeated wake does no harm. Two loops read the index:
+//!
+//! - One follows the present, and wakes each entry once when it becomes due.
+//! - The other repeatedly passes over the entries that are still there a while later. It finds the backlog after an outage, the actors whose
+//!   wake has failed, and those that have crashed just before their work was due.
+//!
+//! Each has its own limit of wakes in flight, so a backlog does not delay the reminders that become due meanwhile.
+
+use super::Workflows;
+use crate::task::boxed;
+use odeon_cluster::{
+    tiers::belongs_to_its_name,
+    workflow::{
+        DueEntry, UnixMillis, WorkflowRequest, millis,
+        wakes::{DuePage, WakeBackoff},
+    },
+};
+use odeon_protocol::{Failure, Reason};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{task::JoinSet, time::sleep};
+
+const IN_FLIGHT_MAX: usize = 512;
+const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Entries that are due within this time of each other are read together.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// An entry that is saved meanwhile belongs to a running actor, which does not depend on the index.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// An entry is overdue after this long. It is also the pause between two passes over such entries.
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+/// Failed wakes are logged at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(workflows: &Workflows) {
+    // The first loop has woken everything before this time.
+    let woken_until = AtomicU64::new(0);
+    tokio::join!(wake_on_time(workflows, &woken_until), wake_overdue(workflows, &woken_until));
+}
+
+fn is_on_duty(Workflows { convention, states, clock, .. }: &Workflows) -> bool {
+    convention.voters_if_leading().is_some()
+        && clock.lock().is_checked
+        && !states.is_unused()
+        && !states.awaits_import()
+}
+
+async fn wake_on_time(workflows: &Workflows, woken_until: &AtomicU64) {
+    let (mut wakes, mut after) = (Wakes::new(workflows), None::<DueEntry>);
+    loop {
+        if !is_on_duty(workflows) {
+            after = None;
+            sleep(POLL_INTERVAL_MAX / 4).await;
+            continue;
+        }
+        let now = workflows.now();
+        // A position in the future remains after the clock was set back.
+        let from = after.take().filter(|(due, _)| *due <= now);
+        let from = after.insert(from.unwrap_or_else(|| (now.saturating_sub(millis(OVERDUE_AFTER)), "".into()))).clone();
+        woken_until.store(from.0, Ordering::Relaxed);
+        let Some(DuePage { entries, has_more, next }) = wakes.read(Some(from), now).await else {
+            sleep(POLL_INTERVAL_MAX).await;
+            continue;
+        };
+        for entry in entries {
+            wakes.begin(entry.1.clone()).await;
+            after = Some(entry);
+        }
+        if !has_more {
+            after = after.max(Some((now, "".into())));
+            let until_next = next.map(|next| Duration::from_millis(next.saturating_sub(workflows.now())));
+            sleep(until_next.unwrap_or(POLL_INTERVAL_MAX).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        }
+    }
+}
+
+async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
+    let (mut wakes, mut backoff) = (Wakes::new(workflows), WakeBackoff::default());
+    loop {
+        let (mut after, mut oldest) = (None, None);
+        let until = woken_until.load(Ordering::Relaxed).min(workflows.now().saturating_sub(millis(OVERDUE_AFTER)));
+        while is_on_duty(workflows)
+            && let Some(DuePage { entries, has_more, .. }) = wakes.read(after.take(), until).await
+        {
+            oldest = oldest.or(entries.first().map(|(due, _)| *due));
+            workflows.metrics.overdue_seconds.set(oldest.map_or(0, |due| workflows.now().saturating_sub(due) / 1000));
+            for entry in entries {
+                if backoff.allows(&entry, workflows.now()) {
+                    wakes.begin(entry.1.clone()).await;
+                }
+                after = Some(entry);
+            }
+            if !has_more {
+                backoff.end_pass();
+                break;
+            }
+        }
+        if !is_on_duty(workflows) {
+            workflows.metrics.overdue_seconds.set(0);
+        }
+        sleep(OVERDUE_AFTER).await;
+    }
+}
+
+/// The wakes that one loop has in flight.
+struct Wakes<'a> {
+    workflows: &'a Workflows,
+    tasks: JoinSet<Result<(), (Arc<str>, Failure)>>,
+    next_log: UnixMillis,
+}
+
+impl<'a> Wakes<'a> {
+    fn new(workflows: &'a Workflows) -> Self {
+        Self { workflows, tasks: JoinSet::new(), next_log: 0 }
+    }
+
+    async fn read(&self, after: Option<DueEntry>, until: UnixMillis) -> Option<DuePage> {
+        let page = self.workflows.states.due_page(after, until).await;
+        page.inspect_err(|why| tracing::debug!(%why, "cannot read the due index")).ok()
+    }
+
+    /// Waits for room, and begins to wake an actor.
+    async fn begin(&mut self, name: Arc<str>) {
+        while let Some(ended) = match self.tasks.len() >= IN_FLIGHT_MAX {
+            true => self.tasks.join_next().await,
+            false => self.tasks.try_join_next(),
+        } {
+            let now = self.workflows.now();
+            if let (Ok(Err((actor, error))), true) = (ended, now >= self.next_log) {
+                self.next_log = now + millis(LOG_INTERVAL);
+                tracing::warn!(actor = &*actor, %error, "cannot wake an actor whose reminder or delivery is due; retrying");
+            }
+        }
+        let workflows = self.workflows.clone();
+        self.tasks.spawn(boxed(async move { wake(&workflows, &name).await.map_err(|failure| (name, failure)) }));
+    }
+}
+
+async fn wake(workflows: &Workflows, name: &Arc<str>) -> Result<(), Failure> {
+    workflows.metrics.actors_woken.add(1);
+    match workflows.ask(name, false, &WorkflowRequest::Wake, WAKE_TIMEOUT).await {
+        // Either the actor has been deleted, or its name was lost in a recovery or belongs to an adopted database.
+        Err(failure) if failure.reason == Reason::NoSuchActor => match workflows.states.read(name.clone()).await? {
+            Some(save) if save.due().is_some() && belongs_to_its_name(&save) => {
+                workflows.ask(name, true, &WorkflowRequest::Wake, WAKE_TIMEOUT).await
+            }
+            Some(save) if save.due().is_some() => Err(failure),
+            _ => Ok(()),
+        },
+        outcome => outcome,
+    }
+}

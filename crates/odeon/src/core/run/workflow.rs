@@ -1,0 +1,106 @@
+//! The steps of the message loop for reminders, deliveries, keyed asks and deletion.
+
+use super::{NextStep, RunningCell};
+use crate::{
+    core::{
+        envelope::Envelope,
+        saves::{ActorSaves, SAVE_DUE, SavePoint, WAITS_FOR_SAVES},
+        workflow::{self, DueWork, Request, Workflow},
+    },
+    error::Error,
+};
+use std::task::Context;
+
+impl RunningCell<'_> {
+    /// Continues with the loaded workflow, once the actor has started.
+    pub(super) fn start_workflow(&self, saves: &ActorSaves) {
+        if saves.workflow.is_present() || saves.policy.expire.is_some() {
+            Workflow::open(self.task, saves).start();
+            self.body().looks |= SAVE_DUE | WAITS_FOR_SAVES;
+        }
+        saves.workflow.note_started();
+    }
+
+    /// Applies what a handler or hook has done to the workflow. `failure` is the error that a tell's handler has returned.
+    pub(super) fn end_workflow_step(&self, failure: Option<&str>) {
+        let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return };
+        let needs_poll = Workflow::open(self.task, saves).end_step(failure);
+        self.body().looks |= if needs_poll { SAVE_DUE | WAITS_FOR_SAVES } else { WAITS_FOR_SAVES };
+    }
+
+    /// Sends and answers what is ready. Returns the next step if the actor stops because it is deleted.
+    pub(super) fn poll_workflow(&mut self, saves: &ActorSaves) -> Option<NextStep> {
+        let is_erased = Workflow::open(self.task, saves).poll();
+        is_erased.then(|| self.stop())
+    }
+
+    /// Returns whether the actor takes no messages for now, because its outbox is full and draining.
+    pub(super) fn waits_for_outbox(&self, saves: &ActorSaves) -> bool {
+        // The previous message's save may have waited for the next one.
+        self.save_if_due();
+        Workflow::open(self.task, saves).holds_messages()
+    }
+
+    #[cold]
+    pub(super) fn refuse(&self, envelope: Envelope, error: Error) -> NextStep {
+        self.body().doing = None;
+        self.head.system.give_back(self.head.address(), envelope, &error);
+        self.save_if_due();
+        NextStep::Go
+    }
+
+    /// Handles the built-in message.
+    pub(super) fn take_request(&mut self, mut envelope: Envelope) -> NextStep {
+        if envelope.table().is_ask && self.is_late(&mut envelope) {
+            return NextStep::Go;
+        }
+        let Some(request) = Request::unpack(envelope) else { return NextStep::Go };
+        let Some(saves) = &self.head.saves else {
+            let envelope = workflow::take_without_state(self.task, request);
+            return envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope));
+        };
+        let admitted = Workflow::open(self.task, saves).take(request);
+        let Some((envelope, job)) = admitted else {
+            self.body().looks |= SAVE_DUE | WAITS_FOR_SAVES;
+            return NextStep::Go;
+        };
+        self.before_hook(saves, envelope.table().awaits);
+        Workflow::open(self.task, saves).begin(job);
+        self.handle_made(envelope)
+    }
+
+    /// Runs one reminder or the `returned` hook for one delivery, or lets the actor expire.
+    pub(super) fn take_due_work(&mut self) -> NextStep {
+        let Some(saves) = &self.head.saves else { return NextStep::Go };
+        self.body().looks |= SAVE_DUE;
+        let work = Workflow::open(self.task, saves).take_tick();
+        match work {
+            None => NextStep::Go,
+            Some(DueWork::Returned) => {
+                self.before_hook(saves, self.head.kind.async_hooks.returned);
+                let returned = Workflow::open(self.task, saves).begin_returned();
+                let Some(returned) = returned else { return NextStep::Go };
+                // SAFETY: C-1; nothing is parked.
+                let step = unsafe { self.task.returned(returned, self.scratch, &mut Context::from_waker(self.waker)) };
+                self.after(step)
+            }
+            Some(DueWork::Reminder) => {
+                // SAFETY: C-1; nothing is parked.
+                let before = unsafe { self.task.state() };
+                saves.capture(self.task, || before.clone());
+                saves.may_change();
+                let envelope = Workflow::open(self.task, saves).begin_reminder(before.ok());
+                envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
+            }
+        }
+    }
+
+    /// Saves that a reminder's handler has panicked, so that the next instance waits before it tries again.
+    pub(super) fn note_workflow_panic(&self, error: &str) {
+        let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_managed()) else { return };
+        let state = Workflow::open(self.task, saves).abort_step(error);
+        if let Some(state) = state {
+            saves.save(self.task, Ok(state), SavePoint::AfterHandler, None);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The changes that a handler makes to the workflow through its context.
+//!
+//! They are collected while the handler runs, so that a transaction can discard them, and so that `start` can make them before the record
+//! is loaded.
+
+use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState};
+use crate::core::{cell::Head, saves::ActorSaves};
+use odeon_cluster::workflow::{self, Delivery, SentMessage, StoredMessage, UnixMillis, reminders};
+use odeon_protocol::Address;
+use std::{mem, sync::Arc, time::Duration};
+
+/// The due index wakes an actor this long after its outbox last made progress. A running actor has finished by then.
+pub(super) const RESUME_DELAY: Duration = Duration::from_secs(3);
+
+/// One call of a context's method.
+pub(crate) enum Change {
+    Remind { key: Arc<str>, due: UnixMillis, period: u64, message: SentMessage },
+    Cancel(Arc<str>),
+    Deliver { to: Address, is_to_durable: bool, message: SentMessage },
+    Delete,
+}
+
+impl Change {
+    /// Returns by how much the change can grow the saved state, at most.
+    pub(super) fn size(&self) -> usize {
+        const OVERHEAD: usize = 100;
+        let of = |SentMessage { message, shape }: &SentMessage| {
+            OVERHEAD + message.name.len() + message.value.bytes.0.len() + shape.0.len()
+        };
+        match self {
+            Self::Remind { key, message, .. } => key.len() + of(message),
+            Self::Deliver { to, message, .. } => to.name().map_or(0, |name| name.len()) + of(message),
+            Self::Cancel(_) | Self::Delete => 0,
+        }
+    }
+
+    pub(super) fn concerns_reminder(&self, wanted: &str) -> bool {
+        matches!(self, Self::Remind { key, .. } | Self::Cancel(key) if **key == *wanted)
+    }
+}
+
+/// Collects a change of the running handler or hook.
+pub(crate) fn stage(saves: &ActorSaves, change: Change) {
+    // Also a handler that takes `&self` has changed the actor now.
+    saves.may_change();
+    if matches!(change, Change::Deliver { .. } | Change::Delete) {
+        saves.workflow.set(STRICT | AWAITS_COMMIT, true);
+    }
+    saves.workflow.lock().staged.push(change);
+}
+
+impl WorkflowState {
+    pub(super) fn apply_staged(&mut self, head: &Head, saves: &ActorSaves) {
+        if self.staged.is_empty() {
+            return;
+        }
+        let (now, (version, _)) = (head.system.clock.now(), saves.versions());
+        for change in mem::take(&mut self.staged) {
+            self.size += change.size();
+            match change {
+                Change::Remind { key, due, period, message } => {
+                    let message = self.keep_shape(message);
+                    reminders::set(&mut self.record, key, message, (due, period), !saves.workflow.has(STARTED));
+                }
+                Change::Cancel(key) => drop(self.record.reminders.remove(&key)),
+                Change::Deliver { to, is_to_durable, message } => {
+                    if self.record.outbox.is_empty() {
+                        self.record.resume_at = workflow::after(now, RESUME_DELAY);
+                    }
+                    let message = Some(self.keep_shape(message));
+                    let delivery =
+                        Delivery { to, is_to_durable, message, is_in_doubt: false, failures: 0, error: None };
+                    self.outbox.add(&mut self.record, delivery, head.instance_epoch(), version);
+                }
+                Change::Delete => self.begin_deletion(now),
+            }
+        }
+    }
+
+    fn keep_shape(&mut self, SentMessage { message, shape }: SentMessage) -> StoredMessage {
+        self.record.shapes.insert(message.value.fingerprint, shape);
+        message
+    }
+
+    pub(super) fn begin_deletion(&mut self, now: UnixMillis) {
+        self.record.reminders.clear();
+        (self.record.is_deleting, self.record.resume_at) = (true, workflow::after(now, RESUME_DELAY));
+    }
+}

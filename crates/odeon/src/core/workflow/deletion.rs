@@ -1,0 +1,68 @@
+//! Deletes an actor: first its state, and then its global name (WF-6).
+
+use super::{Workflow, message::answer, requests::ASKERS_MAX};
+use crate::{
+    core::{
+        ReplyHandle,
+        cell::{self, AnyCell},
+        saves::SavePoint,
+    },
+    error::{Error, Result},
+};
+use odeon_cluster::workflow::WorkflowReply;
+use std::{mem, sync::Arc};
+use tokio::sync::oneshot;
+
+impl Workflow<'_> {
+    pub(super) fn take_deletion(&mut self, asker: ReplyHandle) {
+        self.state.deleters.retain(|asker| asker.slot().is_some_and(|slot| slot.is_open()));
+        if self.state.deleters.len() >= ASKERS_MAX {
+            return asker
+                .fail(Error::Full(format!("too many requests are waiting for the deletion of {}", self.head.label())));
+        }
+        self.state.deleters.push(asker);
+        self.delete();
+    }
+
+    /// Begins the deletion. It is saved, so that it continues after a restart.
+    pub(super) fn delete(&mut self) {
+        if !self.state.record.is_deleting {
+            self.state.begin_deletion(self.head.system.clock.now());
+            self.saves.may_change();
+            self.saves.urge();
+        }
+    }
+}
+
+/// Replaces the `stopping` hook and the last save of a deleted actor.
+pub(crate) async fn erase(cell: Arc<dyn AnyCell>) -> Result {
+    let head = cell.head();
+    let Some(saves) = &head.saves else { return Ok(()) };
+    let (waiter, saved) = oneshot::channel();
+    saves.save(&cell, Ok(Vec::new()), SavePoint::AfterHandler, Some(waiter));
+    let outcome = saved.await.unwrap_or_else(|_| Err(Error::other("the result of the save was lost")));
+    let askers = {
+        let mut state = saves.workflow.lock();
+        let releases = mem::take(&mut state.releases).into_iter().map(|(_, asker)| asker);
+        Vec::from_iter(releases.chain(mem::take(&mut state.deleters)))
+    };
+    match outcome {
+        Ok(()) => {
+            head.system.backend().deleted(&cell);
+            askers.into_iter().for_each(|asker| answer(asker, WorkflowReply::Done));
+        }
+        Err(error) => {
+            tracing::warn!(actor = %head.label(), %error, "failed to delete an actor's state");
+            askers.into_iter().for_each(|asker| asker.fail(error.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Stops an actor that has no saved state, and frees its global name even if its type sets `on_stop = dormant`.
+pub(crate) fn free_name_at_end(cell: &Arc<dyn AnyCell>) {
+    if cell.head().identity.is_some() {
+        cell.head().system.backend().deleted(cell);
+    }
+    cell::end(cell, false);
+}

@@ -1,0 +1,260 @@
+//! Runs an ask with an idempotency key, and stores its reply with the state.
+
+use super::{Workflow, message, requests::ASKERS_MAX, steps::Job};
+use crate::{
+    core::{
+        Envelope, HandlerEntry, MessageOrigin, ReplyHandle,
+        cell::{self, AnyCell},
+        handler_names::find_external,
+        reply::{AnySlot, AskFacts, BoxedReply, ReplyRoute},
+        saves::{ActorSaves, SAVE_DUE},
+    },
+    error::{Error, Result},
+    shape::WrittenAs,
+};
+use odeon_cluster::workflow::{
+    KeyedMessage, StoredValue, WorkflowReply, check_idempotency_key,
+    outbox::Pressure,
+    replies::{self, KeyAdmission},
+};
+use odeon_protocol::{Direct, frame::Codec, hash::fnv1a_from, state::StateBytes};
+use parking_lot::Mutex;
+use std::{
+    any::{Any, TypeId},
+    mem, ptr,
+    sync::{Arc, Weak},
+};
+
+/// A keyed ask whose handler has begun and whose reply is not stored yet.
+pub(crate) struct PendingKey {
+    key: Arc<str>,
+    slot: Arc<RecordingSlot>,
+    /// The first asker, and those that have repeated the ask since.
+    pub(super) askers: Vec<ReplyHandle>,
+}
+
+/// A reply and its schema, or the text of an error.
+type Recorded = Result<(StoredValue, StateBytes), String>;
+
+/// Serializes the outcome of an ask, and keeps it for the actor's runner.
+struct RecordingSlot {
+    facts: AskFacts,
+    entry: &'static HandlerEntry,
+    codec: Codec,
+    cell: Weak<dyn AnyCell>,
+    /// The address of the actor's saves. It is only compared.
+    owner: usize,
+    outcome: Mutex<Option<Recorded>>,
+}
+
+impl Workflow<'_> {
+    pub(super) fn take_keyed(
+        &mut self,
+        key: Arc<str>,
+        message: KeyedMessage,
+        (asker, origin): (ReplyHandle, MessageOrigin),
+    ) -> Option<(Envelope, Job)> {
+        let mut askers = vec![asker];
+        match self.admit_keyed(&key, &message, &mut askers) {
+            Ok(Some((mut envelope, slot, message_hash))) => {
+                envelope.origin = origin;
+                Some((envelope, Job::Keyed { pending: Some(PendingKey { key, slot, askers }), message_hash }))
+            }
+            Ok(None) => None,
+            Err(error) => {
+                askers.into_iter().for_each(|asker| asker.fail(error.clone()));
+                None
+            }
+        }
+    }
+
+    /// Returns the message for the handler with its slot and its hash, or `None` if the ask is a repeat and its asker was taken.
+    fn admit_keyed(
+        &mut self,
+        key: &str,
+        message: &KeyedMessage,
+        askers: &mut Vec<ReplyHandle>,
+    ) -> Result<Option<(Envelope, Arc<RecordingSlot>, u64)>> {
+        check_idempotency_key(key).map_err(Error::Unsupported)?;
+        let head = self.head;
+        let (entry, written, bytes) = match message {
+            KeyedMessage::Typed(sent) => {
+                let (entry, value) = (message::handler_of(head, &sent.message)?, &sent.message.value);
+                (entry, message::written_as(value, &sent.shape, entry.ask.fingerprint), &value.bytes.0[..])
+            }
+            KeyedMessage::Json { name, text, is_strict } => {
+                let entry = find_external(head, name)?;
+                (entry, WrittenAs { is_strict: *is_strict, ..WrittenAs::own(Codec::Json) }, text.trim().as_bytes())
+            }
+        };
+        let message_hash = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
+        match replies::admit(&mut self.state.record, key, message_hash, head.system.clock.now()) {
+            KeyAdmission::New if entry.ask.reads => self.check_not_deleting()?,
+            KeyAdmission::New => self.check_room(Pressure::Full)?,
+            KeyAdmission::Repeat(outcome) => return self.repeat(key, outcome, askers).map(|()| None),
+            KeyAdmission::Conflict => {
+                let text =
+                    format!("{}: the idempotency key {key:?} was already used for another message", head.label());
+                return Err(Error::Unsupported(text));
+            }
+            KeyAdmission::Full => {
+                return Err(Error::Full(format!(
+                    "{} has stored too many idempotency keys within the last minute. Retry later",
+                    head.label()
+                )));
+            }
+        }
+        let outer = askers.first().and_then(ReplyHandle::slot).map(|slot| slot.facts());
+        let facts = AskFacts {
+            asker: outer.map_or(Direct::NONE, |outer| outer.asker),
+            deadline: outer.map_or(u64::MAX, |outer| outer.deadline),
+            chain: outer.and_then(|outer| outer.chain.clone()),
+            message: entry.ask.name,
+        };
+        let (cell, owner) = (Arc::downgrade(self.cell), ptr::from_ref(self.saves).addr());
+        let slot =
+            Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome: Mutex::default() });
+        let envelope = message::decode(head, entry, (&written, bytes), Some(ReplyHandle::new(slot.clone())))?;
+        Ok(Some((envelope, slot, message_hash)))
+    }
+
+    fn repeat(
+        &mut self,
+        key: &str,
+        outcome: Option<Result<StoredValue, String>>,
+        askers: &mut Vec<ReplyHandle>,
+    ) -> Result {
+        let label = self.head.label();
+        if let Some(pending) = self.state.pending_keys.iter_mut().find(|pending| *pending.key == *key) {
+            pending.askers.retain(|asker| asker.slot().is_some_and(|slot| slot.is_open()));
+            if pending.askers.len() >= ASKERS_MAX {
+                return Err(Error::Full(format!("too many asks with this idempotency key are waiting for {label}")));
+            }
+            pending.askers.append(askers);
+            return Ok(());
+        }
+        let lost = || {
+            Err(format!("{label}: the message was handled, but the actor stopped before it sent its deferred reply"))
+        };
+        let shape_of =
+            |value: &StoredValue| self.state.record.shapes.get(&value.fingerprint).cloned().unwrap_or_default();
+        let recorded =
+            outcome.unwrap_or_else(lost).map(|value| (shape_of(&value), value)).map(|(shape, value)| (value, shape));
+        self.answer_keyed(mem::take(askers), &recorded);
+        Ok(())
+    }
+
+    pub(super) fn begin_keyed(&mut self, pending: PendingKey, message_hash: u64) {
+        replies::begin(&mut self.state.record, pending.key.clone(), message_hash, self.head.system.clock.now());
+        self.state.pending_keys.push(pending);
+    }
+
+    /// Stores the replies that have come, and sends them after the commit.
+    pub(super) fn finish_keyed(&mut self) {
+        let has_outcome = |pending: &PendingKey| pending.slot.outcome.lock().is_some();
+        while let Some(index) = self.state.pending_keys.iter().position(has_outcome) {
+            let PendingKey { key, slot, askers } = self.state.pending_keys.swap_remove(index);
+            let Some(recorded) = slot.outcome.lock().take() else { continue };
+            if let Ok((value, shape)) = &recorded {
+                self.state.size += key.len() + value.bytes.0.len();
+                self.state.record.shapes.insert(value.fingerprint, shape.clone());
+            }
+            replies::finish(&mut self.state.record, &key, &recorded.clone().map(|(value, _)| value));
+            self.saves.may_change();
+            self.answer_keyed(askers, &recorded);
+        }
+    }
+
+    /// Takes the askers of the keyed ask whose handler is running.
+    pub(super) fn abort_keyed(&mut self) -> Vec<ReplyHandle> {
+        self.state.pending_keys.pop().map(|pending| pending.askers).unwrap_or_default()
+    }
+
+    fn answer_keyed(&self, askers: Vec<ReplyHandle>, recorded: &Recorded) {
+        for asker in askers {
+            let outcome = match recorded.clone() {
+                Ok((StoredValue { fingerprint: 0, bytes }, _)) => {
+                    Ok(WorkflowReply::Json(String::from_utf8_lossy(&bytes.0).into()))
+                }
+                Ok((value, shape)) => Ok(WorkflowReply::Typed { value, shape }),
+                // A stored error is final, so it must not look like one that a retry could fix.
+                Err(text) => Err(Error::Handler(text)),
+            };
+            self.answer_after_commit(asker, outcome);
+        }
+    }
+}
+
+impl RecordingSlot {
+    fn complete(&self, recorded: Recorded) {
+        self.outcome.lock().get_or_insert(recorded);
+        // A deferred reply can come from any thread.
+        if let Some(cell) = self.cell.upgrade() {
+            cell::signal(&cell, SAVE_DUE);
+        }
+    }
+
+    fn complete_with(&self, fingerprint: u64, bytes: Vec<u8>, shape: impl FnOnce() -> Vec<u8>) {
+        let (fingerprint, shape) = if self.codec == Codec::Json { (0, Vec::new()) } else { (fingerprint, shape()) };
+        self.complete(Ok((StoredValue { fingerprint, bytes: bytes.into() }, shape.into())));
+    }
+
+    fn own_shape(&self) -> Vec<u8> {
+        (self.entry.reply_shape)().into_bytes()
+    }
+}
+
+impl AnySlot for RecordingSlot {
+    fn facts(&self) -> &AskFacts {
+        &self.facts
+    }
+
+    fn reply_type(&self) -> TypeId {
+        self.entry.reply_type
+    }
+
+    fn answer(&self, reply: &mut dyn Any) -> bool {
+        match (self.entry.write_reply)(reply, self.codec) {
+            Some(Ok(bytes)) => self.complete_with(self.fingerprint(), bytes, || self.own_shape()),
+            Some(Err(error)) => self.fail(error),
+            None => return false,
+        }
+        true
+    }
+
+    fn take_reply(&self, reply: &mut dyn Any) -> Option<BoxedReply> {
+        (self.entry.take_reply)(reply)
+    }
+
+    fn fingerprint(&self) -> u64 {
+        self.entry.reply.unwrap_or(<() as crate::Schema>::FINGERPRINT)
+    }
+
+    fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
+        match &written.shape {
+            _ if !written.differs_from(self.fingerprint()) => {
+                self.complete_with(self.fingerprint(), bytes.to_vec(), || self.own_shape());
+            }
+            shape => {
+                let shape = || shape.as_ref().map(|shape| shape.to_bytes()).unwrap_or_default();
+                self.complete_with(written.fingerprint, bytes.to_vec(), shape);
+            }
+        }
+    }
+
+    fn fail(&self, error: Error) {
+        self.complete(Err(if let Error::Handler(text) = error { text } else { error.to_string() }));
+    }
+
+    fn is_open(&self) -> bool {
+        self.outcome.lock().is_none()
+    }
+
+    fn route(&self) -> ReplyRoute {
+        ReplyRoute::Relayed(self.codec)
+    }
+
+    fn is_recorded_by(&self, saves: &ActorSaves) -> bool {
+        ptr::from_ref(saves).addr() == self.owner
+    }
+}

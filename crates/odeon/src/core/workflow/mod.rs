@@ -1,0 +1,230 @@
+//! Runs the workflow of a durable actor: its reminders, deliveries, idempotency keys, expiry and deletion.
+//!
+//! `odeon_cluster::workflow` makes the decisions and has the rules. This module connects them to the actor's saves, timers and messages.
+//!
+//! | module | job |
+//! |---|---|
+//! | `message` | the built-in message, and the conversion of stored values |
+//! | `changes` | what a handler does through its context |
+//! | `requests`, `keyed` | deliveries, releases and keyed asks that arrive |
+//! | `steps` | what happens before and after a handler |
+//! | `poll` | what happens between two messages: sending, housekeeping and alarms |
+//! | `deletion` | the last save of a deleted actor |
+//! | `transaction` | undoes a handler that fails |
+//!
+//! Only the actor's runner changes a workflow. Replies, commits and timers on other threads only signal the runner.
+//!
+//! - **WD-1.** A *managed* message is a delivery, a reminder or a keyed ask. It is recorded as handled just before its handler begins. Until
+//!   the handler has ended, only the handler itself can cause a save. The record and the effect are therefore always in the same save.
+//! - **WD-2.** *Housekeeping* is a change of the record that no reply waits for, such as the removal of a receipt. It does not count as a
+//!   change of the actor, and is part of the next save. If none comes soon, one is made for it.
+
+mod changes;
+mod deletion;
+mod keyed;
+mod message;
+mod poll;
+mod requests;
+mod steps;
+mod transaction;
+
+pub(crate) use changes::{Change, stage};
+pub(crate) use deletion::{erase, free_name_at_end};
+pub(crate) use message::{Builtin, BuiltinReply, sent_message, written_as};
+pub(crate) use requests::{Request, take_without_state};
+pub(crate) use steps::DueWork;
+pub use transaction::Transaction;
+
+use super::{
+    cell::{AnyCell, Head},
+    reply::ReplyHandle,
+    saves::ActorSaves,
+};
+use crate::{
+    error::{Error, Result},
+    sending::Ask,
+    state,
+};
+use keyed::PendingKey;
+use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox};
+use odeon_protocol::Time;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU8, Ordering},
+};
+use steps::Job;
+
+/// The number of the mailbox tick for work that is due. The actor's own timers are numbered from 1.
+pub(crate) const WORKFLOW_TICK: u64 = 0;
+
+/// The workflow of an actor has been created.
+const PRESENT: u8 = 1;
+/// The running handler commits before it replies, as under `durable = "always"`.
+const STRICT: u8 = 2;
+/// See WD-1.
+const MANAGED: u8 = 4;
+/// The runner has to be signalled after a commit.
+const AWAITS_COMMIT: u8 = 8;
+/// The outbox is full.
+const FULL: u8 = 16;
+/// The `started` hook has returned.
+const STARTED: u8 = 32;
+/// The actor's last save deletes its state.
+const ERASING: u8 = 64;
+/// A `transactional` handler is running.
+const IN_TRANSACTION: u8 = 128;
+
+/// The place for an actor's workflow. It stays empty in an actor that uses none.
+#[derive(Default)]
+pub(crate) struct WorkflowSlot {
+    flags: AtomicU8,
+    state: Mutex<Option<Box<WorkflowState>>>,
+}
+
+#[derive(Default)]
+struct WorkflowState {
+    record: WorkflowRecord,
+    outbox: Outbox,
+    /// The changes of the running handler. They are applied when it ends or saves.
+    staged: Vec<Change>,
+    /// The managed message whose handler is running.
+    job: Option<Job>,
+    /// Whether a transaction has undone the running handler.
+    is_rolled_back: bool,
+    attempts: Vec<(Vec<DeliveryId>, Ask<(), Builtin>)>,
+    pending_keys: Vec<PendingKey>,
+    /// The releases that are answered once a version is committed.
+    releases: Vec<(u64, ReplyHandle)>,
+    /// The requests that are answered once the state is deleted.
+    deleters: Vec<ReplyHandle>,
+    /// The version that will contain the housekeeping so far, and the time at which a save is made for it.
+    housekeeping: Option<(u64, u64)>,
+    /// When the alarm rings that was set last.
+    alarm_at: Option<u64>,
+    is_tick_queued: bool,
+    /// While the outbox is full: when the actor stops waiting for it to drain, on the machine's clock.
+    waits_until: Option<u64>,
+    /// The size of the record when it was last written, plus the changes since then.
+    size: usize,
+}
+
+/// An actor's workflow, locked. Drop it before anything is saved, because a save needs the lock.
+pub(crate) struct Workflow<'a> {
+    cell: &'a Arc<dyn AnyCell>,
+    head: &'a Head,
+    saves: &'a ActorSaves,
+    state: MappedMutexGuard<'a, WorkflowState>,
+}
+
+impl<'a> Workflow<'a> {
+    pub(crate) fn open(cell: &'a Arc<dyn AnyCell>, saves: &'a ActorSaves) -> Self {
+        Self { cell, head: cell.head(), saves, state: saves.workflow.lock() }
+    }
+
+    fn monotonic(&self) -> Time {
+        Time::from_nanos(self.head.system.clock.monotonic())
+    }
+}
+
+impl WorkflowSlot {
+    #[inline]
+    fn has(&self, flag: u8) -> bool {
+        self.flags.load(Ordering::Acquire) & flag != 0
+    }
+
+    fn set(&self, flags: u8, is_set: bool) {
+        if is_set {
+            self.flags.fetch_or(flags, Ordering::SeqCst);
+        } else {
+            self.flags.fetch_and(!flags, Ordering::SeqCst);
+        }
+    }
+
+    fn lock(&self) -> MappedMutexGuard<'_, WorkflowState> {
+        MutexGuard::map(self.state.lock(), |state| {
+            &mut **state.get_or_insert_with(|| {
+                self.set(PRESENT, true);
+                Box::default()
+            })
+        })
+    }
+
+    #[inline]
+    pub(crate) fn is_present(&self) -> bool {
+        self.has(PRESENT)
+    }
+
+    #[inline]
+    pub(crate) fn is_strict(&self) -> bool {
+        self.has(STRICT)
+    }
+
+    pub(crate) fn is_managed(&self) -> bool {
+        self.has(MANAGED)
+    }
+
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.has(AWAITS_COMMIT)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.has(FULL)
+    }
+
+    pub(crate) fn is_erasing(&self) -> bool {
+        self.has(ERASING)
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.has(IN_TRANSACTION)
+    }
+
+    pub(crate) fn note_started(&self) {
+        self.set(STARTED, true);
+    }
+
+    /// Returns whether the actor has to stay in memory. Reminders do not count, because the due index wakes the actor for them.
+    pub(crate) fn has_work(&self) -> bool {
+        self.is_present() && {
+            let state = self.lock();
+            let is_awaited = !state.releases.is_empty() || !state.pending_keys.is_empty();
+            is_awaited || state.housekeeping.is_some() || !state.record.outbox.is_empty() || state.record.is_deleting
+        }
+    }
+
+    /// Takes the record from the state that the actor starts with.
+    pub(crate) fn load(&self, head: &Head, saved: &[u8]) -> Result {
+        if let Some(mut record) = WorkflowRecord::of_state(saved).map_err(state::unreadable_state)? {
+            let mut state = self.lock();
+            state.outbox = Outbox::load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
+            state.record = record;
+        }
+        Ok(())
+    }
+
+    /// Adds the record to a state that is being saved.
+    pub(crate) fn append_to(&self, head: &Head, saves: &ActorSaves, bytes: &mut Vec<u8>) {
+        if !self.is_present() {
+            return;
+        }
+        let (mut state, fields) = (self.lock(), bytes.len());
+        state.apply_staged(head, saves);
+        if let Some(Job::Reminder { before, .. }) = &mut state.job {
+            // The handler has committed a part of its work, which a later panic must not undo.
+            *before = None;
+        }
+        state.record.append_to(bytes);
+        state.size = bytes.len() - fields;
+    }
+
+    /// Drops the workflow of an instance that ends, and fails the requests that wait for it.
+    pub(crate) fn close(&self, error: &Error) {
+        self.flags.store(0, Ordering::SeqCst);
+        let Some(state) = self.state.lock().take() else { return };
+        let WorkflowState { job, pending_keys, releases, deleters, .. } = *state;
+        let keyed = pending_keys.into_iter().flat_map(|pending| pending.askers);
+        let waiting = releases.into_iter().map(|(_, asker)| asker).chain(deleters).chain(keyed);
+        waiting.chain(job.and_then(Job::into_asker)).for_each(|asker| asker.fail(error.clone()));
+    }
+}

@@ -1,0 +1,201 @@
+//! What the workflow does between two messages: it sends deliveries, takes their answers, saves its housekeeping (WD-2) and sets its alarm.
+
+use super::{AWAITS_COMMIT, Builtin, ERASING, FULL, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer};
+use crate::{
+    core::{
+        MailboxEntry,
+        cell::{self, AnyCell},
+        clock, current,
+        envelope::AskPath,
+        saves::{SAVE_DUE, alarm},
+    },
+    reference::RawRef,
+    sending::Ask,
+};
+use odeon_cluster::workflow::{
+    self, UnixMillis, WorkflowReply, explain_refusal,
+    outbox::{Attempt, Pressure},
+    receipts, reminders,
+};
+use odeon_protocol::Failure;
+use std::{
+    mem,
+    pin::Pin,
+    sync::{Arc, Weak},
+    task::{Context, Poll, Wake, Waker},
+    time::Duration,
+};
+
+/// How long housekeeping waits for a save that happens anyway.
+const HOUSEKEEPING_DELAY: Duration = Duration::from_millis(250);
+/// The same while an outbox is filling up or an actor is being deleted.
+const URGENT_HOUSEKEEPING_DELAY: Duration = Duration::from_millis(5);
+/// An attempt is repeated if it has no answer by then. The loss of the receiver's process or host is reported much sooner.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// An actor whose outbox stays full for this long refuses messages instead of letting them wait.
+const FULL_WAIT: Duration = Duration::from_secs(1);
+/// The interval at which reminders are checked while the agent has not checked the clock.
+const UNCHECKED_CLOCK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Signals the actor's runner.
+struct Signal(Weak<dyn AnyCell>);
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        if let Some(cell) = self.0.upgrade() {
+            signal(&cell);
+        }
+    }
+}
+
+fn signal(cell: &Arc<dyn AnyCell>) {
+    cell::signal(cell, SAVE_DUE);
+}
+
+impl Workflow<'_> {
+    /// Does everything that is ready. Returns `true` if the actor has to stop now, so that its state is deleted.
+    pub(crate) fn poll(&mut self) -> bool {
+        self.finish_keyed();
+        // The flag is set before the version is read, so that no commit is missed.
+        self.saves.workflow.set(AWAITS_COMMIT, true);
+        let (_, committed) = self.saves.versions();
+        let is_committed = |(version, _): &mut (u64, _)| *version <= committed;
+        self.state.releases.extract_if(.., is_committed).for_each(|(_, asker)| answer(asker, WorkflowReply::Done));
+        self.state.housekeeping.take_if(|(version, _)| *version <= committed);
+        self.send(committed);
+        let receipts = self.state.record.receipts.len();
+        receipts::expire(&mut self.state.record, self.head.system.clock.now());
+        if self.state.record.receipts.len() < receipts {
+            self.note_housekeeping(false);
+        }
+        let now = self.head.system.clock.monotonic();
+        if self.state.housekeeping.take_if(|(_, at)| *at <= now).is_some() {
+            self.saves.may_change();
+            self.saves.urge();
+        }
+        let record = &self.state.record;
+        if record.is_deleting && !record.has_deliveries() {
+            self.saves.workflow.set(ERASING, true);
+            return true;
+        }
+        let awaits_commit = !record.outbox.is_empty() || !self.state.releases.is_empty();
+        self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
+        self.schedule();
+        false
+    }
+
+    /// Takes the answers that have come, and sends the requests that are ready.
+    fn send(&mut self, committed: u64) {
+        if self.state.record.outbox.is_empty() {
+            return;
+        }
+        // The requests count as sent by a task of the actor, because the actor does not wait for them.
+        let _task = current::enter_task(self.head);
+        let waker = Waker::from(Arc::new(Signal(Arc::downgrade(self.cell))));
+        let (mut cx, name) = (Context::from_waker(&waker), self.name());
+        self.take_answers(0, &mut cx);
+        let (now, state) = (self.monotonic(), &mut *self.state);
+        let known = state.attempts.len();
+        for Attempt { to, ids, request } in state.outbox.poll(&state.record, &name, committed, now) {
+            let ask = Ask::new(RawRef::bound(&self.head.system, to), Builtin(request), AskPath::to_any());
+            state.attempts.push((ids, ask.timeout(ATTEMPT_TIMEOUT)));
+        }
+        if self.take_answers(known, &mut cx) {
+            // An attempt has failed at once, and the next one may be due.
+            signal(self.cell);
+        }
+    }
+
+    /// Polls the attempts from an index on. Returns whether any of them has finished.
+    fn take_answers(&mut self, from: usize, cx: &mut Context<'_>) -> bool {
+        let (mut index, mut has_answers) = (from, false);
+        while let Some((_, ask)) = self.state.attempts.get_mut(index) {
+            let Poll::Ready(outcome) = Pin::new(ask).poll(cx) else {
+                index += 1;
+                continue;
+            };
+            let (ids, _) = self.state.attempts.remove(index);
+            let outcome = outcome.map(|reply| reply.0).map_err(|error| Failure {
+                reason: error.reason(),
+                text: explain_refusal(error.text()),
+                may_have_run: error.may_have_run(),
+            });
+            let is_urgent = self.state.outbox.pressure() >= Pressure::High && outcome.is_ok();
+            let (version, now) = (self.note_housekeeping(is_urgent), self.monotonic());
+            let state = &mut *self.state;
+            state.outbox.answered(&mut state.record, &ids, &outcome, (version, now));
+            has_answers = true;
+        }
+        if has_answers {
+            let now = self.monotonic();
+            let backoff = self.state.outbox.next_retry(now).map_or(Duration::ZERO, |retry| retry.since(now));
+            self.state.record.resume_at = workflow::after(self.head.system.clock.now(), backoff + RESUME_DELAY);
+        }
+        has_answers
+    }
+
+    /// Makes sure that a change of the record is saved soon. Returns the first version that contains it.
+    pub(super) fn note_housekeeping(&mut self, is_urgent: bool) -> u64 {
+        let time = &self.head.system.clock;
+        let delay = match is_urgent || self.state.record.is_deleting {
+            // A test should not have to advance its clock for this.
+            _ if time.is_paused() => Duration::ZERO,
+            true => URGENT_HOUSEKEEPING_DELAY,
+            false => HOUSEKEEPING_DELAY,
+        };
+        let (at, version) = (time.monotonic() + clock::nanos(delay), self.saves.versions().0 + 1);
+        let at = self.state.housekeeping.map_or(at, |(_, earlier)| earlier.min(at));
+        self.state.housekeeping = Some((version, at));
+        version
+    }
+
+    /// Returns when the next reminder fires or the actor expires, unless these have to wait for something else.
+    pub(super) fn next_due(&self) -> Option<UnixMillis> {
+        let record = &self.state.record;
+        let may_run = !record.is_deleting && self.state.outbox.pressure() < Pressure::Overfull;
+        let due = reminders::next(record).into_iter().chain(record.expiry.map(|expiry| expiry.at)).min();
+        due.filter(|_| may_run && self.head.system.clock.is_checked())
+    }
+
+    /// Queues a tick if work is due, and sets the alarm for the next work.
+    pub(super) fn schedule(&mut self) {
+        let (time, due) = (&self.head.system.clock, self.next_due());
+        let is_due = due.is_some_and(|due| due <= time.now());
+        if (is_due || self.state.outbox.has_returned()) && !mem::replace(&mut self.state.is_tick_queued, true) {
+            // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
+            _ = cell::push(self.cell, MailboxEntry::Tick(WORKFLOW_TICK), true);
+        }
+        let is_full = self.state.outbox.pressure() >= Pressure::Full;
+        self.saves.workflow.set(FULL, is_full);
+        self.state.waits_until.take_if(|_| !is_full);
+        let (now, record) = (self.monotonic(), &self.state.record);
+        let receipts =
+            record.is_deleting.then(|| record.receipts.values().filter_map(|receipt| receipt.expires_at).min());
+        let times = [
+            due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
+            receipts.flatten().map(|expires| time.monotonic_at(expires)),
+            (!time.is_checked()).then(|| (now + UNCHECKED_CLOCK_INTERVAL).as_nanos()),
+            self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
+            self.state.housekeeping.map(|(_, at)| at),
+        ];
+        let Some(at) = times.into_iter().flatten().min() else { return };
+        if at <= now.as_nanos() {
+            signal(self.cell);
+        } else if self.state.alarm_at.is_none_or(|set| at < set || set <= now.as_nanos()) {
+            self.state.alarm_at = Some(at);
+            time.timers.arm(at, alarm(self.cell, signal));
+        }
+    }
+
+    /// Returns whether the actor waits for its full outbox. It stops waiting after a while, because the deliveries that would make room may
+    /// depend on a message in its mailbox.
+    pub(crate) fn holds_messages(&mut self) -> bool {
+        let now = clock::fine();
+        let until = *self.state.waits_until.get_or_insert_with(|| {
+            let until = now + clock::nanos(FULL_WAIT);
+            self.head.system.timers.arm(until, alarm(self.cell, signal));
+            until
+        });
+        now < until
+    }
+}

@@ -1,0 +1,201 @@
+//! Takes the requests that arrive in the built-in message.
+
+use super::{
+    Builtin, Workflow, deletion,
+    message::{self, Unreported, answer},
+    steps::Job,
+};
+use crate::{
+    core::{Envelope, MessageOrigin, ReplyHandle, cell::AnyCell, envelope::Settle},
+    error::{Error, Result},
+    supervision::Returned,
+};
+use odeon_cluster::workflow::{
+    DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
+    outbox::Pressure,
+    receipts::{self, Admission},
+};
+use odeon_protocol::Reason;
+use parking_lot::Mutex;
+use std::{mem, sync::Arc};
+
+/// With this many releases waiting, their save is not delayed any longer.
+const RELEASES_WAITING_MAX: usize = 512;
+/// The maximum number of requests that wait for one deletion or one deferred reply.
+pub(super) const ASKERS_MAX: usize = 64;
+
+/// The contents of a built-in message.
+pub(crate) struct Request {
+    body: WorkflowRequest,
+    asker: ReplyHandle,
+    origin: MessageOrigin,
+}
+
+impl Request {
+    pub(crate) fn unpack(mut envelope: Envelope) -> Option<Self> {
+        let (asker, origin) = (envelope.handle().map(mem::take).unwrap_or_default(), mem::take(&mut envelope.origin));
+        let Builtin(body) = envelope.into_message().ok()?;
+        Some(Self { body, asker, origin })
+    }
+}
+
+impl Workflow<'_> {
+    /// Answers a request, or returns the message for the handler. The caller then has to call [`Self::begin`].
+    pub(crate) fn take(&mut self, Request { body, asker, origin }: Request) -> Option<(Envelope, Job)> {
+        match body {
+            WorkflowRequest::Wake => answer(asker, WorkflowReply::Done),
+            WorkflowRequest::Delete => self.take_deletion(asker),
+            WorkflowRequest::Deliver { sender, id, previous, message } => {
+                return self.take_delivery((sender, id, previous), &message, (asker, origin));
+            }
+            WorkflowRequest::Release { sender, deliveries, is_urgent } => {
+                receipts::release(&mut self.state.record, &sender, &deliveries, self.head.system.clock.now());
+                let is_urgent = is_urgent || self.state.releases.len() >= RELEASES_WAITING_MAX;
+                let version = self.note_housekeeping(is_urgent);
+                self.state.releases.push((version, asker));
+            }
+            WorkflowRequest::Keyed { key, message } => return self.take_keyed(key, message, (asker, origin)),
+        }
+        None
+    }
+
+    fn take_delivery(
+        &mut self,
+        (sender, id, previous): (Arc<str>, DeliveryId, Option<DeliveryId>),
+        SentMessage { message, shape }: &SentMessage,
+        (asker, origin): (ReplyHandle, MessageOrigin),
+    ) -> Option<(Envelope, Job)> {
+        let room = match receipts::admit(&self.state.record, &sender, id, previous) {
+            Admission::New => self.check_room(Pressure::Overfull),
+            Admission::Repeat(rejection) => {
+                self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
+                return None;
+            }
+            Admission::OutOfOrder => Err(out_of_order(&self.head.label())),
+            Admission::Full => {
+                Err(Error::Full(format!("{} has too many deliveries that are not finished", self.head.label())))
+            }
+        };
+        if let Err(error) = room {
+            asker.fail(error);
+            return None;
+        }
+        match message::decode_tell(self.head, message, shape) {
+            Ok(mut envelope) => {
+                envelope.origin = message::origin(sender.clone(), Arc::new(Unreported));
+                Some((envelope, Job::Delivery { sender, id, asker, origin }))
+            }
+            Err(error) => {
+                self.saves.may_change();
+                self.answer_delivery(sender, id, Some(Rejection::new(error.reason(), &error.text(), false)), asker);
+                None
+            }
+        }
+    }
+
+    /// Records the outcome of a delivery, and reports it to the sender after the commit.
+    pub(super) fn answer_delivery(
+        &mut self,
+        sender: Arc<str>,
+        id: DeliveryId,
+        rejection: Option<Rejection>,
+        asker: ReplyHandle,
+    ) {
+        receipts::note(&mut self.state.record, sender, id, rejection.clone());
+        self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
+    }
+
+    /// Sends an outcome once the changes so far are committed, and makes sure that this happens at once.
+    pub(super) fn answer_after_commit(&self, asker: ReplyHandle, outcome: Result<WorkflowReply>) {
+        self.saves.urge();
+        self.saves.owe(Box::new(move |unsaved| match unsaved.map_or(outcome, Err) {
+            Ok(reply) => answer(asker, reply),
+            Err(error) => asker.fail(error),
+        }));
+    }
+
+    /// Refuses a message if the actor is being deleted, or if its outbox has reached `limit`.
+    pub(super) fn check_room(&self, limit: Pressure) -> Result {
+        self.check_not_deleting()?;
+        if self.state.outbox.pressure() < limit {
+            return Ok(());
+        }
+        let name = self.head.label();
+        Err(Error::Full(format!(
+            "the outbox of {name} is full, because its receivers are not taking its deliveries. See `odeon inspect {name}`"
+        )))
+    }
+
+    pub(super) fn check_not_deleting(&self) -> Result {
+        if !self.state.record.is_deleting {
+            return Ok(());
+        }
+        let text = format!("{} is being deleted, and waits for its deliveries to finish", self.head.label());
+        Err(Error::ActorStopped { text, may_have_run: false })
+    }
+}
+
+fn out_of_order(receiver: &str) -> Error {
+    Error::Full(format!("an earlier delivery has not reached {receiver} yet"))
+}
+
+/// Takes a request for an actor that is not durable. Returns the message for its handler, if there is one.
+pub(crate) fn take_without_state(
+    cell: &Arc<dyn AnyCell>,
+    Request { body, asker, origin }: Request,
+) -> Option<Envelope> {
+    let head = cell.head();
+    match body {
+        WorkflowRequest::Wake | WorkflowRequest::Release { .. } => answer(asker, WorkflowReply::Done),
+        WorkflowRequest::Delete => {
+            deletion::free_name_at_end(cell);
+            answer(asker, WorkflowReply::Done);
+        }
+        // Without receipts, the order cannot be checked. The sender then repeats the delivery alone.
+        WorkflowRequest::Deliver { previous: Some(_), .. } => asker.fail(out_of_order(&head.label())),
+        WorkflowRequest::Deliver { sender, message: SentMessage { message, shape }, .. } => {
+            let report = Arc::new(DeliveryReport(Mutex::new(Some((asker, origin)))));
+            match message::decode_tell(head, &message, &shape) {
+                Ok(mut envelope) => {
+                    envelope.origin = message::origin(sender, report);
+                    return Some(envelope);
+                }
+                Err(error) => report.send(Ok(Some(Rejection::new(error.reason(), &error.text(), false)))),
+            }
+        }
+        WorkflowRequest::Keyed { .. } => asker.fail(Error::Unsupported(format!(
+            "{} is not a durable actor with a global name, so it cannot store an idempotency key",
+            head.label()
+        ))),
+    }
+    None
+}
+
+/// Reports the outcome of a delivery's handler in an actor that is not durable.
+struct DeliveryReport(Mutex<Option<(ReplyHandle, MessageOrigin)>>);
+
+impl DeliveryReport {
+    fn send(&self, outcome: Result<Option<Rejection>>) {
+        let Some((asker, _origin)) = self.0.lock().take() else { return };
+        match outcome {
+            Ok(rejection) => answer(asker, WorkflowReply::Delivered { has_receipt: false, rejection }),
+            Err(error) => asker.fail(error),
+        }
+    }
+}
+
+impl Settle for DeliveryReport {
+    fn settled(&self, _: u32) {
+        self.send(Ok(None));
+    }
+
+    fn give_back(&self, _: u32, returned: Returned) {
+        // If the actor was killed during the handler, the delivery is repeated.
+        let has_failed = returned.reason == Reason::Failed;
+        self.send(if has_failed {
+            Ok(Some(Rejection::new(Reason::Failed, &returned.text, true)))
+        } else {
+            Err(returned.error())
+        });
+    }
+}

@@ -1,0 +1,213 @@
+//! What the workflow does before and after a handler or hook runs (WD-1).
+
+use super::{
+    AWAITS_COMMIT, MANAGED, STRICT, Workflow,
+    keyed::PendingKey,
+    message::{self, Unreported},
+};
+use crate::{
+    core::{Envelope, MessageOrigin, ReplyHandle},
+    error::{Error, Result},
+    supervision::{Returned, ReturnedBody},
+};
+use odeon_cluster::workflow::{
+    DeliveryId, Rejection, Reminder, WorkflowRecord,
+    outbox::{Pressure, ReturnedDelivery},
+    receipts, reminders,
+};
+use odeon_protocol::Reason;
+use std::{mem, sync::Arc};
+
+/// A receipt or a key takes about this much of the saved state.
+const JOB_BYTES: usize = 100;
+
+/// A managed message.
+pub(crate) enum Job {
+    Delivery {
+        sender: Arc<str>,
+        id: DeliveryId,
+        asker: ReplyHandle,
+        /// Dropping it reports the request as handled.
+        origin: MessageOrigin,
+    },
+    Reminder {
+        key: Arc<str>,
+        reminder: Reminder,
+        /// The state before the handler, without and with its record.
+        before: Option<Box<(Vec<u8>, WorkflowRecord)>>,
+    },
+    Keyed {
+        /// It moves to the pending keys when the handler begins.
+        pending: Option<PendingKey>,
+        message_hash: u64,
+    },
+}
+
+impl Job {
+    pub(super) fn into_asker(self) -> Option<ReplyHandle> {
+        if let Self::Delivery { asker, .. } = self { Some(asker) } else { None }
+    }
+}
+
+/// The work for which the workflow has queued a tick.
+pub(crate) enum DueWork {
+    Returned,
+    Reminder,
+}
+
+impl Workflow<'_> {
+    /// Applies the changes of `start` and `started`, and the type's `expire`.
+    pub(crate) fn start(&mut self) {
+        let now = self.head.system.clock.now();
+        reminders::apply_expiry(&mut self.state.record, self.saves.policy.expire, now);
+        self.end_step(None);
+    }
+
+    /// Decides whether the handler of an ordinary message may run.
+    pub(crate) fn admit_message(&mut self, envelope: &Envelope) -> Result {
+        if envelope.table().reads { self.check_not_deleting() } else { self.check_room(Pressure::Full) }?;
+        if envelope.origin.local() != Some(self.head.serial) {
+            self.note_use();
+        }
+        Ok(())
+    }
+
+    fn note_use(&mut self) {
+        let Some(expire) = self.saves.policy.expire else { return };
+        if reminders::note_use(&mut self.state.record, expire, self.head.system.clock.now()) {
+            self.saves.may_change();
+        }
+    }
+
+    /// Records a delivery or a keyed ask as handled.
+    pub(crate) fn begin(&mut self, mut job: Job) {
+        self.note_use();
+        match &mut job {
+            Job::Delivery { sender, id, .. } => receipts::note(&mut self.state.record, sender.clone(), *id, None),
+            Job::Keyed { pending, message_hash } => {
+                pending.take().into_iter().for_each(|pending| self.begin_keyed(pending, *message_hash));
+            }
+            Job::Reminder { .. } => {}
+        }
+        self.manage(job);
+    }
+
+    fn manage(&mut self, job: Job) {
+        self.state.size += JOB_BYTES;
+        self.state.job = Some(job);
+        self.saves.workflow.set(MANAGED | STRICT, true);
+    }
+
+    /// Returns the work that is due now that its tick has reached the front of the mailbox.
+    pub(crate) fn take_tick(&mut self) -> Option<DueWork> {
+        self.state.is_tick_queued = false;
+        let now = self.head.system.clock.now();
+        if self.state.outbox.has_returned() {
+            return Some(DueWork::Returned);
+        }
+        if self.next_due().is_none_or(|due| due > now) {
+            return None;
+        }
+        if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
+            return Some(DueWork::Reminder);
+        }
+        tracing::debug!(actor = %self.head.label(), "deleting an actor that has expired");
+        self.delete();
+        None
+    }
+
+    /// Records the earliest reminder as handled, and returns its message. `before` is the actor's saved state at this moment.
+    pub(crate) fn begin_reminder(&mut self, before: Option<Vec<u8>>) -> Option<Envelope> {
+        let before = before.map(|mut state| {
+            state.truncate(state.len() - self.state.size);
+            Box::new((state, self.state.record.clone()))
+        });
+        let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
+        let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
+        match message::decode_tell(self.head, &reminder.message, &shape) {
+            Ok(mut envelope) => {
+                envelope.origin = message::origin(self.name(), Arc::new(Unreported));
+                self.manage(Job::Reminder { key, reminder, before });
+                Some(envelope)
+            }
+            Err(error) => {
+                self.fail_reminder(key, reminder, &error.text());
+                self.saves.urge();
+                None
+            }
+        }
+    }
+
+    fn fail_reminder(&mut self, key: Arc<str>, reminder: Reminder, error: &str) {
+        let (actor, failures) = (self.head.label(), reminder.failures + 1);
+        tracing::warn!(%actor, reminder = &*key, failures, error, "a reminder failed and will be retried");
+        reminders::fail(&mut self.state.record, key, reminder, error, self.head.system.clock.now());
+    }
+
+    /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook.
+    pub(crate) fn begin_returned(&mut self) -> Option<Returned> {
+        let ((version, _), state) = (self.saves.versions(), &mut *self.state);
+        let ReturnedDelivery { to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
+        let shape = state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
+        self.saves.workflow.set(STRICT | AWAITS_COMMIT, true);
+        let (written, bytes) = (message::written_as(&message.value, &shape, 0), message.value.bytes.0.to_vec());
+        let Rejection { reason, text, may_have_run } = rejection;
+        let body = ReturnedBody::Wire { type_id: message.type_id, written, bytes };
+        let returned = Returned { body, reason, text, to, may_have_run };
+        self.head.system.tell_of(&MessageOrigin::of(Some(self.head.serial), false), &returned);
+        self.head.system.count_dead(&returned);
+        Some(returned)
+    }
+
+    /// Applies the outcome of a handler or hook. Returns whether the workflow has to be polled before the next message.
+    pub(crate) fn end_step(&mut self, failure: Option<&str>) -> bool {
+        let (job, is_rolled_back) = (self.state.job.take(), mem::take(&mut self.state.is_rolled_back));
+        if job.is_none() && self.state.staged.is_empty() && !self.saves.workflow.is_strict() {
+            return self.state.record.is_deleting;
+        }
+        match (job, failure) {
+            (Some(Job::Delivery { sender, id, asker, origin }), _) => {
+                let text = |error| format!("{}: {error}", self.head.label());
+                let rejection = failure.map(|error| Rejection::new(Reason::Failed, &text(error), !is_rolled_back));
+                self.answer_delivery(sender, id, rejection, asker);
+                self.saves.owe(Box::new(move |_| drop(origin)));
+            }
+            // A handler that has set or cancelled its own reminder has decided what happens next.
+            (Some(Job::Reminder { key, reminder, .. }), Some(error))
+                if !self.state.staged.iter().any(|change| change.concerns_reminder(&key)) =>
+            {
+                self.fail_reminder(key, reminder, error);
+            }
+            (Some(Job::Keyed { .. }), _) => self.finish_keyed(),
+            (Some(Job::Reminder { .. }) | None, _) => {}
+        }
+        self.state.apply_staged(self.head, self.saves);
+        if self.saves.workflow.is_strict() {
+            self.saves.urge();
+        }
+        self.saves.workflow.set(MANAGED | STRICT, false);
+        self.schedule();
+        self.state.record.is_deleting
+    }
+
+    /// Fails the managed message whose handler has panicked. Returns a state to save, if the message is a reminder.
+    pub(crate) fn abort_step(&mut self, error: &str) -> Option<Vec<u8>> {
+        let askers = match self.state.job.take()? {
+            Job::Reminder { key, reminder, before } => {
+                let (mut state, record) = *before?;
+                self.state.record = record;
+                self.fail_reminder(key, reminder, error);
+                self.state.record.append_to(&mut state);
+                return Some(state);
+            }
+            Job::Delivery { asker, .. } => vec![asker],
+            Job::Keyed { .. } => self.abort_keyed(),
+        };
+        askers.into_iter().for_each(|asker| asker.fail(Error::Handler(format!("{} {error}", self.head.label()))));
+        None
+    }
+
+    pub(super) fn name(&self) -> Arc<str> {
+        self.head.identity.as_ref().map(|identity| identity.name.clone()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,100 @@
+//! Lists and deletes named actors, and addresses them without creating them.
+
+use super::{System, SystemInner};
+use crate::{actor::Actor, error::Result, reference::ActorRef};
+use odeon_protocol::Address;
+use std::{collections::VecDeque, fmt, sync::Arc};
+
+impl System {
+    /// Returns a reference to the actor of type `A` with the given key that never creates the actor.
+    ///
+    /// A message wakes the actor if it is dormant. If there is no such actor, the message fails with `Error::NoSuchActor`.
+    #[must_use]
+    pub fn existing<A: Actor>(&self, key: impl AsRef<str>) -> ActorRef<A> {
+        self.reference(Address::named(format!("{}/{}", A::TYPE, key.as_ref()), false))
+    }
+
+    /// Deletes a named actor with its state, its reminders and its idempotency keys, and frees its global name. Returns `false` if there was
+    /// no such actor.
+    ///
+    /// A running actor first handles the messages in its mailbox and finishes its deliveries. See
+    /// [`Context::delete`](crate::Context::delete).
+    ///
+    /// # Errors
+    ///
+    /// Returns `Error::Deadline` if the deliveries have not finished after ten seconds. The deletion then continues by itself. Returns
+    /// `Error::Unsupported` if the reference has no global name.
+    pub async fn delete<A: Actor>(&self, actor: &ActorRef<A>) -> Result<bool> {
+        let Some(name) = actor.global_name() else {
+            let text = format!("{actor:?} has no global name and no saved state. Use `stop` instead of `delete`");
+            return Err(crate::Error::Unsupported(text));
+        };
+        Ok(self.inner.backend().delete(name.into()).await?)
+    }
+
+    /// Lists the keys of the named actors of type `A` in order, including the dormant ones. It wakes none of them.
+    ///
+    /// The keys are fetched a page at a time. An actor that is created or deleted meanwhile may or may not be listed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[data] #[derive(Default)] pub struct Account { cents: u64 }
+    /// # #[actor("bank.account", durable)] impl Account {}
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let mut keys = system.keys::<Account>();
+    /// while let Some(key) = keys.next().await? {
+    ///     println!("{key}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn keys<A: Actor>(&self) -> Keys {
+        Keys { system: self.inner.clone(), type_name: A::TYPE, page: VecDeque::new(), after: None, is_last_page: false }
+    }
+}
+
+/// The keys of one type's named actors. See [`System::keys`].
+pub struct Keys {
+    system: Arc<SystemInner>,
+    type_name: &'static str,
+    page: VecDeque<String>,
+    after: Option<String>,
+    is_last_page: bool,
+}
+
+impl Keys {
+    /// Returns the next key, or `None` at the end. This method is cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the next page cannot be read, for example with `Error::NoQuorum`. You can then call it again.
+    pub async fn next(&mut self) -> Result<Option<String>> {
+        while self.page.is_empty() && !self.is_last_page {
+            let page = self.system.backend().keys(self.type_name, self.after.clone()).await?;
+            (self.page, self.is_last_page, self.after) = (page.items.into(), page.next.is_none(), page.next);
+        }
+        Ok(self.page.pop_front())
+    }
+
+    /// Collects the remaining keys.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`Self::next`].
+    pub async fn all(mut self) -> Result<Vec<String>> {
+        let mut keys = Vec::new();
+        while let Some(key) = self.next().await? {
+            keys.push(key);
+        }
+        Ok(keys)
+    }
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keys").field("type", &self.type_name).field("after", &self.after).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,212 @@
+//! Tools for testing actors without real waiting: a paused clock, crashes, probes and fakes.
+//!
+//! # Examples
+//!
+//! ```
+//! use odeon::{prelude::*, testing::TestSystem};
+//!
+//! #[message]
+//! pub struct Open;
+//! #[message]
+//! pub struct Expire;
+//! #[message(reply = bool)]
+//! pub struct IsOpen;
+//!
+//! #[data]
+//! #[derive(Default)]
+//! pub struct Order { is_open: bool }
+//!
+//! #[actor("shop.order", durable = "always")]
+//! impl Order {
+//!     fn open(&mut self, _: Open, ctx: &mut Context<Self>) {
+//!         self.is_open = true;
+//!         ctx.remind("expire", Duration::from_secs(1800), Expire);
+//!     }
+//!     fn expire(&mut self, _: Expire) { self.is_open = false }
+//!     fn is_open(&self, _: IsOpen) -> bool { self.is_open }
+//! }
+//!
+//! # #[tokio::main]
+//! # async fn main() -> odeon::Result {
+//! let system = TestSystem::new();
+//! let order = system.named::<Order>("1");
+//! order.ask(Open).await?;
+//! system.crash(&order).await;
+//! system.advance(Duration::from_secs(1800)).await;
+//! assert!(!order.ask(IsOpen).await?);
+//! # Ok(())
+//! # }
+//! ```
+
+mod probe;
+
+pub use probe::Probe;
+
+use crate::{
+    actor::Actor,
+    backend::Backend,
+    core::{ActorType, clock},
+    local::LocalSystem,
+    reference::ActorRef,
+    system::{System, SystemConfig, SystemInner, end_all},
+};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+/// It is longer than the default timeout of an ask, so that a deadlock shows as that ask's error.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_micros(50);
+
+/// A standalone [`System`] whose clock is paused until the test advances it.
+///
+/// The clock drives `ctx.now()`, timers, reminders, retries of deliveries, `within`, `idle` and `expire`. The timeouts of asks, the delays
+/// of restarts and `tokio::time::sleep` use real time.
+///
+/// States are kept in memory, and every message is serialized as it would be between hosts. Dropping the value ends all actors.
+pub struct TestSystem(TestHandle);
+
+/// The parts of a test system that its probes share.
+#[derive(Clone)]
+struct TestHandle {
+    system: System,
+    backend: Arc<LocalSystem>,
+}
+
+impl TestSystem {
+    /// Starts a system whose clock shows 2030-01-01T00:00:00Z.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the operating system cannot create the required threads.
+    #[must_use]
+    pub fn new() -> Self {
+        let config = SystemConfig {
+            restless: true,
+            is_clock_paused: true,
+            runners: 1,
+            io_threads: 1,
+            ..SystemConfig::default()
+        };
+        let inner = SystemInner::start(config).expect("failed to create the system's threads or sockets");
+        let backend = LocalSystem::new(&inner);
+        inner.set_backend(backend.clone());
+        Self(TestHandle { system: System { inner }, backend })
+    }
+
+    /// Returns the time that `ctx.now()` returns.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.inner.clock.now())
+    }
+
+    /// Waits until all mailboxes are empty, no handler is running, and everything that is due has happened.
+    ///
+    /// It does not wait for tasks from `ctx.spawn`.
+    ///
+    /// # Panics
+    ///
+    /// Panics with the name of a busy actor if that has not happened after ten seconds of real time.
+    pub async fn settle(&self) {
+        self.0.settle().await;
+    }
+
+    /// Moves the clock forward. Timers and reminders fire in order, each at its own time, and the system settles after each.
+    ///
+    /// # Panics
+    ///
+    /// Panics in the same case as [`Self::settle`].
+    pub async fn advance(&self, duration: Duration) {
+        let time = &self.inner.clock;
+        let end = time.monotonic().saturating_add(clock::nanos(duration));
+        self.settle().await;
+        while time.monotonic() < end {
+            time.advance_to(time.timers.next().min(end));
+            self.settle().await;
+        }
+    }
+
+    /// Ends an actor as the failure of its host would, and waits until it has ended.
+    ///
+    /// Its unsaved changes, timers and tasks are lost, and `stopping` does not run. A durable actor continues from its saved state with its
+    /// next message, reminder or delivery. The system does not settle first, so the actor may be in the middle of its work.
+    ///
+    /// # Panics
+    ///
+    /// Panics in the same case as [`Self::settle`].
+    pub async fn crash<A: Actor>(&self, actor: &ActorRef<A>) {
+        actor.kill();
+        self.settle().await;
+    }
+
+    /// Makes the names of type `A` start actors of type `Fake`. Call it before the first message to such a name.
+    ///
+    /// `Fake` is an ordinary actor type that has handlers for the messages that the test sends to `A`.
+    pub fn fake<A: Actor, Fake: Actor>(&self) {
+        self.inner.replace_type(A::TYPE, ActorType::of::<Fake>());
+    }
+}
+
+impl TestHandle {
+    async fn settle(&self) {
+        let (system, deadline) = (&self.system.inner, clock::fine() + clock::nanos(SETTLE_TIMEOUT));
+        loop {
+            let now = system.clock.monotonic();
+            system.clock.advance_to(now);
+            // The check is made twice, because work can pass from an actor that is checked later to one that was checked earlier.
+            let Some(busy) = self.busy().or_else(|| self.busy()) else {
+                if system.clock.timers.next() > now {
+                    return;
+                }
+                continue;
+            };
+            assert!(
+                clock::fine() < deadline,
+                "the system has not settled after {SETTLE_TIMEOUT:?}, because {busy} is busy"
+            );
+            system.timers.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Names something that has work to do.
+    fn busy(&self) -> Option<String> {
+        let system = &self.system.inner;
+        let actor = system.registry.all().into_iter().find(|cell| cell.head().load() != (0, false));
+        let actor = actor.map(|cell| cell.head().label()).or_else(|| Some(self.backend.starting_name()?.to_string()));
+        actor
+            .or_else(|| (!system.scheduler.is_quiet()).then(|| "some actor".to_owned()))
+            .filter(|_| !system.is_stopping())
+    }
+}
+
+impl Default for TestSystem {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Deref for TestSystem {
+    type Target = System;
+
+    fn deref(&self) -> &System {
+        &self.0.system
+    }
+}
+
+impl Drop for TestSystem {
+    fn drop(&mut self) {
+        self.inner.say_stopping();
+        drop(self.0.backend.close());
+        end_all(&self.inner, true);
+        self.inner.shut_down();
+    }
+}
+
+impl fmt::Debug for TestSystem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestSystem").field("now", &self.now()).finish_non_exhaustive()
+    }
+}

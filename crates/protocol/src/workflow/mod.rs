@@ -1,0 +1,37 @@
+//! Durable workflows: reminders, deliveries, idempotency keys, expiry and deletion.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `record` | the data that is saved with an actor's state |
+//! | `request` | the built-in message through which other actors, clients and agents reach that data |
+//!
+//! `odeon_cluster::workflow` has the rules.
+
+mod record;
+mod request;
+
+pub use record::{
+    Delivery, DeliveryId, Expiry, Receipt, Rejection, Reminder, StoredMessage, StoredReply, StoredValue,
+    WORKFLOW_FIELD, WorkflowRecord, due_of,
+};
+pub use request::{
+    KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key, explain_refusal,
+};
+
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A point in time, in milliseconds since 1970 (UTC).
+pub type UnixMillis = u64;
+
+/// An entry of the state store's due index: the time at which an actor has work to do, and its global name.
+pub type DueEntry = (UnixMillis, Arc<str>);
+
+/// The time of day that an agent gives to its workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterClock {
+    /// The milliseconds that turn this host's `CLOCK_BOOTTIME` into a [`UnixMillis`].
+    pub offset: i64,
+    /// Whether the agent has compared it with the voters' clocks. Reminders and expiry wait until then.
+    pub is_checked: bool,
+}

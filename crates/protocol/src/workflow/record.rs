@@ -1,0 +1,333 @@
+//! The workflow data of one actor, and its place in a saved state.
+//!
+//! It is the value of the reserved field [`WORKFLOW_FIELD`]. Workers of earlier releases carry that field like any other that they do not
+//! know. A state without workflow data does not have the field.
+//!
+//! ```text
+//! due: u64, little-endian     when the actor has work to do, or u64::MAX. Stores index it without decoding the rest
+//! version: u8 = 1
+//! the record, as postcard
+//! ```
+
+use super::UnixMillis;
+use crate::{
+    Address, Reason,
+    shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
+    state::StateBytes,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+/// The name of the reserved field. No Rust field can have it.
+pub const WORKFLOW_FIELD: &str = "#workflow";
+
+const VERSION: u8 = 1;
+const NEVER: UnixMillis = UnixMillis::MAX;
+/// Stored error texts are cut to this length, because every save writes them again.
+const ERROR_BYTES_MAX: usize = 400;
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkflowRecord {
+    /// The reminders, by their keys.
+    pub reminders: BTreeMap<Arc<str>, Reminder>,
+    /// The deliveries that this actor has made and that are not finished, oldest first.
+    pub outbox: BTreeMap<DeliveryId, Delivery>,
+    /// The deliveries that this actor has received and that their senders may still repeat, by sender and id.
+    pub receipts: BTreeMap<(Arc<str>, DeliveryId), Receipt>,
+    /// The replies to asks with an idempotency key, oldest first.
+    pub replies: VecDeque<StoredReply>,
+    /// Set if the actor's type has `expire`.
+    pub expiry: Option<Expiry>,
+    /// Whether the actor is deleted as soon as its outbox and its receipts are empty.
+    pub is_deleting: bool,
+    /// When a dormant actor is woken to continue with its outbox or its deletion.
+    pub resume_at: UnixMillis,
+    /// The schemas of the stored values by fingerprint, so that another build can read the values.
+    pub shapes: BTreeMap<u64, StateBytes>,
+}
+
+/// A serialized message or reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredValue {
+    /// The fingerprint of its type, or 0 if the value is JSON.
+    pub fingerprint: u64,
+    /// The value.
+    pub bytes: StateBytes,
+}
+
+/// A message that waits to be handled.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredMessage {
+    /// Its name, for people.
+    pub name: Arc<str>,
+    /// Its type id.
+    pub type_id: u64,
+    /// Its fields.
+    pub value: StoredValue,
+}
+
+/// A message that an actor sends to itself at some time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reminder {
+    /// The message.
+    pub message: StoredMessage,
+    /// When it is due according to its schedule.
+    pub due: UnixMillis,
+    /// Its period in milliseconds, or 0 if it fires once.
+    pub period: u64,
+    /// How often its handler has failed in a row.
+    pub failures: u32,
+    /// The time of the next attempt after a failure, or 0.
+    pub retry_at: UnixMillis,
+    /// The last failure.
+    pub error: Option<String>,
+}
+
+impl Reminder {
+    /// Returns when its handler runs next.
+    #[must_use]
+    pub fn next_attempt(&self) -> UnixMillis {
+        self.due.max(self.retry_at)
+    }
+}
+
+/// Identifies a delivery among those of its sender's name, also after the sender was deleted and created again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct DeliveryId {
+    /// The epoch of the instance that made the delivery.
+    pub epoch: u64,
+    /// Counts the deliveries of that instance.
+    pub number: u64,
+}
+
+/// An entry of the outbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The receiver.
+    pub to: Address,
+    /// Whether the receiver was durable in the build that made the delivery.
+    pub is_to_durable: bool,
+    /// The message. It is `None` once the receiver has answered, and only its receipt has to be released.
+    pub message: Option<StoredMessage>,
+    /// Whether some attempt has an unknown outcome, so that it may still arrive.
+    pub is_in_doubt: bool,
+    /// How many attempts have failed in a row.
+    pub failures: u32,
+    /// The last failure.
+    pub error: Option<String>,
+}
+
+/// The receiver's record of a delivery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    /// Why the delivery was rejected, if it was.
+    pub rejection: Option<Rejection>,
+    /// Set if the sender has released the receipt, but a late attempt may still arrive until then.
+    pub expires_at: Option<UnixMillis>,
+}
+
+/// Why a delivery is returned to its sender.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rejection {
+    /// The reason.
+    pub reason: Reason,
+    /// The cause, for people.
+    pub text: String,
+    /// Whether the delivery may have changed the receiver.
+    pub may_have_run: bool,
+}
+
+impl Rejection {
+    /// Creates a rejection with a text of limited length.
+    #[must_use]
+    pub fn new(reason: Reason, text: &str, may_have_run: bool) -> Self {
+        Self { reason, text: WorkflowRecord::shorten(text), may_have_run }
+    }
+}
+
+/// The outcome of an ask with an idempotency key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredReply {
+    /// The key.
+    pub key: Arc<str>,
+    /// A hash of the message's type and body.
+    pub message_hash: u64,
+    /// When the message was handled.
+    pub at: UnixMillis,
+    /// The reply or the error. It is `None` while the reply is deferred.
+    pub outcome: Option<Result<StoredValue, String>>,
+}
+
+/// The data for `expire`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiry {
+    /// No message was handled after this time. It is set a little ahead, so that not every message causes a save.
+    pub used_until: UnixMillis,
+    /// When the actor is deleted.
+    pub at: UnixMillis,
+}
+
+impl WorkflowRecord {
+    /// Returns whether there is nothing to save.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let has_entries = !self.reminders.is_empty() || !self.receipts.is_empty() || !self.replies.is_empty();
+        !has_entries && self.outbox.is_empty() && self.expiry.is_none() && !self.is_deleting
+    }
+
+    /// Returns whether deleting the record could lose a delivery or let one run twice.
+    #[must_use]
+    pub fn has_deliveries(&self) -> bool {
+        !self.outbox.is_empty() || !self.receipts.is_empty()
+    }
+
+    /// Returns when the actor has to run, even if it receives no message.
+    #[must_use]
+    pub fn due(&self) -> Option<UnixMillis> {
+        if self.is_deleting {
+            return Some(self.resume_at);
+        }
+        let reminders = self.reminders.values().map(Reminder::next_attempt);
+        let outbox = (!self.outbox.is_empty()).then_some(self.resume_at);
+        reminders.chain(outbox).chain(self.expiry.map(|expiry| expiry.at)).min()
+    }
+
+    /// Cuts an error text to the length that is stored.
+    #[must_use]
+    pub fn shorten(text: &str) -> String {
+        text[..text.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
+    }
+
+    /// Appends the record to a saved state, unless it is empty. It first drops the schemas that no value needs any more.
+    pub fn append_to(&mut self, state: &mut Vec<u8>) {
+        let Self { reminders, outbox, replies, shapes, .. } = self;
+        shapes.retain(|fingerprint, _| {
+            let reminders = reminders.values().map(|reminder| &reminder.message.value);
+            let outbox = outbox.values().filter_map(|delivery| Some(&delivery.message.as_ref()?.value));
+            let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
+            reminders.chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
+        });
+        if self.is_empty() {
+            return;
+        }
+        let mut value = Vec::with_capacity(256);
+        value.extend(self.due().unwrap_or(NEVER).to_le_bytes());
+        value.push(VERSION);
+        // Serializing these types into memory cannot fail.
+        let value = postcard::to_extend(&*self, value).unwrap_or_default();
+        let field = SavedField { name: WORKFLOW_FIELD.into(), shape: vec![Plain::Unit as u8], ..SavedField::default() };
+        append_field(state, &field, &value);
+    }
+
+    /// Reads the record of a saved state. Returns `None` if the state has none.
+    ///
+    /// # Errors
+    /// Fails if the record is damaged, or if a later release wrote it.
+    pub fn of_state(state: &[u8]) -> Result<Option<Self>, SavedStateError> {
+        let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
+        let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
+        match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
+            [VERSION, record @ ..] => crate::control::decode(record).map(Some).map_err(|_| damaged),
+            [later, ..] => Err(SavedStateError::Format(*later)),
+            [] => Err(damaged),
+        }
+    }
+}
+
+/// Returns the time under which a store indexes a saved state. See [`WorkflowRecord::due`].
+#[must_use]
+pub fn due_of(state: &[u8]) -> Option<UnixMillis> {
+    let due = UnixMillis::from_le_bytes(*value_of_field(state, WORKFLOW_FIELD)?.first_chunk()?);
+    (due != NEVER).then_some(due)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        shape::{begin_state, read_fields},
+        state::{hex, unhex},
+    };
+
+    fn full() -> WorkflowRecord {
+        let value = |fingerprint| StoredValue { fingerprint, bytes: vec![7].into() };
+        let message = |fingerprint| StoredMessage { name: "m".into(), type_id: 3, value: value(fingerprint) };
+        let (id, error) = (DeliveryId { epoch: 2, number: 1 }, Some("no".to_owned()));
+        let reminder = Reminder { message: message(1), due: 50, period: 9, failures: 1, retry_at: 60, error };
+        let delivery = Delivery {
+            to: Address::named("t/b", true),
+            is_to_durable: true,
+            message: Some(message(2)),
+            is_in_doubt: false,
+            failures: 0,
+            error: None,
+        };
+        let receipt = Receipt { rejection: Some(Rejection::new(Reason::Failed, "no", false)), expires_at: Some(8) };
+        WorkflowRecord {
+            reminders: [("r".into(), reminder)].into(),
+            outbox: [(id, delivery)].into(),
+            receipts: [(("t/c".into(), id), receipt)].into(),
+            replies: [StoredReply { key: "k".into(), message_hash: 4, at: 5, outcome: Some(Ok(value(3))) }].into(),
+            expiry: Some(Expiry { used_until: 6, at: 90 }),
+            is_deleting: false,
+            resume_at: 70,
+            shapes: [1, 2, 3].map(|fingerprint| (fingerprint, vec![2].into())).into(),
+        }
+    }
+
+    fn saved(mut record: WorkflowRecord) -> Vec<u8> {
+        let mut state = Vec::new();
+        begin_state(&mut state);
+        append_field(&mut state, &SavedField { name: "a".into(), ..SavedField::default() }, &[1]);
+        record.append_to(&mut state);
+        state
+    }
+
+    /// Stored data has to open in every later release, so these bytes must never change.
+    #[test]
+    fn the_format_is_pinned() {
+        const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f7701000000005a0000003c00000000000000\
+            01010172016d030101073209013c01026e6f0102010103742f6201000000000101016d03020107000000010374\
+            2f630201010b026e6f00010801016b0405010003010701065a004603010102020102030102";
+        assert_eq!(hex(&saved(full())), STATE);
+        assert_eq!(WorkflowRecord::of_state(&unhex(STATE).unwrap()), Ok(Some(full())));
+    }
+
+    #[test]
+    fn the_record_is_not_one_of_the_states_fields_and_an_empty_one_is_not_written() {
+        assert_eq!(read_fields(&saved(full())), read_fields(&saved(WorkflowRecord::default())));
+        let emptied = WorkflowRecord { shapes: full().shapes, resume_at: 5, ..WorkflowRecord::default() };
+        assert_eq!(WorkflowRecord::of_state(&saved(emptied)), Ok(None));
+    }
+
+    #[test]
+    fn the_due_time_is_the_earliest_work_and_unused_schemas_are_dropped() {
+        let mut record = full();
+        assert_eq!(due_of(&saved(record.clone())), Some(60), "the retry of the reminder");
+        record.reminders.clear();
+        assert_eq!(due_of(&saved(record.clone())), Some(70));
+        record.outbox.clear();
+        assert_eq!(due_of(&saved(record.clone())), Some(90));
+        record.expiry = None;
+        let state = saved(record);
+        assert_eq!(due_of(&state), None);
+        assert_eq!(Vec::from_iter(WorkflowRecord::of_state(&state).unwrap().unwrap().shapes.into_keys()), [3]);
+    }
+
+    #[test]
+    fn a_damaged_or_newer_record_is_refused() {
+        let state = saved(full());
+        let version = state.len() - value_of_field(&state, WORKFLOW_FIELD).unwrap().len() + 8;
+        let altered = |index: usize, byte| {
+            let mut state = state.clone();
+            state[index] = byte;
+            WorkflowRecord::of_state(&state)
+        };
+        assert_eq!(altered(version, 2), Err(SavedStateError::Format(2)));
+        assert!(matches!(altered(version + 1, 100), Err(SavedStateError::Damaged(_))));
+    }
+}
