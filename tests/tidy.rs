@@ -14,7 +14,7 @@ use std::{
 ///
 /// The arrows that are absent matter most: `cluster` decides without doing, `odeon` does not know `node`, and `node`
 /// knows no user type. A new crate or a new arrow needs a decision record.
-const ARROWS: [(&str, &[&str]); 13] = [
+const ARROWS: [(&str, &[&str]); 14] = [
     ("odeon-protocol", &[]),
     ("odeon-macros", &[]),
     ("odeon-cluster", &["odeon-protocol"]),
@@ -25,6 +25,7 @@ const ARROWS: [(&str, &[&str]); 13] = [
     ("flights", &["odeon"]),
     ("poll", &["odeon"]),
     ("probe", &["odeon"]),
+    ("shop", &["odeon"]),
     ("odeon-cli", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll", "probe"]),
     (
         "odeon-testkit",

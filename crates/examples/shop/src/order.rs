@@ -1,0 +1,150 @@
+//! Orders, which reserve stock, take payment and expire.
+
+use crate::{
+    account::{Account, Charge, Deposit},
+    stock::{Reserve, Restock, Stock},
+};
+use odeon::prelude::*;
+
+/// An order expires if it is not paid within this time.
+pub const TIME_TO_PAY: Duration = Duration::from_secs(30 * 60);
+/// The key of the account that receives the payments.
+pub const SHOP: &str = "shop";
+
+/// Places the order.
+#[message]
+#[derive(Clone, Debug, Default)]
+pub struct Place {
+    /// The key of the customer's account.
+    pub customer: String,
+    /// The key of the item's stock.
+    pub item: String,
+    /// The number of pieces.
+    pub count: u32,
+    /// The total price.
+    pub cents: u64,
+}
+
+/// Pays for the order from the customer's account.
+#[message]
+#[derive(Debug)]
+pub struct Pay;
+
+/// Asks for the order's status.
+#[message(reply = Status)]
+#[derive(Debug)]
+pub struct GetStatus;
+
+/// The stock hands pieces to the order.
+#[message]
+#[derive(Debug)]
+pub struct Reserved {
+    /// The number of pieces.
+    pub count: u32,
+}
+
+/// The customer's account hands money to the order.
+#[message]
+#[derive(Debug)]
+pub struct Paid {
+    /// The amount.
+    pub cents: u64,
+}
+
+#[message]
+struct Expire;
+
+/// How far an order has come.
+#[data]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Status {
+    /// It has not been placed.
+    #[default]
+    New,
+    /// It waits for the stock.
+    Reserving,
+    /// It holds its pieces, and waits for [`Pay`].
+    Unpaid,
+    /// It waits for the customer's account.
+    Charging,
+    /// It is complete.
+    Paid,
+    /// The stock has rejected it.
+    OutOfStock,
+    /// It was not paid in time.
+    Expired,
+}
+
+/// One order. It is deleted 90 days after its last message.
+#[data]
+#[derive(Debug, Default)]
+pub struct Order {
+    details: Place,
+    status: Status,
+}
+
+#[actor("shop.order", durable = "always", transactional, idle = "1m", expire = "90d")]
+impl Order {
+    fn place(&mut self, details: Place, ctx: &mut Context<Self>) -> Result<(), String> {
+        self.advance(Status::New, Status::Reserving)?;
+        ctx.deliver(&ctx.existing::<Stock>(&details.item), Reserve { order: key(ctx), count: details.count });
+        ctx.remind("expire", TIME_TO_PAY, Expire);
+        self.details = details;
+        Ok(())
+    }
+
+    /// If the order has expired meanwhile, the error returns the pieces to the stock.
+    fn reserved(&mut self, _: Reserved) -> Result<(), String> {
+        self.advance(Status::Reserving, Status::Unpaid)
+    }
+
+    fn pay(&mut self, _: Pay, ctx: &mut Context<Self>) -> Result<(), String> {
+        self.advance(Status::Unpaid, Status::Charging)?;
+        let charge = Charge { order: key(ctx), cents: self.details.cents };
+        ctx.deliver(&ctx.existing::<Account>(&self.details.customer), charge);
+        Ok(())
+    }
+
+    /// If the order has expired meanwhile, the error returns the money to the customer.
+    fn paid(&mut self, Paid { cents }: Paid, ctx: &mut Context<Self>) -> Result<(), String> {
+        self.advance(Status::Charging, Status::Paid)?;
+        ctx.cancel_reminder("expire");
+        ctx.deliver(&ctx.named::<Account>(SHOP), Deposit { cents });
+        Ok(())
+    }
+
+    fn expire(&mut self, _: Expire, ctx: &mut Context<Self>) {
+        if matches!(self.status, Status::Unpaid | Status::Charging) {
+            ctx.deliver(&ctx.named::<Stock>(&self.details.item), Restock { count: self.details.count });
+        }
+        self.status = Status::Expired;
+    }
+
+    fn get_status(&self, _: GetStatus) -> Status {
+        self.status
+    }
+
+    fn returned(&mut self, back: Returned, ctx: &mut Context<Self>) {
+        if back.is::<Reserve>() && self.status == Status::Reserving {
+            self.status = Status::OutOfStock;
+            ctx.cancel_reminder("expire");
+        } else if back.is::<Charge>() && self.status == Status::Charging {
+            // The customer can deposit money and pay again.
+            self.status = Status::Unpaid;
+        }
+    }
+}
+
+impl Order {
+    fn advance(&mut self, from: Status, to: Status) -> Result<(), String> {
+        if self.status != from {
+            return Err(format!("the order's status is {:?}, but it must be {from:?}", self.status));
+        }
+        self.status = to;
+        Ok(())
+    }
+}
+
+fn key(ctx: &Context<Order>) -> String {
+    ctx.key().unwrap_or_default().to_owned()
+}
