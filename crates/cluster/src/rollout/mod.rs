@@ -6,7 +6,7 @@
 //! | `duty` | what the directory asks of one host |
 //! | `host` | the state machine that starts, checks, switches and retires the versions on one host |
 //! | `health` | which failures count against a new version |
-//! | `schema`, `plan`, `scan`, `layout`, `removed` | what the new version will do to messages and to the stored states |
+//! | `schema`, `plan`, `scan`, `layout`, `removed`, `waiting` | what the new version will do to messages and to the stored states |
 
 mod duty;
 mod health;
@@ -19,6 +19,7 @@ mod scan;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 pub(crate) use duty::has_switched;
 pub use duty::{DeployDuty, RolloutDuty};

@@ -1,12 +1,13 @@
 //! Checks every stored state and the arguments of every global name against a new version.
 //!
 //! A dormant actor may have been saved many versions ago, so comparing the two versions is not enough. States with the same fields
-//! and shapes share a layout, and each layout is analysed once.
+//! and shapes share a layout, and each layout is analysed once. A state may also hold messages, in its reminders and deliveries.
 
 use super::{
     layout::Layout,
     plan::{Direction, Plan, Question},
     schema::WorkerSchema,
+    waiting::RemovedMessages,
 };
 use odeon_protocol::{
     deployment::{SampleKind, ShapeSample},
@@ -36,6 +37,7 @@ pub struct StateScan<'a> {
     /// The types whose states or arguments the new version reads differently.
     state_types: BTreeSet<&'a str>,
     args_types: BTreeSet<&'a str>,
+    removed_messages: RemovedMessages<'a>,
     layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
     findings: BTreeMap<(Severity, String, String), Affected>,
     questions: Vec<Question>,
@@ -60,6 +62,7 @@ impl<'a> StateScan<'a> {
             new,
             state_types,
             args_types,
+            removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
             layouts: BTreeMap::new(),
             findings: BTreeMap::new(),
             questions: Vec::new(),
@@ -69,7 +72,7 @@ impl<'a> StateScan<'a> {
     /// Returns whether the stored states have to be read.
     #[must_use]
     pub fn needs_states(&self) -> bool {
-        !self.state_types.is_empty()
+        !self.state_types.is_empty() || !self.removed_messages.is_empty()
     }
 
     /// Checks one stored state.
@@ -79,6 +82,9 @@ impl<'a> StateScan<'a> {
         {
             let values: Vec<_> = fields.iter_mut().map(|field| std::mem::take(&mut field.value)).collect();
             self.check(name, (type_name.to_owned(), true, fields), &values, state);
+        }
+        for (message, text) in self.removed_messages.check(type_name, state) {
+            self.add((Severity::DataLoss, format!("the message {message}"), text), name.to_owned());
         }
     }
 
@@ -121,16 +127,18 @@ impl<'a> StateScan<'a> {
         );
         for (severity, text, example) in found {
             let subject = format!("the {} of {type_name}", if is_state { "state" } else { "arguments" });
-            let mut key = (severity, subject, text);
-            if self.findings.len() >= FINDINGS_MAX && !self.findings.contains_key(&key) {
-                key =
-                    (severity, "stored values".to_owned(), "there are too many different findings to list".to_owned());
-            }
-            let affected = self.findings.entry(key).or_default();
-            affected.count += 1;
-            if affected.examples.len() < EXAMPLES_MAX {
-                affected.examples.push(example);
-            }
+            self.add((severity, subject, text), example);
+        }
+    }
+
+    fn add(&mut self, mut key: (Severity, String, String), example: String) {
+        if self.findings.len() >= FINDINGS_MAX && !self.findings.contains_key(&key) {
+            key = (key.0, "stored values".to_owned(), "there are too many different findings to list".to_owned());
+        }
+        let affected = self.findings.entry(key).or_default();
+        affected.count += 1;
+        if affected.examples.len() < EXAMPLES_MAX {
+            affected.examples.push(example);
         }
     }
 

@@ -2,9 +2,11 @@
 
 use crate::rollout::{Plan, StateScan, WorkerSchema};
 use odeon_protocol::{
+    Address,
     deployment::{DescribedShape, MessageDescription, StateDescription, TypeDescription},
     rollout::{RolloutTerms, Severity},
     shape::{Plain, SavedField, Shape, ShapeField, StateSchema, append_field, begin_state},
+    workflow::{Delivery, DeliveryId, StoredMessage, StoredValue, WorkflowRecord},
 };
 
 /// Parses `name:type name>alias:type`. A type is a number, `?type`, `{name:type,…}` or `A|B`.
@@ -230,4 +232,31 @@ fn changed_messages_are_listed() {
         Severity::Incompatible,
         &["field `a`"],
     );
+}
+
+#[test]
+fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
+    let message =
+        StoredMessage { name: "m1".into(), type_id: 1, value: StoredValue { fingerprint: 1, bytes: vec![].into() } };
+    let (mut reminding, mut delivering) = (WorkflowRecord::default(), WorkflowRecord::default());
+    crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
+    let (to, message) = (Address::named("t/b", true), Some(message));
+    let delivery = Delivery { to, is_to_durable: true, message, is_in_doubt: false, failures: 0, error: None };
+    delivering.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
+    let plan = |record: &WorkflowRecord, type_name, new_id| {
+        let (old, new) = (with_message(1, "", Plain::Unit), with_message(new_id, "", Plain::Unit));
+        let (mut plan, mut scan) = (Plan::default(), StateScan::new(Some(&old), &new, false));
+        assert_eq!(scan.needs_states(), new_id != 1);
+        let mut state = saved(Shape::Struct(Vec::new()), &[]);
+        record.clone().append_to(&mut state);
+        scan.check_state("some/key", type_name, &state);
+        scan.finish(&mut plan);
+        plan
+    };
+    assert_worst(&plan(&reminding, "t", 2), Severity::DataLoss, &["reminders", "was = \"m1\"", "some/key"]);
+    assert_worst(&plan(&delivering, "other", 2), Severity::DataLoss, &["deliveries", "some/key"]);
+    for harmless in [plan(&reminding, "other", 2), plan(&delivering, "t", 1), plan(&WorkflowRecord::default(), "t", 2)]
+    {
+        assert_eq!(harmless.items().next(), None);
+    }
 }
