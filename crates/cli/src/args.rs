@@ -201,6 +201,9 @@ pub(crate) enum Command {
         /// Wait until the message has been handled.
         #[arg(long)]
         settled: bool,
+        /// Fail if the actor does not exist, instead of creating it.
+        #[arg(long)]
+        existing: bool,
         /// How long --settled waits [default: 5s].
         #[arg(long, value_parser = duration, requires = "settled")]
         timeout: Option<Duration>,

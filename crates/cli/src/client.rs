@@ -195,14 +195,15 @@ impl AgentClient {
     /// `until_settled`, or within a short default time. With `until_settled`, a timeout is also a failure.
     pub(crate) async fn tell(
         &self,
-        target: &str,
+        target: &Address,
         message: &str,
         fields: &str,
         until_settled: Option<Duration>,
     ) -> Result<bool, CommandFailure> {
         let wait = until_settled.unwrap_or(TELL_LOOK);
-        let settled = self.admin.tell_json(&address(target)?, message, fields, wait).await?;
+        let settled = self.admin.tell_json(target, message, fields, wait).await?;
         if until_settled.is_some() && !settled {
+            let target = target.name().map_or_else(|| target.to_string(), ToString::to_string);
             let text = format!("tell: {target} did not handle {message} within {wait:?}. It may still do so");
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
         }

@@ -144,8 +144,9 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         },
         Command::Delete(args) => commands::delete::run(client, args, json).await,
         Command::Reminders(args) => commands::reminders::run(client, args, json).await,
-        Command::Tell { target, message, fields, settled, timeout } => {
+        Command::Tell { target, message, fields, settled, existing, timeout } => {
             let until_settled = settled.then(|| timeout.unwrap_or(ASK_WAIT));
+            let target = client::address(&target).map(|target| if existing { target.existing() } else { target })?;
             messages::tell(client, (&target, &message), fields.as_deref(), until_settled, json).await
         }
         Command::LogLevel { level } => membership::log_level(client, level, json).await,

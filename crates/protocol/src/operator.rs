@@ -73,6 +73,9 @@ pub enum OperatorCommand {
     Delete {
         /// The global name.
         name: String,
+        /// Whether the unfinished deliveries are discarded instead.
+        #[serde(default)]
+        force: bool,
     },
     /// A [`Page`](crate::api::Page) of the keys of one type's named actors, including the dormant ones.
     Keys {

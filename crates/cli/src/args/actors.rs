@@ -3,7 +3,7 @@
 use super::duration;
 use clap::Args;
 use odeon_protocol::workflow::check_idempotency_key;
-use std::time::Duration;
+use std::{num::NonZeroUsize, time::Duration};
 
 #[derive(Debug, Args)]
 pub(crate) struct AskArgs {
@@ -40,6 +40,9 @@ pub(crate) struct DeleteArgs {
     /// Do not ask. Without a terminal, `--type` requires this flag.
     #[arg(long)]
     pub(crate) yes: bool,
+    /// Discard the actor's unfinished deliveries instead of waiting for them. They may be lost.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -49,5 +52,5 @@ pub(crate) struct RemindersArgs {
     pub(crate) type_name: Option<String>,
     /// At most this many.
     #[arg(long, value_name = "N")]
-    pub(crate) limit: Option<usize>,
+    pub(crate) limit: Option<NonZeroUsize>,
 }

@@ -17,8 +17,8 @@ const FAILURES_SHOWN: u64 = 10;
 
 pub(crate) async fn run(client: &AgentClient, args: DeleteArgs, as_json: bool) -> CommandOutcome {
     let deleted = match (args.name, args.type_name) {
-        (Some(name), _) => delete_one(client, name).await?,
-        (None, type_name) => delete_type(client, &type_name.unwrap_or_default(), args.yes).await?,
+        (Some(name), _) => delete_one(client, name, args.force).await?,
+        (None, type_name) => delete_type(client, &type_name.unwrap_or_default(), args.yes, args.force).await?,
     };
     if as_json {
         output::json(&json!({ "deleted": deleted }));
@@ -28,11 +28,11 @@ pub(crate) async fn run(client: &AgentClient, args: DeleteArgs, as_json: bool) -
     Ok(())
 }
 
-async fn delete_one(client: &AgentClient, name: String) -> Result<u64, CommandFailure> {
+async fn delete_one(client: &AgentClient, name: String, force: bool) -> Result<u64, CommandFailure> {
     if address(&name)?.name().is_none() {
         return Err(CommandFailure::usage(format!("{name} is an address and has no saved state. Use `odeon stop`")));
     }
-    if delete(client.clone(), name.clone()).await? {
+    if delete(client.clone(), name.clone(), force).await? {
         return Ok(1);
     }
     Err(CommandFailure::new(
@@ -41,11 +41,16 @@ async fn delete_one(client: &AgentClient, name: String) -> Result<u64, CommandFa
     ))
 }
 
-async fn delete(client: AgentClient, name: String) -> Result<bool, CommandFailure> {
-    Ok(client.admin(OperatorCommand::Delete { name }).await?["deleted"] == true)
+async fn delete(client: AgentClient, name: String, force: bool) -> Result<bool, CommandFailure> {
+    Ok(client.admin(OperatorCommand::Delete { name, force }).await?["deleted"] == true)
 }
 
-async fn delete_type(client: &AgentClient, type_name: &str, mut is_confirmed: bool) -> Result<u64, CommandFailure> {
+async fn delete_type(
+    client: &AgentClient,
+    type_name: &str,
+    mut is_confirmed: bool,
+    force: bool,
+) -> Result<u64, CommandFailure> {
     let (mut deleted, mut failed, mut after) = (0, 0, None);
     loop {
         let page: Page<String> = client.get(OperatorCommand::Keys { type_name: type_name.to_owned(), after }).await?;
@@ -54,7 +59,7 @@ async fn delete_type(client: &AgentClient, type_name: &str, mut is_confirmed: bo
         }
         for keys in page.items.chunks(DELETIONS_AT_ONCE) {
             let deletions: JoinSet<_> =
-                keys.iter().map(|key| delete(client.clone(), format!("{type_name}/{key}"))).collect();
+                keys.iter().map(|key| delete(client.clone(), format!("{type_name}/{key}"), force)).collect();
             for outcome in deletions.join_all().await {
                 deleted += u64::from(matches!(outcome, Ok(true)));
                 failed += u64::from(outcome.is_err());

@@ -46,7 +46,7 @@ fn explain_missing_fields(failure: CommandFailure, message: &str) -> CommandFail
 /// `odeon tell TARGET MESSAGE [JSON]`
 pub(crate) async fn tell(
     client: &AgentClient,
-    (target, message): (&str, &str),
+    (target, message): (&odeon::Address, &str),
     json: Option<&str>,
     until_settled: Option<Duration>,
     as_json: bool,

@@ -11,7 +11,7 @@ pub(crate) async fn run(
     RemindersArgs { type_name, limit }: RemindersArgs,
     as_json: bool,
 ) -> CommandOutcome {
-    let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.unwrap_or(usize::MAX));
+    let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.map_or(usize::MAX, usize::from));
     loop {
         let page: Page<_> = client.get(OperatorCommand::Reminders { type_name: type_name.clone(), after }).await?;
         rows.extend(page.items);
@@ -29,7 +29,10 @@ pub(crate) async fn run(
     if as_json {
         output::json(&rows);
     } else if rows.is_empty() {
-        output::line("no reminders");
+        output::line(
+            type_name
+                .map_or_else(|| "no reminders".to_owned(), |name| format!("no reminders in actors of the type {name}")),
+        );
     } else {
         output::table(
             &["NAME", "KEY", "MESSAGE", "DUE", "EVERY", "FAILURES", "ERROR"],

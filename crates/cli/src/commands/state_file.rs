@@ -1,7 +1,8 @@
 //! `odeon state export` and `odeon state import`.
 //!
 //! An export has one line of JSON for each state, and then `{"format":2,"states":COUNT}`. Every line has `"format":2`, so a file that was
-//! cut at a line end can be told from an export of the previous release, which had neither.
+//! cut at a line end can be told from an export of the previous release, which had neither. A state with reminders, deliveries or
+//! idempotency keys has `"format":3` instead, so that a release that would drop them refuses the file.
 
 use super::{doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, state};
 use crate::{
@@ -15,7 +16,8 @@ use odeon_protocol::{
     api::{NameRow, StateStore, Status, TypeRow},
     limits::STATE_BYTES_MAX,
     operator::{ImportedState, OperatorCommand},
-    state::hex,
+    state::{hex, unhex},
+    workflow::{WORKFLOW_FIELD, WorkflowRecord},
 };
 use serde_json::{Value, json};
 use std::{
@@ -30,6 +32,7 @@ use tempfile::NamedTempFile;
 use tokio::task::JoinSet;
 
 const FORMAT: u64 = 2;
+const WORKFLOW_FORMAT: u64 = 3;
 /// The imports that are in flight at once, and the size of their lines.
 const IN_FLIGHT_MAX: usize = 128;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -77,10 +80,12 @@ fn is_backup(file: &Path) -> bool {
 }
 
 async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Result<u64, CommandFailure> {
-    let (mut out, mut count) = (BufWriter::new(out), 0);
+    let (mut out, mut count, mut delivering) = (BufWriter::new(out), 0, 0);
     state::each(client, true, |stored| {
         let (fields, shapes) = state::read(&stored.name, stored.state.as_deref())?;
-        let mut line = json!({ "format": FORMAT, "name": stored.name, "type": stored.type_name, "fields": fields, "shapes": shapes });
+        let format = if shapes.get(WORKFLOW_FIELD).is_some() { WORKFLOW_FORMAT } else { FORMAT };
+        delivering += usize::from(format == WORKFLOW_FORMAT && is_delivering(stored.state.as_deref()));
+        let mut line = json!({ "format": format, "name": stored.name, "type": stored.type_name, "fields": fields, "shapes": shapes });
         if let Some(declaration) = stored.declaration {
             line["declaration"] = declaration.into();
         }
@@ -90,7 +95,19 @@ async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Res
     .await?;
     let last = json!({ "format": FORMAT, "states": count });
     writeln!(out, "{last}").and_then(|()| out.flush()).map_err(|error| wrong(file, error))?;
+    if delivering > 0 {
+        eprintln!(
+            "warning: {} had unfinished deliveries. If actors ran during the export, importing it can lose or repeat deliveries. \
+             Stop the workers first, or use `odeon backup`.",
+            many(delivering, "actor")
+        );
+    }
     Ok(count)
+}
+
+fn is_delivering(state: Option<&str>) -> bool {
+    let record = state.and_then(unhex).and_then(|state| WorkflowRecord::of_state(&state).ok().flatten());
+    record.is_some_and(|record| !record.outbox.is_empty())
 }
 
 enum Line {
@@ -102,7 +119,7 @@ enum Line {
 fn parse(line: &str) -> Result<Line, String> {
     let entry: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
     match (entry["format"].as_u64(), entry["states"].as_u64()) {
-        (Some(format), _) if format > FORMAT => {
+        (Some(format), _) if format > WORKFLOW_FORMAT => {
             return Err(format!("it has format {format}, which needs a later release"));
         }
         (Some(_), Some(count)) => return Ok(Line::Count(count)),

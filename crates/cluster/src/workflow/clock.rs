@@ -19,11 +19,23 @@ pub fn choose_offset(own: i64, previous: Option<i64>, mut voters: Vec<i64>) -> O
     Some(if own.abs_diff(median) <= millis(CLOCK_SKEW_MAX) { own } else { median })
 }
 
+/// Returns whether a majority of all voters has a clock close to this one, given the offsets of those that have responded.
+#[must_use]
+pub fn is_confirmed(offset: i64, responses: &[i64], voters: usize) -> bool {
+    2 * responses.iter().filter(|other| other.abs_diff(offset) <= millis(CLOCK_SKEW_MAX)).count() > voters
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const DAY: i64 = 86_400_000;
+
+    #[test]
+    fn only_a_majority_of_all_voters_confirms_a_clock() {
+        assert!(is_confirmed(0, &[0, 59_000], 3));
+        assert!(!is_confirmed(0, &[0, DAY], 3) && !is_confirmed(0, &[0, 0], 4));
+    }
 
     #[test]
     fn a_host_follows_the_voters_only_if_its_own_clock_is_far_off() {

@@ -28,7 +28,7 @@
 //!   earlier attempt may still arrive, the receipt stays for [`DELIVERY_LINGERS`](odeon_protocol::limits::DELIVERY_LINGERS).
 //! - **WF-4.** The deliveries from one sender to one receiver take effect in order.
 //! - **WF-5.** A reminder is removed or advanced in the same commit as the effect of its handler.
-//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty.
+//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty. A returned delivery cancels the deletion.
 
 pub mod clock;
 pub mod outbox;

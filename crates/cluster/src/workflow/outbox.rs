@@ -117,8 +117,12 @@ impl Outbox {
 
     /// Adds a delivery that is part of `version`.
     pub fn add(&mut self, record: &mut WorkflowRecord, delivery: Delivery, epoch: u64, version: u64) {
+        if let Some((last, _)) = record.outbox.last_key_value().filter(|_| self.made == 0) {
+            // The last id is only this high if it was made in another cluster.
+            record.epoch_offset = record.epoch_offset.max(last.epoch.saturating_add(1).saturating_sub(epoch));
+        }
         self.made += 1;
-        let id = DeliveryId { epoch, number: self.made };
+        let id = DeliveryId { epoch: epoch.saturating_add(record.epoch_offset), number: self.made };
         self.bytes += delivery.message.as_ref().map_or(0, size_of_message);
         record.outbox.insert(id, delivery);
         let needs = if planted::is(Fault::DeliverBeforeSave) { 0 } else { version };

@@ -246,3 +246,24 @@ fn receipts_are_bounded_and_a_repeat_is_recognized_also_then() {
         assert_eq!(receipts::admit(&record, &sender, id(0), None), Admission::Repeat(None));
     }
 }
+
+#[test]
+fn ids_keep_increasing_after_a_state_has_moved_to_a_cluster_with_lower_epochs() {
+    for new_epoch in [1, 500] {
+        let mut sender = Sender { epoch: 500, ..Sender::default() };
+        sender.deliver("a");
+        sender.epoch = new_epoch - 1;
+        let mut ids = Vec::from_iter(sender.record.outbox.keys().copied());
+        for _ in 0..3 {
+            sender.commit();
+            sender.restart();
+            sender.deliver("a");
+            let (id, last) = sender.record.outbox.last_key_value().unwrap();
+            assert_eq!(last.message, Some(message(sender.sent)));
+            ids.push(*id);
+            // The delivery finishes, but its receipt could linger.
+            sender.record.outbox.pop_last();
+        }
+        assert!(ids.is_sorted_by(|earlier, later| earlier < later), "{ids:?}");
+    }
+}

@@ -51,7 +51,7 @@ pub struct Paid {
     pub cents: u64,
 }
 
-#[message]
+#[message(internal)]
 struct Expire;
 
 /// How far an order has come.

@@ -112,7 +112,9 @@ impl Controller {
             OperatorCommand::Events(query) => self.answer(reply, self.observer().events(query)),
             OperatorCommand::DeadLetters => reply(Ok(json!(self.recent_letters()))),
             OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
-            OperatorCommand::Delete { name } => self.answer(reply, self.parts.workflows.clone().delete(name)),
+            OperatorCommand::Delete { name, force } => {
+                self.answer(reply, self.parts.workflows.clone().delete(name, force))
+            }
             OperatorCommand::Keys { type_name, after } => {
                 self.answer(reply, self.parts.workflows.clone().keys(type_name, after))
             }

@@ -214,7 +214,7 @@ pub(super) async fn stop(
     let command = match (switch("kill", query.kill.as_deref())?, switch("delete", query.delete.as_deref())?) {
         (true, true) => return Err(bad_query("kill and delete cannot be combined".to_owned())),
         (true, false) => OperatorCommand::Kill { target },
-        (false, true) => OperatorCommand::Delete { name: target },
+        (false, true) => OperatorCommand::Delete { name: target, force: false },
         (false, false) => OperatorCommand::Stop { target, forget: false },
     };
     if shared.admin(command).await?["deleted"] == false {

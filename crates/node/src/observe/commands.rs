@@ -12,7 +12,7 @@ pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
     let (subject, detail) = match command {
         Command::Stop { target, forget: false } => (actor(target), "stop".to_owned()),
         Command::Stop { target, forget: true } => (actor(target), "stop --forget".to_owned()),
-        Command::Delete { name } => (actor(name), "delete".to_owned()),
+        Command::Delete { name, force } => (actor(name), if *force { "delete --force" } else { "delete" }.to_owned()),
         Command::Kill { target } => (actor(target), "stop --kill".to_owned()),
         Command::Move { target, host } => (actor(target), format!("move to {host}")),
         Command::Run { path, .. } => (here.to_owned(), format!("run {}", path.display())),

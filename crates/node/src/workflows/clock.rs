@@ -7,22 +7,41 @@ use crate::{
 };
 use odeon_cluster::{
     states::majority,
-    workflow::{ClusterClock, clock::choose_offset, millis},
+    workflow::{
+        ClusterClock,
+        clock::{choose_offset, is_confirmed},
+        millis,
+    },
 };
-use odeon_protocol::Time;
-use std::time::{Duration, UNIX_EPOCH};
-use tokio::{task::JoinSet, time::sleep};
+use odeon_protocol::{NodeId, Time};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 /// The interval at which this host's own clock is checked for a jump.
 const JUMP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A change of the offset by more milliseconds than this is a jump.
 const JUMP_MIN: u64 = 100;
-/// Without a jump, the voters are asked at this interval.
+/// The voters are asked at this interval if nothing has changed, and if a majority of them has confirmed the chosen time.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
-/// While reminders wait for the first comparison, it is retried at this interval.
+/// While durable actors wait for the first comparison, it is retried at this interval.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The first comparison accepts a minority of the voters after this long, because a host may reach the others only through a relay.
-const FIRST_WAIT: Duration = Duration::from_secs(10);
+const FIRST_WAIT: Duration = Duration::from_secs(5);
+/// Once a majority of the voters has responded, a comparison waits this long for each further one.
+const STRAGGLER_WAIT: Duration = Duration::from_millis(250);
+
+/// A comparison whose result the remaining voters could not have changed.
+struct Confirmed {
+    at: Time,
+    own: i64,
+    voters: BTreeSet<NodeId>,
+}
 
 pub(super) fn boot_millis() -> u64 {
     now().since(Time::ZERO).as_millis() as u64
@@ -34,25 +53,38 @@ pub(super) fn own_offset() -> i64 {
 }
 
 pub(super) async fn run(workflows: &Workflows, on_change: impl Fn()) {
-    workflows.convention.ready().await;
-    let (began, mut compared, mut is_corrected) = (now(), None::<(Time, i64)>, false);
+    // Durable actors wait for the first comparison, and they may be started as soon as this host has a lease.
+    let mut lease = workflows.convention.lease();
+    tokio::select! {
+        biased;
+        () = workflows.convention.ready() => {}
+        _ = lease.changed() => {}
+    }
+    let (began, mut confirmed, mut is_corrected) = (now(), None::<Confirmed>, false);
     loop {
-        let (own, before) = (own_offset(), workflows.clock());
-        if compared.is_none_or(|(at, offset)| now().since(at) >= COMPARE_INTERVAL || offset.abs_diff(own) > JUMP_MIN) {
+        let (own, before, voters) = (own_offset(), workflows.clock(), workflows.convention.voters());
+        let is_current = |confirmed: &Confirmed| {
+            now().since(confirmed.at) < COMPARE_INTERVAL
+                && confirmed.own.abs_diff(own) <= JUMP_MIN
+                && confirmed.voters == voters
+        };
+        if !confirmed.as_ref().is_some_and(is_current) {
+            let offsets = voter_offsets(&workflows.convention, &voters, own).await;
             let accepts_minority = !before.is_checked && now().since(began) >= FIRST_WAIT;
-            let voters = voter_offsets(&workflows.convention, own, accepts_minority).await;
             // A jump during the comparison would distort it.
-            let is_steady = own_offset().abs_diff(own) <= JUMP_MIN;
+            let is_valid =
+                (offsets.len() >= majority(voters.len()) || accepts_minority) && own_offset().abs_diff(own) <= JUMP_MIN;
             let previous = before.is_checked.then_some(before.offset);
-            if let Some(offset) = choose_offset(own, previous, voters).filter(|_| is_steady) {
-                compared = Some((now(), own));
+            if let Some(offset) = choose_offset(own, previous, offsets.clone()).filter(|_| is_valid) {
+                let is_settled = offsets.len() == voters.len() || is_confirmed(offset, &offsets, voters.len());
+                confirmed = is_settled.then(|| Confirmed { at: now(), own, voters });
                 *workflows.clock.lock() = ClusterClock { offset, is_checked: true };
                 workflows.metrics.clock_correction_seconds.set(offset.abs_diff(own) / 1000);
                 log_change(std::mem::replace(&mut is_corrected, offset != own), own - offset);
                 on_change();
             }
         }
-        sleep(if compared.is_some() { JUMP_CHECK_INTERVAL } else { FIRST_RETRY_DELAY }).await;
+        sleep(if workflows.clock().is_checked { JUMP_CHECK_INTERVAL } else { FIRST_RETRY_DELAY }).await;
     }
 }
 
@@ -68,9 +100,9 @@ fn log_change(was_corrected: bool, ahead_ms: i64) {
     }
 }
 
-/// Returns the offsets of the voters' clocks, or none unless a majority of the voters responds.
-async fn voter_offsets(convention: &ConventionHandle, own: i64, accepts_minority: bool) -> Vec<i64> {
-    let (voters, mut asked) = (convention.voters(), JoinSet::new());
+/// Returns the offsets of the voters that respond.
+async fn voter_offsets(convention: &ConventionHandle, voters: &BTreeSet<NodeId>, own: i64) -> Vec<i64> {
+    let mut asked = JoinSet::new();
     for voter in voters.iter().copied() {
         let convention = convention.clone();
         asked.spawn(boxed(async move {
@@ -78,14 +110,17 @@ async fn voter_offsets(convention: &ConventionHandle, own: i64, accepts_minority
         }));
     }
     let mut offsets = Vec::new();
-    while let Some(ahead) = asked.join_next().await {
+    loop {
+        let next = match offsets.len() >= majority(voters.len()) {
+            true => timeout(STRAGGLER_WAIT, asked.join_next()).await.ok().flatten(),
+            false => asked.join_next().await,
+        };
+        let Some(ahead) = next else { break };
         offsets.extend(ahead.ok().flatten().map(|ahead_us| own.saturating_add(ahead_us / 1000)));
         // A majority that confirms this host's clock decides the median, so a voter that is down causes no delay.
-        if offsets.iter().filter(|offset| choose_offset(own, None, vec![**offset]) == Some(own)).count()
-            >= majority(voters.len())
-        {
+        if is_confirmed(own, &offsets, voters.len()) {
             break;
         }
     }
-    if offsets.len() >= majority(voters.len()) || accepts_minority { offsets } else { Vec::new() }
+    offsets
 }

@@ -1,7 +1,7 @@
 //! Deletes an actor's state and frees its global name.
 //!
 //! An actor that is running or has unfinished deliveries deletes itself. Any other one is deleted without starting it, which also works if
-//! its type no longer exists.
+//! its type no longer exists. With `force`, the deliveries are discarded.
 
 use super::Workflows;
 use crate::controller::refusal;
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const END_WAIT: Duration = Duration::from_secs(2);
 
 impl Workflows {
-    pub(crate) async fn delete(self, target: String) -> Result<Value, Refusal> {
+    pub(crate) async fn delete(self, target: String, force: bool) -> Result<Value, Refusal> {
         let name = match target.parse() {
             Ok(Address::Named { name, .. }) => name,
             Ok(_) => {
@@ -32,6 +32,7 @@ impl Workflows {
             Err(error) => return Err(refusal(Reason::Protocol, format!("{target}: {error}"))),
         };
         let (began, mut has_existed) = (Instant::now(), false);
+        let request = if force { WorkflowRequest::ForceDelete } else { WorkflowRequest::Delete };
         while began.elapsed() < DELETE_WAIT {
             let record = self.states.record_without_idle_holder(&name).await?;
             let state = self.states.read(name.clone()).await?.and_then(|save| save.state);
@@ -40,10 +41,12 @@ impl Workflows {
             }
             has_existed = true;
             let workflow = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-            let has_deliveries = workflow.is_some_and(|workflow| workflow.has_deliveries());
+            let has_deliveries = !force && workflow.is_some_and(|workflow| workflow.has_deliveries());
             let is_deleted = match &record {
-                _ if has_deliveries => self.ask_to_delete(&name, record.as_ref(), true).await?,
-                Some(NameRecord { holder: Some(_), .. }) => self.ask_to_delete(&name, record.as_ref(), false).await?,
+                _ if has_deliveries => self.ask_to_delete(&name, record.as_ref(), &request, true).await?,
+                Some(NameRecord { holder: Some(_), .. }) => {
+                    self.ask_to_delete(&name, record.as_ref(), &request, false).await?
+                }
                 Some(record) => self.states.forget(record).await?,
                 None => self.states.delete_unrecorded(&name).await?["free"] == true,
             };
@@ -63,20 +66,26 @@ impl Workflows {
         &self,
         name: &Arc<str>,
         record: Option<&NameRecord>,
+        request: &WorkflowRequest,
         has_deliveries: bool,
     ) -> Result<bool, Refusal> {
         if record.and_then(|record| record.holder).is_some_and(|holder| holder.serial.is_troupe()) {
             return self.stop(name).await;
         }
-        let Err(failure) = self.ask(name, record.is_none(), &WorkflowRequest::Delete, DELETE_WAIT).await else {
+        let Err(failure) = self.ask(name, record.is_none(), request, DELETE_WAIT).await else {
             self.until_freed(name).await?;
             return Ok(true);
         };
         match failure.reason {
             Reason::Deadline => Err(refusal(
                 Reason::Deadline,
-                format!("{name} is still handling messages or finishing its deliveries. See `odeon inspect {name}`"),
+                format!(
+                    "{name} is still handling messages or finishing its deliveries, and is deleted after that. See \
+                     `odeon inspect {name}`. `odeon delete --force` discards the deliveries"
+                ),
             )),
+            // A returned delivery has cancelled the deletion.
+            Reason::Failed => Err(refusal(failure.reason, failure.text)),
             // Its worker is too old for the request.
             Reason::Unsupported if !has_deliveries => self.stop(name).await,
             Reason::Unsupported | Reason::StartFailed | Reason::NoSuchType | Reason::NoHost if has_deliveries => {
@@ -84,7 +93,7 @@ impl Workflows {
                     failure.reason,
                     format!(
                         "{name} has to finish its deliveries first, but cannot run: {failure}. To delete it and lose them, run \
-                     `odeon state forget {name}`"
+                     `odeon delete --force {name}`"
                     ),
                 ))
             }

@@ -3,14 +3,16 @@
 use crate::{
     error::{Error, Result},
     shape::Shape,
-    state::{SavedField, read_fields},
+    state::{SavedField, read_fields, unreadable_state},
 };
 use odeon_protocol::{
     shape::{
         append_field, begin_state,
         json::{self, BYTES},
+        value_of_field,
     },
     state::{hex, unhex},
+    workflow::{self, WORKFLOW_FIELD, WorkflowRecord},
 };
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -20,6 +22,7 @@ use serde_json::{Map, Value};
 const FIELDS: &str = "#fields";
 
 /// Converts a saved state to JSON. Returns the field values and the field schemas, which [`state_from_json`] needs to convert back.
+/// The actor's reminders, deliveries and idempotency keys are the entry `#workflow` among the schemas.
 ///
 /// # Errors
 ///
@@ -34,6 +37,9 @@ pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
     for field in fields {
         values.insert(field.name.clone(), json::of_field(&field));
         shapes.insert(field.name, hex(&field.shape).into());
+    }
+    if let Some(record) = value_of_field(state, WORKFLOW_FIELD) {
+        shapes.insert(WORKFLOW_FIELD.to_owned(), hex(record).into());
     }
     Ok((values.into(), shapes.into()))
 }
@@ -74,6 +80,11 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
         let aliases = position(name).map(|at| listed[at][1..].to_vec()).unwrap_or_default();
         append_field(&mut state, &SavedField { name: name.clone(), aliases, shape, value: Vec::new() }, &written);
     }
+    if let Some(record) = shapes.get(WORKFLOW_FIELD) {
+        let invalid = || Error::other(format!("`{WORKFLOW_FIELD}` is not valid hexadecimal"));
+        workflow::append_serialized(&mut state, &record.as_str().and_then(unhex).ok_or_else(invalid)?);
+        WorkflowRecord::of_state(&state).map_err(unreadable_state)?;
+    }
     Ok(state)
 }
 
@@ -103,5 +114,17 @@ mod tests {
         values["votes"] = json!("many");
         let error = state_from_json(&values, &shapes).unwrap_err().to_string();
         assert!(error.contains("field `votes`: invalid type: string \"many\""), "{error}");
+    }
+
+    #[test]
+    fn the_workflow_record_is_converted_too_and_a_damaged_one_is_refused() {
+        let mut state = Durable::whole().write(&Tally::default(), &[]).unwrap();
+        WorkflowRecord { is_deleting: true, ..WorkflowRecord::default() }.append_to(&mut state);
+        let (values, mut shapes) = state_to_json(&state).unwrap();
+        assert_eq!(state_from_json(&values, &shapes).unwrap(), state);
+        for damaged in ["00", "no"] {
+            shapes[WORKFLOW_FIELD] = damaged.into();
+            assert!(state_from_json(&values, &shapes).is_err());
+        }
     }
 }

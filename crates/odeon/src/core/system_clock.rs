@@ -13,11 +13,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 /// A paused clock starts at 2030-01-01T00:00:00Z.
 const PAUSED_START: UnixMillis = 1_893_456_000_000;
+const CHECK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const NO_OFFSET: i64 = i64::MIN;
 pub(crate) const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -75,9 +76,12 @@ impl SystemClock {
         self.monotonic().saturating_add(delay).min(clock::NEVER - 1)
     }
 
-    /// Returns whether reminders and expiry may rely on [`Self::now`].
-    pub(crate) fn is_checked(&self) -> bool {
-        self.is_checked.load(Ordering::Acquire)
+    /// Waits until the agent has compared this host's clock with the voters' clocks, which it does just after its start. A durable actor
+    /// that ran before that could save a wrong due time.
+    pub(crate) async fn until_checked(&self) {
+        while !self.is_checked.load(Ordering::Acquire) {
+            Box::pin(self.timers.sleep(CHECK_POLL_INTERVAL)).await;
+        }
     }
 
     pub(crate) fn follow(&self, agent: ClusterClock) {

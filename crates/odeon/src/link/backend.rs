@@ -91,7 +91,7 @@ impl Backend for LinkBackend {
     }
 
     fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
-        let answer = self.operate(&OperatorCommand::Delete { name: name.to_string() });
+        let answer = self.operate(&OperatorCommand::Delete { name: name.to_string(), force: false });
         Box::pin(async move { Ok(parse::<serde_json::Value>(answer.await)?["deleted"] == true) })
     }
 

@@ -25,6 +25,8 @@ struct PostToPlain(u64);
 #[message]
 struct PostToUnknown(u64);
 #[message]
+struct Close(u64);
+#[message]
 struct Letter(u64);
 #[message(reply = Office)]
 struct Look;
@@ -67,6 +69,11 @@ impl Office {
             Then::Save => ctx.save(self).await.map_err(|error| error.to_string())?,
         }
         Ok(())
+    }
+
+    fn close(&mut self, Close(number): Close, ctx: &mut Context<Self>) {
+        ctx.deliver(&ctx.named::<Self>("b"), Letter(number));
+        ctx.delete();
     }
 
     fn post_to_plain(&mut self, post: PostToPlain, ctx: &mut Context<Self>) {
@@ -216,4 +223,15 @@ async fn a_deleted_sender_that_is_created_again_is_not_mistaken_for_a_repeat() {
         assert!(system.delete(&system.named::<Office>("a")).await.unwrap());
     }
     assert_eq!(look(&system, "b").await.received, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_delivery_that_is_returned_cancels_the_deletion_of_its_sender() {
+    for (number, keys) in [(1, &["b"][..]), (REJECTED, &["a", "b"])] {
+        let system = TestSystem::new();
+        system.named::<Office>("a").ask(Close(number)).await.unwrap();
+        system.advance(Duration::from_secs(600)).await;
+        assert_eq!(system.keys::<Office>().all().await.unwrap(), keys);
+        assert_eq!(look(&system, "a").await.returned.len(), usize::from(number == REJECTED));
+    }
 }

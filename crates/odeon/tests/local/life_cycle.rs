@@ -9,6 +9,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 struct Visit;
 #[message]
 struct Leave;
+#[message]
+struct Plan;
 
 #[data]
 #[derive(Default)]
@@ -21,6 +23,11 @@ impl Guest {
     fn visit(&mut self, _: Visit) -> u64 {
         self.visits += 1;
         self.visits
+    }
+
+    fn plan(&mut self, _: Plan, ctx: &mut Context<Self>) {
+        ctx.remind("once", 30 * DAY, Visit);
+        ctx.remind_every("always", 4 * DAY, Visit);
     }
 
     fn leave(&mut self, _: Leave, ctx: &mut Context<Self>) {
@@ -114,4 +121,14 @@ async fn a_standalone_program_lists_and_deletes_the_actors_of_an_earlier_run() {
         assert_eq!(keys(&system).await, expected);
         system.stop().await;
     }
+}
+
+#[tokio::test]
+async fn only_a_reminder_that_fires_once_postpones_the_expiry() {
+    let system = TestSystem::new();
+    system.named::<Guest>("a").ask(Plan).await.unwrap();
+    system.advance(29 * DAY).await;
+    assert_eq!(keys(&system).await, ["a"]);
+    system.advance(2 * DAY).await;
+    assert!(keys(&system).await.is_empty());
 }

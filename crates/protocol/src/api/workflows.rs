@@ -103,7 +103,7 @@ impl WorkflowDetail {
             delivery_count: record.outbox.values().filter(|delivery| delivery.message.is_some()).count(),
             receipts: record.receipts.len(),
             idempotency_keys: record.replies.len(),
-            expires: record.expiry.map(|expiry| expiry.at),
+            expires: record.expires_at(),
             deleting: record.is_deleting,
         }
     }

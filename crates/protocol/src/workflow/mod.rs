@@ -12,7 +12,7 @@ mod request;
 
 pub use record::{
     Delivery, DeliveryId, Expiry, Receipt, Rejection, Reminder, StoredMessage, StoredReply, StoredValue,
-    WORKFLOW_FIELD, WorkflowRecord, due_of,
+    WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
 };
 pub use request::{
     KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key, explain_refusal,
@@ -32,6 +32,6 @@ pub type DueEntry = (UnixMillis, Arc<str>);
 pub struct ClusterClock {
     /// The milliseconds that turn this host's `CLOCK_BOOTTIME` into a [`UnixMillis`].
     pub offset: i64,
-    /// Whether the agent has compared it with the voters' clocks. Reminders and expiry wait until then.
+    /// Whether the agent has compared it with the voters' clocks. Durable actors start only after that.
     pub is_checked: bool,
 }

@@ -48,6 +48,9 @@ pub struct WorkflowRecord {
     pub resume_at: UnixMillis,
     /// The schemas of the stored values by fingerprint, so that another build can read the values.
     pub shapes: BTreeMap<u64, StateBytes>,
+    /// Added to an instance's epoch in the ids of its deliveries. It keeps them increasing after the state has moved to another cluster,
+    /// whose epochs may be lower.
+    pub epoch_offset: u64,
 }
 
 /// A serialized message or reply.
@@ -98,7 +101,7 @@ impl Reminder {
 /// Identifies a delivery among those of its sender's name, also after the sender was deleted and created again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DeliveryId {
-    /// The epoch of the instance that made the delivery.
+    /// The epoch of the instance that made the delivery, plus [`WorkflowRecord::epoch_offset`].
     pub epoch: u64,
     /// Counts the deliveries of that instance.
     pub number: u64,
@@ -176,7 +179,7 @@ impl WorkflowRecord {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let has_entries = !self.reminders.is_empty() || !self.receipts.is_empty() || !self.replies.is_empty();
-        !has_entries && self.outbox.is_empty() && self.expiry.is_none() && !self.is_deleting
+        !has_entries && self.outbox.is_empty() && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
     }
 
     /// Returns whether deleting the record could lose a delivery or let one run twice.
@@ -193,7 +196,13 @@ impl WorkflowRecord {
         }
         let reminders = self.reminders.values().map(Reminder::next_attempt);
         let outbox = (!self.outbox.is_empty()).then_some(self.resume_at);
-        reminders.chain(outbox).chain(self.expiry.map(|expiry| expiry.at)).min()
+        reminders.chain(outbox).chain(self.expires_at()).min()
+    }
+
+    /// Returns when the actor expires. It does not expire while it has a reminder that fires only once.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<UnixMillis> {
+        self.expiry.filter(|_| self.reminders.values().all(|reminder| reminder.period > 0)).map(|expiry| expiry.at)
     }
 
     /// Cuts an error text to the length that is stored.
@@ -219,8 +228,7 @@ impl WorkflowRecord {
         value.push(VERSION);
         // Serializing these types into memory cannot fail.
         let value = postcard::to_extend(&*self, value).unwrap_or_default();
-        let field = SavedField { name: WORKFLOW_FIELD.into(), shape: vec![Plain::Unit as u8], ..SavedField::default() };
-        append_field(state, &field, &value);
+        append_serialized(state, &value);
     }
 
     /// Reads the record of a saved state. Returns `None` if the state has none.
@@ -236,6 +244,12 @@ impl WorkflowRecord {
             [] => Err(damaged),
         }
     }
+}
+
+/// Appends a record that is already serialized, such as the value of another state's [`WORKFLOW_FIELD`].
+pub fn append_serialized(state: &mut Vec<u8>, record: &[u8]) {
+    let field = SavedField { name: WORKFLOW_FIELD.into(), shape: vec![Plain::Unit as u8], ..SavedField::default() };
+    append_field(state, &field, record);
 }
 
 /// Returns the time under which a store indexes a saved state. See [`WorkflowRecord::due`].
@@ -276,6 +290,7 @@ mod tests {
             is_deleting: false,
             resume_at: 70,
             shapes: [1, 2, 3].map(|fingerprint| (fingerprint, vec![2].into())).into(),
+            epoch_offset: 9,
         }
     }
 
@@ -290,9 +305,9 @@ mod tests {
     /// Stored data has to open in every later release, so these bytes must never change.
     #[test]
     fn the_format_is_pinned() {
-        const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f7701000000005a0000003c00000000000000\
+        const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f7701000000005b0000003c00000000000000\
             01010172016d030101073209013c01026e6f0102010103742f6201000000000101016d03020107000000010374\
-            2f630201010b026e6f00010801016b0405010003010701065a004603010102020102030102";
+            2f630201010b026e6f00010801016b0405010003010701065a00460301010202010203010209";
         assert_eq!(hex(&saved(full())), STATE);
         assert_eq!(WorkflowRecord::of_state(&unhex(STATE).unwrap()), Ok(Some(full())));
     }

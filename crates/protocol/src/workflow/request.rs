@@ -45,6 +45,8 @@ pub enum WorkflowRequest {
         /// The message.
         message: KeyedMessage,
     },
+    /// Like `Delete`, but discards the unfinished deliveries instead of waiting for them.
+    ForceDelete,
 }
 
 /// A message with its schema.
@@ -114,7 +116,10 @@ impl WorkflowRequest {
     /// Returns whether HTTP and the command line may send the request. The others could carry an internal message past its check.
     #[must_use]
     pub const fn may_be_json(&self) -> bool {
-        matches!(self, Self::Wake | Self::Delete | Self::Keyed { message: KeyedMessage::Json { .. }, .. })
+        matches!(
+            self,
+            Self::Wake | Self::Delete | Self::ForceDelete | Self::Keyed { message: KeyedMessage::Json { .. }, .. }
+        )
     }
 }
 

@@ -132,6 +132,7 @@ impl<A: Actor> Cell<A> {
         else {
             return Ok(());
         };
+        head.system.clock.until_checked().await;
         let saved = match take_reloaded(head) {
             Some(saved) => Some(saved),
             None => head.system.backend().load_state(identity.name.clone(), identity.epoch).await?,

@@ -83,7 +83,6 @@ impl WorkflowState {
     }
 
     pub(super) fn begin_deletion(&mut self, now: UnixMillis) {
-        self.record.reminders.clear();
         (self.record.is_deleting, self.record.resume_at) = (true, workflow::after(now, RESUME_DELAY));
     }
 }

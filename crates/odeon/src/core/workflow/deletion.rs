@@ -9,7 +9,7 @@ use crate::{
     },
     error::{Error, Result},
 };
-use odeon_cluster::workflow::WorkflowReply;
+use odeon_cluster::workflow::{WorkflowReply, outbox::Outbox};
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -22,6 +22,29 @@ impl Workflow<'_> {
         }
         self.state.deleters.push(asker);
         self.delete();
+    }
+
+    /// Drops the unfinished deliveries, so that a deletion does not wait for them.
+    pub(super) fn discard_deliveries(&mut self) {
+        let state = &mut *self.state;
+        let discarded = state.record.outbox.values().filter(|delivery| delivery.message.is_some()).count();
+        if discarded > 0 {
+            tracing::warn!(actor = %self.head.label(), discarded, "discarding the deliveries of an actor that is deleted by force");
+        }
+        state.record.outbox.clear();
+        state.record.receipts.clear();
+        (state.outbox, state.attempts) = (Outbox::default(), Vec::new());
+    }
+
+    /// Keeps an actor that has got a delivery back, because its `returned` hook may put something of value into the state.
+    pub(super) fn cancel_deletion(&mut self) {
+        if mem::take(&mut self.state.record.is_deleting) {
+            let actor = self.head.label();
+            tracing::warn!(%actor, "the deletion is cancelled, because a delivery was returned to the actor");
+            let error =
+                Error::Handler(format!("{actor} was not deleted, because one of its deliveries was returned to it"));
+            self.state.deleters.drain(..).for_each(|asker| asker.fail(error.clone()));
+        }
     }
 
     /// Begins the deletion. It is saved, so that it continues after a restart.

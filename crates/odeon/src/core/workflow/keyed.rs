@@ -93,8 +93,11 @@ impl Workflow<'_> {
             KeyAdmission::New => self.check_room(Pressure::Full)?,
             KeyAdmission::Repeat(outcome) => return self.repeat(key, outcome, askers).map(|()| None),
             KeyAdmission::Conflict => {
-                let text =
-                    format!("{}: the idempotency key {key:?} was already used for another message", head.label());
+                let text = format!(
+                    "{}: the idempotency key {key:?} was already used for another message. A repeat must have the same \
+                     bytes, including any spaces in JSON",
+                    head.label()
+                );
                 return Err(Error::Unsupported(text));
             }
             KeyAdmission::Full => {

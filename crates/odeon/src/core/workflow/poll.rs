@@ -13,7 +13,7 @@ use crate::{
     sending::Ask,
 };
 use odeon_cluster::workflow::{
-    self, UnixMillis, WorkflowReply, explain_refusal,
+    self, Delivery, DeliveryId, UnixMillis, WorkflowReply, explain_refusal,
     outbox::{Attempt, Pressure},
     receipts, reminders,
 };
@@ -32,10 +32,10 @@ const HOUSEKEEPING_DELAY: Duration = Duration::from_millis(250);
 const URGENT_HOUSEKEEPING_DELAY: Duration = Duration::from_millis(5);
 /// An attempt is repeated if it has no answer by then. The loss of the receiver's process or host is reported much sooner.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A delivery is logged after this many failures, and whenever their number has doubled.
+const STUCK_FAILURES: u32 = 8;
 /// An actor whose outbox stays full for this long refuses messages instead of letting them wait.
 const FULL_WAIT: Duration = Duration::from_secs(1);
-/// The interval at which reminders are checked while the agent has not checked the clock.
-const UNCHECKED_CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Signals the actor's runner.
 struct Signal(Weak<dyn AnyCell>);
@@ -124,6 +124,7 @@ impl Workflow<'_> {
             let (version, now) = (self.note_housekeeping(is_urgent), self.monotonic());
             let state = &mut *self.state;
             state.outbox.answered(&mut state.record, &ids, &outcome, (version, now));
+            self.log_if_stuck(&ids);
             has_answers = true;
         }
         if has_answers {
@@ -132,6 +133,17 @@ impl Workflow<'_> {
             self.state.record.resume_at = workflow::after(self.head.system.clock.now(), backoff + RESUME_DELAY);
         }
         has_answers
+    }
+
+    fn log_if_stuck(&self, ids: &[DeliveryId]) {
+        let delivery = ids.first().and_then(|id| self.state.record.outbox.get(id));
+        if let Some(Delivery { to, message: Some(message), failures, error: Some(error), .. }) = delivery
+            && *failures >= STUCK_FAILURES
+            && failures.is_power_of_two()
+        {
+            let (actor, delivery) = (self.head.label(), &*message.name);
+            tracing::warn!(%actor, %to, delivery, failures, error, "a delivery keeps failing and will be retried");
+        }
     }
 
     /// Makes sure that a change of the record is saved soon. Returns the first version that contains it.
@@ -153,8 +165,8 @@ impl Workflow<'_> {
     pub(super) fn next_due(&self) -> Option<UnixMillis> {
         let record = &self.state.record;
         let may_run = !record.is_deleting && self.state.outbox.pressure() < Pressure::Overfull;
-        let due = reminders::next(record).into_iter().chain(record.expiry.map(|expiry| expiry.at)).min();
-        due.filter(|_| may_run && self.head.system.clock.is_checked())
+        let due = reminders::next(record).into_iter().chain(record.expires_at()).min();
+        due.filter(|_| may_run)
     }
 
     /// Queues a tick if work is due, and sets the alarm for the next work.
@@ -174,7 +186,6 @@ impl Workflow<'_> {
         let times = [
             due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
             receipts.flatten().map(|expires| time.monotonic_at(expires)),
-            (!time.is_checked()).then(|| (now + UNCHECKED_CLOCK_INTERVAL).as_nanos()),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
             self.state.housekeeping.map(|(_, at)| at),
         ];

@@ -45,6 +45,10 @@ impl Workflow<'_> {
         match body {
             WorkflowRequest::Wake => answer(asker, WorkflowReply::Done),
             WorkflowRequest::Delete => self.take_deletion(asker),
+            WorkflowRequest::ForceDelete => {
+                self.discard_deliveries();
+                self.take_deletion(asker);
+            }
             WorkflowRequest::Deliver { sender, id, previous, message } => {
                 return self.take_delivery((sender, id, previous), &message, (asker, origin));
             }
@@ -147,7 +151,7 @@ pub(crate) fn take_without_state(
     let head = cell.head();
     match body {
         WorkflowRequest::Wake | WorkflowRequest::Release { .. } => answer(asker, WorkflowReply::Done),
-        WorkflowRequest::Delete => {
+        WorkflowRequest::Delete | WorkflowRequest::ForceDelete => {
             deletion::free_name_at_end(cell);
             answer(asker, WorkflowReply::Done);
         }

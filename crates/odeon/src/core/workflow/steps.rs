@@ -65,7 +65,12 @@ impl Workflow<'_> {
 
     /// Decides whether the handler of an ordinary message may run.
     pub(crate) fn admit_message(&mut self, envelope: &Envelope) -> Result {
-        if envelope.table().reads { self.check_not_deleting() } else { self.check_room(Pressure::Full) }?;
+        let room = if envelope.table().reads { self.check_not_deleting() } else { self.check_room(Pressure::Full) };
+        room.map_err(|error| match error {
+            // The sender would take `ActorStopped` for a move, and send the tell again until the deletion has finished.
+            Error::ActorStopped { text, .. } if !envelope.table().is_ask => Error::Full(text),
+            other => other,
+        })?;
         if envelope.origin.local() != Some(self.head.serial) {
             self.note_use();
         }
@@ -150,6 +155,13 @@ impl Workflow<'_> {
         let ReturnedDelivery { to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
         let shape = state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
         self.saves.workflow.set(STRICT | AWAITS_COMMIT, true);
+        self.cancel_deletion();
+        self.note_use();
+        // A handler's error is a normal part of a workflow. The other reasons are usually mistakes.
+        if rejection.reason != Reason::Failed {
+            let (actor, delivery, error) = (self.head.label(), &*message.name, &*rejection.text);
+            tracing::warn!(%actor, %to, delivery, error, "a delivery was returned to its sender");
+        }
         let (written, bytes) = (message::written_as(&message.value, &shape, 0), message.value.bytes.0.to_vec());
         let Rejection { reason, text, may_have_run } = rejection;
         let body = ReturnedBody::Wire { type_id: message.type_id, written, bytes };
