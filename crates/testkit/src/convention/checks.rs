@@ -22,6 +22,7 @@
 //! | module | invariant |
 //! |---|---|
 //! | `agreement` | all hosts hold their leases and have the same view |
+//! | `journals` | every delivery and reminder has taken effect once, and in order |
 //! | `running` | every name has a running actor |
 
 pub(super) mod agents;
@@ -31,6 +32,7 @@ mod children;
 mod copies;
 mod former;
 mod given_up;
+mod journals;
 mod leases;
 mod ledger;
 mod memory;
@@ -89,6 +91,7 @@ pub(super) struct Checks {
     pub(super) children: ChildrenCheck,
     memory: Memory,
     pub(super) saved: saved::SavedCheck,
+    pub(super) journals: journals::JournalsCheck,
     pub(super) granted: u64,
     pub(super) leases_lost: u64,
     pub(super) boots_over: u64,
@@ -129,6 +132,11 @@ impl Checks {
             StageEvent::Saver(_, SaverEvent::Asked) => self.memory.sent(true, now),
             StageEvent::Saver(key, event) => {
                 self.saved.saw(*key, event, now).map_err(|why| format!("saver {key} {why}"))?
+            }
+            StageEvent::Journal(key, event) => {
+                // Each step of a workflow can cause an ask, and a restart repeats those that are open.
+                self.memory.sent(true, now);
+                self.journals.saw(*key, event);
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,
             StageEvent::Answers { id, bears } => {

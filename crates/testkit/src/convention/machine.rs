@@ -63,6 +63,8 @@ pub(super) struct SimulatedHost {
     wiped: u64,
     monotonic: Time,
     suspended: Duration,
+    /// The time of day at which `CLOCK_BOOTTIME` was zero. It is the same for all hosts at first, so their times of day differ.
+    booted_at: Duration,
 }
 
 /// The agent's process.
@@ -118,7 +120,14 @@ impl SimulatedHost {
             wiped: 0,
             monotonic: Time::ZERO + Duration::from_secs(1000 * number),
             suspended: Duration::ZERO,
+            booted_at: DAY,
         }
+    }
+
+    /// Sets the time of day of a host that has not run yet. Hosts with the same `error_secs` then show the same time.
+    pub(super) fn set_time_of_day(&mut self, error_secs: i64) {
+        let time_of_day = Duration::from_secs(DAY.as_secs().saturating_add_signed(error_secs));
+        self.booted_at = time_of_day.saturating_sub(self.monotonic.since(Time::ZERO));
     }
 
     pub(super) fn name(&self) -> String {
@@ -183,11 +192,11 @@ impl SimulatedHost {
 
     /// Its clocks are those that everything on this thread reads, as long as it runs.
     fn keep_time(&self, (origin, began): (Instant, Time)) {
-        let suspended = self.suspended;
+        let (suspended, booted_at) = (self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
             let monotonic = began + Instant::now().duration_since(origin);
             let boot = monotonic + suspended;
-            let wall = DAY + boot.since(Time::ZERO);
+            let wall = booted_at + boot.since(Time::ZERO);
             Clocks { boot, monotonic, wall }
         })));
     }
@@ -236,10 +245,10 @@ impl SimulatedHost {
 
     /// As long as its workers run, its clocks are those that everything on this thread reads.
     fn show_time(&self) {
-        let (monotonic, suspended) = (self.monotonic, self.suspended);
+        let (monotonic, suspended, booted_at) = (self.monotonic, self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
             let boot = monotonic + suspended;
-            Clocks { boot, monotonic, wall: DAY + boot.since(Time::ZERO) }
+            Clocks { boot, monotonic, wall: booted_at + boot.since(Time::ZERO) }
         })));
     }
 

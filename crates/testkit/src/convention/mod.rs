@@ -22,6 +22,7 @@
 mod actors;
 mod checks;
 mod faults;
+mod journals;
 mod machine;
 mod operations;
 mod paths;
@@ -191,6 +192,14 @@ pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// Returns the invariant that was violated.
 pub fn tiers(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::tiers)
+}
+
+/// Durable actors on three hosts deliver to each other, set reminders and delete themselves, while anything breaks.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn workflows(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::workflows)
 }
 
 /// Busy durable actors spread onto a host that was drained and then restarted, while anything breaks the second time.

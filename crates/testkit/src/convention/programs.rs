@@ -2,7 +2,8 @@
 
 use super::{
     actors::{Attempt, Bearer, Child, Member, User},
-    savers::{self, CarefulSaver, LazySaver, RetiringSaver},
+    journals::{Courier, LazyJournal, StrictJournal},
+    savers::{CarefulSaver, LazySaver, RetiringSaver},
     stage::{self, StageEvent},
 };
 use crate::balance::{self, Life};
@@ -83,6 +84,7 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
         }
         if command.args.is_empty() != deploys {
             worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
+            worker = worker.register::<StrictJournal>().register::<LazyJournal>().register::<Courier>();
         }
         let (socket, theirs) = Socket::memory();
         let (kill, (ended, end), pid) = (CancellationToken::new(), watch::channel(None), stage::number() as u32);
@@ -239,9 +241,9 @@ impl WorkerProgram {
         is_told
     }
 
-    /// Asks a durable actor.
-    pub(super) fn put(&mut self, key: u64) {
-        self.tasks.spawn(savers::put(self.process.system().clone(), key));
+    /// Runs a task in the process.
+    pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, task: impl FnOnce(odeon::System) -> F) {
+        self.tasks.spawn(task(self.process.system().clone()));
     }
 
     /// Whether all of its users are there.

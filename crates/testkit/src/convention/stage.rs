@@ -32,6 +32,8 @@ pub(super) enum StageEvent {
     Answers { id: u64, bears: Bears },
     /// Of the durable actor with that key.
     Saver(u64, super::savers::SaverEvent),
+    /// An event of the journal with that key.
+    Journal(u64, super::journals::JournalEvent),
     /// A user is asked to do something, by that number.
     Wanted(u64),
     /// It has done it.

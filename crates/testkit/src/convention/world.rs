@@ -12,6 +12,7 @@ mod rebalancing;
 mod settling;
 mod tiers;
 mod voters;
+mod workflows;
 
 use super::{
     ConventionBroken, ConventionFault, ConventionReport,
@@ -121,7 +122,9 @@ impl ConventionWorld {
                 grants: self.checks.granted,
                 leases_lost: self.checks.leases_lost,
                 boots_over: self.checks.boots_over,
-                answered: self.checks.ledger.answered + self.checks.saved.answered,
+                answered: self.checks.ledger.answered
+                    + self.checks.saved.answered
+                    + self.checks.journals.accepted.len() as u64,
                 failed: self.checks.ledger.failed,
                 sum: self.checks.sum,
                 ..self.report

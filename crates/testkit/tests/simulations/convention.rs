@@ -222,6 +222,24 @@ fn each_planted_fault_of_tiers_is_found() {
 }
 
 #[test]
+fn workflows_take_effect_exactly_once_and_in_order() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::workflows, |found| found.story.len(), first);
+    println!("{} seeds: {} orders acknowledged", reports.len(), reports.iter().map(|run| run.answered).sum::<u64>());
+    assert!(reports.iter().all(|run| run.answered > 10));
+}
+
+#[test]
+fn each_planted_fault_of_workflows_is_found() {
+    for (fault, symptom) in planted::OF_WORKFLOWS.into_iter().zip(["has not committed it", "has taken effect twice"]) {
+        let (seed, found) = seeds::first_to_find(fault, convention::workflows);
+        println!("{fault:?}: found by seed {seed}: {}", found.what);
+        assert!(found.what.contains(symptom), "{}", found.what);
+    }
+}
+
+#[test]
 fn rebalancing_refills_a_host_and_loses_nothing() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);

@@ -3,7 +3,7 @@
 use super::{AGREES, ConventionWorld};
 use crate::convention::{
     checks::Trouble,
-    savers::{SAVERS, name_of},
+    savers::{SAVERS, name_of, put},
 };
 use odeon_protocol::operator::OperatorCommand;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl ConventionWorld {
 
     pub(super) fn put(&self, asker: usize, key: u64) {
         let machine = &self.machines[asker];
-        machine.within(|_| machine.programs.lock().first_mut().map(|program| program.put(key)));
+        machine.within(|_| machine.programs.lock().first_mut().map(|program| program.spawn(|system| put(system, key))));
     }
 
     pub(super) fn until_savers_answer(&mut self) -> Result<(), String> {
