@@ -1,7 +1,10 @@
 //! Hosts whose clocks are wrong, and a convention that was off for days. `faketime` shifts the wall clock of one process, but
 //! not the monotonic clock that leases use.
 
-use crate::harness::{Agent, Convention, executable, wait_for};
+use crate::{
+    harness::{Agent, Convention, executable, wait_for},
+    workflows,
+};
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -68,4 +71,29 @@ fn a_convention_that_was_off_for_three_days_forms_again() {
         // The name is still declared, and its actor restarted with empty state.
         assert_eq!(agent.ask("probe.counter/kept", "Get", "")["value"], 0);
     }
+}
+
+#[test]
+#[ignore = "needs faketime: .ci/run clocks"]
+fn a_host_whose_clock_has_jumped_fires_no_reminder_early() {
+    let scripts = tempfile::tempdir().expect("a directory");
+    let mut convention = workflows::start(3, &[]);
+    let due = workflows::unix_millis() + 3_600_000;
+    workflows::set_alarm(&convention.agents[2], "a", due);
+    assert!(convention.agents[2].stop());
+    convention.agents[2].again_as(&at("+2h", scripts.path()), &[]);
+    convention.agents[2].ready();
+    let ahead = &convention.agents[2];
+    wait_for("the clock to be named", || ahead.log().contains("ahead of the voters' clocks").then_some(()));
+    for key in ["a", "b"] {
+        let name = format!("probe.alarm/{key}");
+        wait_for("the actor to run on that host", || {
+            workflows::read(ahead, &name, "Rings");
+            (ahead.odeon(&["move", &name, "h3"]).code == 0).then_some(())
+        });
+    }
+    workflows::set_alarm(ahead, "b", workflows::unix_millis() + 300);
+    wait_for("the near reminder", || (workflows::read(ahead, "probe.alarm/b", "Rings")["rings"] == 1).then_some(()));
+    assert!(workflows::read(ahead, "probe.alarm/b", "Rings")["late_ms"].as_u64() < Some(60_000));
+    assert_eq!(workflows::read(ahead, "probe.alarm/a", "Rings")["rings"], 0);
 }

@@ -28,3 +28,4 @@ mod rebalancing;
 mod recovery;
 mod states;
 mod store;
+mod workflows;

@@ -14,6 +14,7 @@ use crate::{
     boards::{score, worker},
     harness::{Agent, Convention, executable, wait_for},
     store::tiers,
+    workflows,
 };
 use server::Postgres;
 
@@ -30,6 +31,15 @@ fn states_leave_by_a_file_and_come_back() {
         3,
         &["--worker", probe.to_str().expect("UTF-8"), "--state", &server.url()],
     ));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn reminders_and_deliveries_survive_kills() {
+    let server = Postgres::new();
+    workflows::reminders_survive_an_outage(&["--state", &server.url()]);
+    let server = Postgres::new();
+    workflows::transfers::under_faults(workflows::transfers::SHORT, &["--state", &server.url()]);
 }
 
 #[test]

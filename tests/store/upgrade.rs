@@ -25,6 +25,10 @@ fn a_running_cluster_of_the_previous_release_is_upgraded_host_by_host() {
         load.continues();
     }
     until_replicated(&convention.agents[0], 3);
+    let agent = &convention.agents[0];
+    let refused = agent.odeon(&["ask", &counter("old"), "Raise", "--idempotency-key", "k"]);
+    assert!(refused.code != 0 && refused.err.contains("earlier version"), "{refused:?}");
+    assert_eq!(value(agent, "old"), 0, "a worker of the previous release must not ignore the key");
     load.fall_back_to(&convention.agents[2]);
     for index in [0, 1] {
         convention.agents[index].json(&["leave"]);

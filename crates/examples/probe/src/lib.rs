@@ -8,6 +8,7 @@
 //! | `probe.saved`, `probe.careful` | counters whose state survives the loss of their host |
 //! | `probe.board` | a leaderboard in two versions: the workers `probe board-v1` and `probe board-v2` |
 //! | `probe.account` | a balance in many versions, for schema changes |
+//! | `probe.payer`, `probe.alarm` | deliveries and reminders: the worker `probe workflows` |
 //! | `probe.desk` | gets stuck, floods other actors and fails on request: the worker `probe incidents` |
 //! | `probe.players` | sends scores to boards and tracks the outcome of each |
 //! | `probe.crasher` | exits or crashes in every possible way |
@@ -44,6 +45,7 @@ mod steward;
 pub mod updater;
 mod watch;
 mod witness;
+pub mod workflow;
 
 pub use alone::{Alone, AloneCalls};
 pub use claimant::{Claimant, ClaimantCalls, Claimed, Claims};

@@ -11,6 +11,7 @@ fn main() -> odeon::Result {
         Some("account") => probe::account::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("incidents") => probe::incident::worker().run(),
         Some("sleepers") => probe::sleeper::worker().run(),
+        Some("workflows") => probe::workflow::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("updater") => odeon::worker![probe::updater::Updater].run(),
         _ => probe::worker().run(),
     }

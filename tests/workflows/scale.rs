@@ -1,0 +1,126 @@
+//! The long runs, which also print the figures of docs/benchmarks.md.
+
+use super::{
+    clients::{Asks, Repeat, Request, read_all},
+    transfers::{request, transfer, until_received},
+    *,
+};
+use crate::{
+    harness::{status_of, wait_within},
+    postgres::server::Postgres,
+};
+use std::time::{Duration, Instant};
+
+#[test]
+#[ignore = "long: .ci/long workflows"]
+fn a_hundred_thousand_transfers_stay_exact() {
+    transfers::under_faults(transfers::FULL, &[]);
+}
+
+#[test]
+#[ignore = "long, and needs Postgres: .ci/long workflows"]
+fn a_hundred_thousand_transfers_stay_exact_on_postgres() {
+    let server = Postgres::new();
+    transfers::under_faults(transfers::FULL, &["--state", &server.url()]);
+}
+
+/// Returns the resident memory of each agent and of its workers, in MiB.
+fn memory(convention: &Convention) -> Vec<(u64, u64)> {
+    let of = |pid| status_of(pid, "RssAnon:").unwrap_or(0) / 1024;
+    convention.agents.iter().map(|agent| (of(agent.pid()), agent.children().into_iter().map(of).sum())).collect()
+}
+
+/// Sets reminders that become due at this rate after a delay, restarts all hosts, and returns the sorted lateness in milliseconds.
+fn lateness_after_an_outage(count: usize, per_second: u64, delay: Duration) -> Vec<u64> {
+    let mut convention = start(3, &[]);
+    let first = unix_millis() + delay.as_millis() as u64;
+    let set = move |key| Request {
+        name: format!("probe.alarm/{key}"),
+        message: "SetAlarm",
+        fields: json!({ "at": first + key as u64 * 1000 / per_second }),
+        repeat: Repeat::Always,
+    };
+    Asks::begin(&convention, count, set).replies();
+    wait_within(delay, "all actors to be dormant", || {
+        let running = |agent: &Agent| agent.json(&["actors", "--type", "probe.alarm", "--limit", "1"]);
+        convention.agents.iter().all(|agent| running(agent) == json!([])).then_some(())
+    });
+    println!("before the outage, MiB of each agent and its worker: {:?}", memory(&convention));
+    convention.agents.iter_mut().for_each(Agent::kill);
+    convention.agents.iter_mut().for_each(|agent| agent.again(&[]));
+    convention.agents.iter_mut().for_each(Agent::ready);
+    let spare = first.checked_sub(unix_millis()).expect("the hosts are back before the first reminder is due");
+    wait_within(delay, "the first reminder", || (unix_millis() + 500 > first).then_some(()));
+    println!("after waiting for {} s: {:?}", spare / 1000, memory(&convention));
+    wait_within(Duration::from_secs(count as u64 / 300), "all reminders to fire", || {
+        std::thread::park_timeout(Duration::from_secs(2));
+        (convention.agents[0].json(&["reminders", "--limit", "1"]) == json!([])).then_some(())
+    });
+    let alarms = read_all(&convention, "probe.alarm", count, "Rings");
+    assert_eq!(alarms.iter().find(|alarm| alarm["rings"] != 1 || alarm["late_ms"] == u64::MAX), None);
+    let mut late = Vec::from_iter(alarms.iter().filter_map(|alarm| alarm["late_ms"].as_u64()));
+    late.sort_unstable();
+    println!(
+        "{count} reminders at {per_second}/s each fired once. Lateness in ms: p50 {}, p99 {}, max {}",
+        late[count / 2],
+        late[count * 99 / 100],
+        late[count - 1]
+    );
+    late
+}
+
+#[test]
+#[ignore = "long: .ci/long workflows"]
+fn a_hundred_thousand_dormant_actors_get_their_reminders_after_an_outage() {
+    lateness_after_an_outage(100_000, 1000, Duration::from_secs(80));
+}
+
+/// `ODEON_REMINDERS` sets another count.
+#[test]
+#[ignore = "long: .ci/long workflows"]
+fn reminders_that_are_due_in_the_same_second_all_fire() {
+    let count = std::env::var("ODEON_REMINDERS").map_or(50_000, |count| count.parse().expect("a number"));
+    lateness_after_an_outage(count, count as u64, Duration::from_secs(25 + count as u64 / 2000));
+}
+
+#[test]
+#[ignore = "long: .ci/long workflows"]
+fn an_account_with_200_000_senders_has_a_small_state() {
+    const SENDERS: usize = 200_000;
+    let convention = start(3, &[]);
+    Asks::begin(&convention, SENDERS, |index| request((index + 1, 0, 1), Repeat::WithKey("once".into()))).replies();
+    assert_eq!(until_received(&convention, 1, SENDERS)[0]["balance"], SENDERS);
+    let size = wait_within(Duration::from_secs(60), "the receipts to be released", || {
+        let states = convention.agents[0].json(&["state", "list"]);
+        let account = states.as_array()?.iter().find(|state| state["name"] == "probe.payer/0")?;
+        account["bytes"].as_u64().filter(|size| *size < 10 << 10)
+    });
+    println!("after deliveries from {SENDERS} senders, the state has {size} bytes");
+}
+
+#[test]
+#[ignore = "a measurement: .ci/long workflows"]
+fn transfers_beside_a_plain_durable_counter() {
+    const ACTORS: usize = 1000;
+    const COUNT: usize = 100_000;
+    let (convention, mut deposits) = (start(3, &[]), 0);
+    let raise = |index| Request {
+        name: format!("probe.careful/{}", transfer(index, ACTORS).0),
+        message: "Raise",
+        fields: json!({ "by": 1 }),
+        repeat: Repeat::IfNotRun,
+    };
+    read_all(&convention, "probe.careful", ACTORS, "Look");
+    for round in 1..=3 {
+        let began = Instant::now();
+        Asks::begin(&convention, COUNT, raise).replies();
+        let counter = COUNT as f64 / began.elapsed().as_secs_f64();
+        read_all(&convention, "probe.payer", ACTORS, "Totals");
+        let began = Instant::now();
+        Asks::begin(&convention, COUNT, |index| request(transfer(index, ACTORS), Repeat::IfNotRun)).replies();
+        deposits += COUNT;
+        until_received(&convention, ACTORS, deposits);
+        let transfers = COUNT as f64 / began.elapsed().as_secs_f64();
+        println!("round {round}: counter {counter:.0}/s, transfers {transfers:.0}/s, ratio {:.2}", transfers / counter);
+    }
+}

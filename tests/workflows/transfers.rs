@@ -1,0 +1,84 @@
+//! Random transfers between accounts while workers and hosts are killed and a new version is deployed.
+
+use super::{
+    clients::{Asks, Repeat, Request, read_all},
+    *,
+};
+use crate::harness::{kill, wait_within};
+use odeon_testkit::Random;
+use std::time::{Duration, Instant};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Size {
+    accounts: usize,
+    transfers: usize,
+    kills: usize,
+}
+
+pub(crate) const SHORT: Size = Size { accounts: 50, transfers: 4000, kills: 2 };
+pub(crate) const FULL: Size = Size { accounts: 1000, transfers: 100_000, kills: 20 };
+
+/// Returns the payer, the payee and the amount. The amounts are so large that two faults do not cancel each other out.
+pub(super) fn transfer(index: usize, accounts: usize) -> (usize, usize, i64) {
+    let mut random = Random::new(index as u64);
+    let mut account = || random.below(accounts as u64) as usize;
+    (account(), account(), random.below(1 << 40) as i64)
+}
+
+pub(super) fn request((from, to, amount): (usize, usize, i64), repeat: Repeat) -> Request {
+    let fields = json!({ "to": format!("probe.payer/{to}"), "amount": amount });
+    Request { name: format!("probe.payer/{from}"), message: "Transfer", fields, repeat }
+}
+
+/// Waits until this many deposits have arrived, and returns the totals of each account.
+pub(super) fn until_received(convention: &Convention, accounts: usize, deposits: usize) -> Vec<Value> {
+    wait_within(Duration::from_secs(120), "all deposits to arrive", || {
+        let totals = read_all(convention, "probe.payer", accounts, "Totals");
+        let received: u64 = totals.iter().filter_map(|totals| totals["received"].as_u64()).sum();
+        (received >= deposits as u64).then_some(totals)
+    })
+}
+
+pub(crate) fn under_faults(Size { accounts, transfers, kills }: Size, agent_args: &[&str]) {
+    let (mut convention, began) = (start(3, agent_args), Instant::now());
+    // One part of the transfers runs during each fault, and one during the deployment.
+    let part = transfers.div_ceil(kills + 1);
+    for (round, first) in (0..transfers).step_by(part).enumerate() {
+        let keyed = move |index: usize| {
+            request(transfer(first + index, accounts), Repeat::WithKey((first + index).to_string()))
+        };
+        let asks = Asks::begin(&convention, part.min(transfers - first), keyed);
+        wait_for("the transfers to be in flight", || (asks.begun() > part / 3).then_some(()));
+        let agent = &mut convention.agents[round % 3];
+        if round == kills / 2 {
+            deploy(agent, "flows", "v2");
+        } else if round % 4 < 2 {
+            let workers = wait_for("a worker", || Some(agent.children()).filter(|workers| !workers.is_empty()));
+            workers.into_iter().for_each(kill);
+        } else {
+            agent.kill();
+            agent.again(agent_args);
+            agent.ready();
+        }
+        asks.replies();
+    }
+    let mut expected = vec![(0, 0, 0); accounts];
+    for (from, to, amount) in (0..transfers).map(|index| transfer(index, accounts)) {
+        (expected[from].0, expected[from].1) = (expected[from].0 - amount, expected[from].1 + 1);
+        (expected[to].0, expected[to].2) = (expected[to].0 + amount, expected[to].2 + 1);
+    }
+    until_received(&convention, accounts, transfers);
+    // A repeat could still arrive while an outbox has an entry.
+    wait_within(Duration::from_secs(120), "all outboxes to be empty", || {
+        let is_empty = |key| {
+            let detail = convention.agents[0].odeon(&["inspect", &format!("probe.payer/{key}"), "--json"]);
+            detail.code == 0 && detail.json()["workflow"]["delivery_count"] == 0
+        };
+        (0..accounts).all(is_empty).then_some(())
+    });
+    let found = read_all(&convention, "probe.payer", accounts, "Totals");
+    for (key, (found, (balance, sent, received))) in found.iter().zip(expected).enumerate() {
+        assert_eq!(*found, json!({ "balance": balance, "sent": sent, "received": received, "returned": 0 }), "{key}");
+    }
+    println!("{transfers} transfers between {accounts} accounts with {kills} kills: exact, in {:.0?}", began.elapsed());
+}
