@@ -64,9 +64,10 @@ pub(super) async fn run(workflows: &Workflows, on_change: impl Fn()) {
     loop {
         let (own, before, voters) = (own_offset(), workflows.clock(), workflows.convention.voters());
         let is_current = |confirmed: &Confirmed| {
-            now().since(confirmed.at) < COMPARE_INTERVAL
-                && confirmed.own.abs_diff(own) <= JUMP_MIN
-                && confirmed.voters == voters
+            let is_recent = now().since(confirmed.at) < COMPARE_INTERVAL && confirmed.voters == voters;
+            // Otherwise, removing one of three hosts could leave the voter with the wrong clock to decide.
+            let has_had_more_voters = voters.len() == 1 && confirmed.voters.len() > 1;
+            confirmed.own.abs_diff(own) <= JUMP_MIN && (is_recent || has_had_more_voters)
         };
         if !confirmed.as_ref().is_some_and(is_current) {
             let offsets = voter_offsets(&workflows.convention, &voters, own).await;

@@ -65,6 +65,7 @@ pub(super) struct SimulatedHost {
     suspended: Duration,
     /// The time of day at which `CLOCK_BOOTTIME` was zero. It is the same for all hosts at first, so their times of day differ.
     booted_at: Duration,
+    pub(super) has_wrong_clock: bool,
 }
 
 /// The agent's process.
@@ -121,6 +122,7 @@ impl SimulatedHost {
             monotonic: Time::ZERO + Duration::from_secs(1000 * number),
             suspended: Duration::ZERO,
             booted_at: DAY,
+            has_wrong_clock: false,
         }
     }
 
@@ -128,6 +130,7 @@ impl SimulatedHost {
     pub(super) fn set_time_of_day(&mut self, error_secs: i64) {
         let time_of_day = Duration::from_secs(DAY.as_secs().saturating_add_signed(error_secs));
         self.booted_at = time_of_day.saturating_sub(self.monotonic.since(Time::ZERO));
+        self.has_wrong_clock = error_secs != 0;
     }
 
     pub(super) fn name(&self) -> String {

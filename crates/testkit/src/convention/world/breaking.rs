@@ -99,6 +99,8 @@ impl ConventionWorld {
         let mut there = self.lasting.iter().filter(|lasting| lasting.host == host);
         match fault {
             _ if self.newcomer.as_ref().is_some_and(|newcomer| newcomer.host == host) => true,
+            // Replacing a host leaves a single voter for a while, and a wrong clock is only tolerated among three.
+            ConventionFault::LostDisk if self.machines.iter().any(|machine| machine.has_wrong_clock) => true,
             ConventionFault::LostDisk => there.next().is_some() || self.has_lost_disk(),
             _ => there.any(|lasting| lasting.fault == fault || !self.machines[host].runs()),
         }
