@@ -8,7 +8,7 @@ mod names;
 pub(crate) mod observe;
 mod state;
 
-pub(crate) use actors::{AskArgs, DeleteArgs, RemindersArgs};
+pub(crate) use actors::{AskArgs, DeleteArgs, RemindersArgs, TellArgs};
 pub(crate) use agent::AgentArgs;
 use observe::{Level, ListArgs, RecentArgs};
 pub(crate) use state::StateCommand;
@@ -190,24 +190,7 @@ pub(crate) enum Command {
     /// Send a message to an actor without waiting for a reply.
     ///
     /// The command fails if the message is returned within half a second, for example because its handler has failed.
-    Tell {
-        /// The actor's global name or address.
-        target: String,
-        /// The message's name.
-        message: String,
-        /// The message's fields as JSON. `@FILE` reads them from a file, and `-` from standard input.
-        #[arg(value_name = "JSON")]
-        fields: Option<String>,
-        /// Wait until the message has been handled.
-        #[arg(long)]
-        settled: bool,
-        /// Fail if the actor does not exist, instead of creating it.
-        #[arg(long)]
-        existing: bool,
-        /// How long --settled waits [default: 5s].
-        #[arg(long, value_parser = duration, requires = "settled")]
-        timeout: Option<Duration>,
-    },
+    Tell(TellArgs),
     /// List, show, export and import the stored states of durable actors.
     #[command(subcommand)]
     State(StateCommand),

@@ -21,7 +21,6 @@ use commands::{
 };
 use failure::{CommandFailure, CommandOutcome};
 use odeon_node::identity;
-use odeon_protocol::limits::ASK_WAIT;
 use std::{
     ffi::{OsStr, OsString},
     path::{Path, PathBuf},
@@ -144,11 +143,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         },
         Command::Delete(args) => commands::delete::run(client, args, json).await,
         Command::Reminders(args) => commands::reminders::run(client, args, json).await,
-        Command::Tell { target, message, fields, settled, existing, timeout } => {
-            let until_settled = settled.then(|| timeout.unwrap_or(ASK_WAIT));
-            let target = client::address(&target).map(|target| if existing { target.existing() } else { target })?;
-            messages::tell(client, (&target, &message), fields.as_deref(), until_settled, json).await
-        }
+        Command::Tell(args) => messages::tell(client, args, json).await,
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
         Command::Stop { target, forget: true, .. } => stop::forget(client, &target, json).await,
         Command::Stop { target, kill, .. } => stop::run(client, &target, kill, json).await,

@@ -1,4 +1,4 @@
-//! The arguments of `odeon ask`, `odeon delete` and `odeon reminders`.
+//! The arguments of `odeon ask`, `odeon tell`, `odeon delete` and `odeon reminders`.
 
 use super::duration;
 use clap::Args;
@@ -23,6 +23,26 @@ pub(crate) struct AskArgs {
     /// Let a durable actor handle the message only once for this key. Repeating the command prints the same reply.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub(crate) idempotency_key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TellArgs {
+    /// The actor's global name or address.
+    pub(crate) target: String,
+    /// The message's name.
+    pub(crate) message: String,
+    /// The message's fields as JSON. `@FILE` reads them from a file, and `-` from standard input.
+    #[arg(value_name = "JSON")]
+    pub(crate) fields: Option<String>,
+    /// Wait until the message has been handled.
+    #[arg(long)]
+    pub(crate) settled: bool,
+    /// Fail if the actor does not exist, instead of creating it.
+    #[arg(long)]
+    pub(crate) existing: bool,
+    /// How long --settled waits [default: 5s].
+    #[arg(long, value_parser = duration, requires = "settled")]
+    pub(crate) timeout: Option<Duration>,
 }
 
 fn idempotency_key(key: &str) -> Result<String, String> {

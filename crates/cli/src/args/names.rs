@@ -10,8 +10,8 @@ impl Command {
             Self::Ask(args) => vec![&mut args.target],
             Self::Delete(args) => args.name.iter_mut().chain(&mut args.type_name).collect(),
             Self::Reminders(args) => args.type_name.iter_mut().collect(),
-            Self::Tell { target, .. }
-            | Self::Stop { target, .. }
+            Self::Tell(args) => vec![&mut args.target],
+            Self::Stop { target, .. }
             | Self::Inspect { target }
             | Self::Move { target, .. }
             | Self::State(StateCommand::Show { target } | StateCommand::Forget { target }) => vec![target],

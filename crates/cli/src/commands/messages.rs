@@ -1,14 +1,14 @@
 //! `odeon create | ask | tell`. Input and output are JSON, which is decoded by the worker that knows the type.
 
 use crate::{
-    args::{AskArgs, CreateArgs},
+    args::{AskArgs, CreateArgs, TellArgs},
     client::{AgentClient, address},
     failure::{CommandFailure, CommandOutcome},
     output,
 };
+use odeon_protocol::limits::ASK_WAIT;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// `odeon create TYPE [ARGS-JSON]`
 pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool) -> CommandOutcome {
@@ -44,15 +44,11 @@ fn explain_missing_fields(failure: CommandFailure, message: &str) -> CommandFail
 }
 
 /// `odeon tell TARGET MESSAGE [JSON]`
-pub(crate) async fn tell(
-    client: &AgentClient,
-    (target, message): (&odeon::Address, &str),
-    json: Option<&str>,
-    until_settled: Option<Duration>,
-    as_json: bool,
-) -> CommandOutcome {
-    let fields = json.map(|text| parse("tell", text)).transpose()?;
-    let settled = client.tell(target, message, fields.as_deref().unwrap_or("null"), until_settled).await?;
+pub(crate) async fn tell(client: &AgentClient, args: TellArgs, as_json: bool) -> CommandOutcome {
+    let target = address(&args.target).map(|target| if args.existing { target.existing() } else { target })?;
+    let fields = args.fields.as_deref().map(|text| parse("tell", text)).transpose()?;
+    let until_settled = args.settled.then(|| args.timeout.unwrap_or(ASK_WAIT));
+    let settled = client.tell(&target, &args.message, fields.as_deref().unwrap_or("null"), until_settled).await?;
     if as_json {
         output::json(&json!({ "accepted": true, "settled": settled }));
     }
