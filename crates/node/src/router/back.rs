@@ -6,7 +6,8 @@ use odeon_protocol::{
     frame::{self, Class, Extension, Frame, FrameError, Header, Kind, flags},
 };
 
-/// How often a message for a name or a troupe may be rerouted before it is returned to its sender.
+/// How often a message for a name or a troupe may be rerouted before it is returned to its sender. A worker resets the
+/// count if the message has reached a mailbox, or an instance that has handled another message.
 pub(crate) const BOUNCES_MAX: u16 = 8;
 
 /// The reason why a message is returned or an ask fails.

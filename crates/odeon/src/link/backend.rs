@@ -124,9 +124,12 @@ impl Backend for LinkBackend {
         let link = &self.0;
         let head = cell.head();
         let name = head.identity.as_ref().map(|identity| (&identity.name, identity.epoch));
-        let leaving = link.leaving.lock();
+        let mut leaving = link.leaving.lock();
         if let Some((name, _)) = name {
             link.names.write().ending(name, head.serial);
+            if head.handled.load(Ordering::Relaxed) > 0 {
+                leaving.add(head.serial);
+            }
         }
         // From now on the agent buffers messages for the name. The unhandled messages from this mailbox are put in front of them.
         let failed = why.is_of_start().then(|| why.text());

@@ -175,8 +175,7 @@ impl Link {
         }
         let Some(cell) = &last.cell else {
             // The actor was unregistered after its mailbox was drained, so this message cannot overtake earlier returned ones.
-            let text = format!("odeon:{} has stopped", header.to);
-            return give_back_frame(self, frame, Reason::NoSuchActor, &text);
+            return self.return_late(frame);
         };
         if self.is_fenced(frame) {
             return give_back_frame(
@@ -204,6 +203,14 @@ impl Link {
             Ok(entry) => arrival.deliver(entry),
             Err(error) => arrival.give_back(&error),
         }
+    }
+
+    /// Returns a message whose receiver no longer exists.
+    #[inline(never)]
+    fn return_late(&self, frame: &Frame) {
+        let reset = self.leaving.lock().with_count_reset(frame);
+        let text = format!("odeon:{} has stopped", frame.header.to);
+        give_back_frame(self, reset.as_ref().unwrap_or(frame), Reason::NoSuchActor, &text);
     }
 
     /// Queues a barrier in the mailbox, behind the earlier messages of its flow.
@@ -266,10 +273,10 @@ impl Arrival<'_> {
                     cell::NotTaken::Refused(refused) => *refused,
                 };
                 // If the mailbox is closed, wait until the messages that were in it have been returned.
-                drop(self.link.leaving.lock());
+                let reset = self.link.leaving.lock().with_count_reset(frame);
                 let MailboxEntry::Message(mut envelope) = entry else { return };
                 self.forget_ask(envelope.handle().map(std::mem::take));
-                self.give_back(&error);
+                Arrival { frame: reset.as_ref().unwrap_or(frame), ..*self }.give_back(&error);
             }
             Err(unread) => {
                 self.forget_ask(unread.handle);

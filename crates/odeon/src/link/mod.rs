@@ -10,6 +10,7 @@
 //! | `reading` | the thread that reads the link and runs the first ready actors |
 //! | `receiving` | incoming flows and their settlement reports |
 //! | `incoming` | dispatches incoming frames |
+//! | `stopped` | remembers stopped actors, so that late messages for them can be rerouted again |
 //! | `large` | processes large incoming frames on a separate thread |
 //! | `shapes` | maps fingerprints to schemas, for this build and for other builds |
 //! | `asks` | pending asks to other processes |
@@ -44,6 +45,7 @@ mod reading;
 mod receiving;
 mod sending;
 mod shapes;
+mod stopped;
 pub(crate) mod thread;
 
 use crate::{
@@ -139,7 +141,7 @@ pub(crate) struct Link {
     broken: Notify,
     state: watch::Sender<LinkState>,
     /// Held while a stopping actor's messages are returned, so that later messages are not returned ahead of them.
-    leaving: Mutex<()>,
+    leaving: Mutex<stopped::RecentlyStopped>,
     /// Anonymous children that have a record at the agent and are being stopped, because the run of the parent that created them has
     /// ended. Their exits are not delivered to the parent. Some of these children are in this process.
     disowned: Mutex<HashSet<(Serial, Direct), RandomState>>,

@@ -40,6 +40,10 @@ impl Router {
         }
         let Ok(back) = Frame::read(bytes.freeze()) else { return };
         let overtaken = back.troupe().is_none() && self.written_off.is_overtaken(message_back(header), header.from);
+        tracing::trace!(
+            from = %header.from, to = %header.to, header.flow, header.sequence, bounces = header.bounced(), overtaken,
+            reason = ?back.reason(), "a message was returned"
+        );
         if self.may_go_again(origin, &back) && !overtaken {
             let mut message = back::again(&back);
             if let Some(troupe) = back.troupe() {
