@@ -21,7 +21,7 @@ pub fn expected(file: &str, polls: usize) -> BTreeMap<String, Analytics> {
     let copies = polls.max(1).div_ceil(6);
     let mut polls = BTreeMap::new();
     for (row, line) in lines.enumerate() {
-        let cells: Vec<&str> = line.split(',').collect();
+        let cells = cells(line);
         for question in ["vote", "PID", "TVnews", "selfLR", "ClinLR", "DoleLR"] {
             let title = if copies > 1 { format!("{question} {}", row % copies) } else { question.to_owned() };
             let Some(answer) = index(question).and_then(|at| cells.get(at)) else { continue };
@@ -38,6 +38,17 @@ pub fn expected(file: &str, polls: usize) -> BTreeMap<String, Analytics> {
         }
     }
     polls
+}
+
+/// Splits a row at the commas that are outside of quotes.
+fn cells(line: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let separates = |letter| {
+        is_quoted ^= letter == '"';
+        letter == ',' && !is_quoted
+    };
+    let unquote = |cell: &str| Some(cell.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\""));
+    line.split(separates).map(|cell| unquote(cell).unwrap_or_else(|| cell.to_owned())).collect()
 }
 
 fn decade(age: &str) -> String {

@@ -13,10 +13,11 @@ pub const QUESTIONS: [&str; 6] = ["vote", "PID", "TVnews", "selfLR", "ClinLR", "
 /// The columns that describe the respondent.
 pub const DEMOGRAPHICS: [&str; 4] = ["age", "educ", "income", "popul"];
 
-/// Normalizes a file that a spreadsheet or a script has saved to the study's own format, with commas and without quotes.
+/// Normalizes a file that a spreadsheet or a script has saved to the study's own format, with commas between the values.
 ///
 /// # Errors
-/// Fails if the file cannot be parsed, lacks one of the study's columns, has no respondents, or has a missing value.
+/// Fails if the file cannot be parsed, lacks one of the study's columns, has no respondents, or has a missing value. It also
+/// fails for a row without any number, such as a row of units under the header.
 pub fn plain(file: &str) -> Result<String, csv::Error> {
     let (file, skipped) = from_the_columns(file.trim_start_matches('\u{feff}'));
     let head = file.lines().next().unwrap_or_default();
@@ -31,7 +32,8 @@ pub fn plain(file: &str) -> Result<String, csv::Error> {
         place.ok_or_else(|| wrong(format!("there is no column {wanted}")))
     });
     let places = places.collect::<Result<Vec<_>, _>>()?;
-    let mut plain = [&QUESTIONS[..], &DEMOGRAPHICS].concat().join(",") + "\n";
+    let mut plain = csv::Writer::from_writer(Vec::new());
+    plain.write_record(QUESTIONS.iter().chain(&DEMOGRAPHICS))?;
     for row in reader.records() {
         let row = row?;
         if row.iter().all(str::is_empty) {
@@ -40,12 +42,24 @@ pub fn plain(file: &str) -> Result<String, csv::Error> {
         let line = skipped + row.position().map_or(0, |at| line_of(file, at.byte()));
         let cells = places.iter().map(|place| match row.get(*place).unwrap_or_default() {
             "" => Err(wrong(format!("line {line} has no value for {}", &columns[*place]))),
-            // Scripts often write integers as `1.0`.
-            value => Ok(value.strip_suffix(".0").unwrap_or(value)),
+            value => Ok(integer(value).unwrap_or_else(|| value.to_owned())),
         });
-        plain += &(cells.collect::<Result<Vec<_>, _>>()?.join(",") + "\n");
+        let cells = cells.collect::<Result<Vec<_>, _>>()?;
+        if !cells.iter().any(|cell| cell.parse::<f64>().is_ok()) {
+            return Err(wrong(format!("line {line} has no number, so it is not a respondent. Remove that row")));
+        }
+        plain.write_record(cells)?;
     }
+    plain.flush()?;
+    let plain = String::from_utf8_lossy(plain.get_ref()).into_owned();
     if plain.lines().count() == 1 { Err(wrong("the file contains no respondents".to_owned())) } else { Ok(plain) }
+}
+
+/// Returns the digits of an integer. Scripts often write one as `1.0`, and spreadsheets as `2,800`.
+fn integer(cell: &str) -> Option<String> {
+    let whole = cell.strip_suffix(".0").unwrap_or(cell);
+    let digits = whole.replace(',', "");
+    (whole.split(',').skip(1).all(|group| group.len() == 3) && digits.parse::<i64>().is_ok()).then_some(digits)
 }
 
 /// Returns the line number of the row at `byte`. The CSV reader may report a position before the previous line's terminator.
@@ -171,6 +185,17 @@ mod tests {
         }
         let gap = format!("{head}\n1{}", ",".repeat(head.matches(',').count()));
         assert_eq!(plain(&gap).unwrap_err().to_string(), "line 2 has no value for vote");
+    }
+
+    #[test]
+    fn quoted_commas_are_read_and_a_row_of_units_is_reported() {
+        let read = |row: &str| plain(&format!("vote,PID,TVnews,selfLR,ClinLR,DoleLR,age,educ,income,popul\n{row}\n"));
+        let file = read(r#"1,6,7,7,1,6,36,"school, 9 years",1,"2,800""#).unwrap();
+        let respondent = &responses(file.as_bytes(), 6).unwrap()[0].respondent;
+        assert_eq!((&*respondent["popul"], &*respondent["educ"]), ("2800", "school, 9 years"));
+        assert!(crate::expected(&file, 6)["vote"].by["educ"].contains_key("school, 9 years"));
+        let units = read("code,code,days,1-7,1-7,1-7,years,level,band,thousands").unwrap_err();
+        assert!(units.to_string().starts_with("line 2 has no number"), "{units}");
     }
 
     #[test]
