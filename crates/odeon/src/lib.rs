@@ -63,6 +63,7 @@ mod error;
 pub mod fuzz;
 #[doc(hidden)]
 pub mod hidden;
+mod job;
 mod json;
 mod key;
 #[cfg(any(feature = "chrono", feature = "jiff", feature = "time", feature = "uuid"))]
@@ -141,6 +142,8 @@ mod book {
     struct Idempotency;
     #[doc = include_str!("../../../docs/life-cycle.md")]
     struct LifeCycle;
+    #[doc = include_str!("../../../docs/jobs.md")]
+    struct Jobs;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]
     struct TestingYourActors;
     #[doc = include_str!("../../macros/src/message.md")]

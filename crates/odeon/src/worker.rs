@@ -136,7 +136,7 @@ impl Worker {
 
     /// Returns `true` if an agent started this program.
     ///
-    /// The agent restarts a worker that exits, so a job that has finished should wait for [`System::stopping`] instead of exiting.
+    /// The agent restarts a worker that exits, so use [`Worker::run_job`] for work that has an end.
     #[must_use]
     pub fn is_under_agent() -> bool {
         std::env::var_os(ENVIRONMENT).is_some_and(|value| value == "3")
