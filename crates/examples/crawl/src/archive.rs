@@ -1,97 +1,132 @@
-//! Owns the output folder. It writes pages, links and errors to SQLite as they arrive, and exports them as CSV at the end.
+//! The actor that owns the output folder. It stores the pages, and so it also knows which URLs remain.
+//!
+//! Every message carries the plan and can be handled twice, so a new instance on another host continues without further steps.
 
-use crate::{fetcher::Page, links::site_of};
+use crate::{
+    CrawlPlan,
+    database::{Database, Outcome, Summary},
+    frontier::Frontier,
+    page::{Page, Visit},
+};
+use indicatif::{ProgressBar, ProgressStyle};
 use odeon::prelude::*;
-use rusqlite::{Connection, params};
-use std::path::PathBuf;
+use std::{path::Path, time::Instant};
 
-const TABLES: &str = "
-    PRAGMA journal_mode = WAL;
-    CREATE TABLE IF NOT EXISTS pages (url TEXT PRIMARY KEY, status INTEGER, bytes INTEGER, links INTEGER);
-    CREATE TABLE IF NOT EXISTS links (url TEXT, target TEXT, target_site TEXT, PRIMARY KEY (url, target)) WITHOUT ROWID;
-    CREATE TABLE IF NOT EXISTS errors (url TEXT PRIMARY KEY, error TEXT);";
-const UNVISITED: &str = "SELECT target FROM links WHERE target_site = ? EXCEPT SELECT url FROM pages EXCEPT SELECT url FROM errors LIMIT 5000";
+/// How often the progress is logged if there is no terminal for the progress bar.
+const LOG_PERIOD: Duration = Duration::from_secs(5);
 
-/// Stores a page, replacing any earlier version. The reply is sent once the page is on disk.
-#[message]
-#[derive(Clone)]
-pub(crate) struct Keep {
-    pub(crate) page: Page,
-}
-/// Asks for a batch of a site's URLs that are linked to but have not been visited.
-#[message(reply = Vec<String>)]
-pub(crate) struct Unvisited {
+/// Begins a run, which also retries the temporary errors of earlier runs.
+#[message(idempotent, internal)]
+pub(crate) struct Begin(pub(crate) CrawlPlan);
+/// Stores pages of a site. The reply is the beginning of the site's queue.
+#[message(reply = Vec<Visit>, idempotent, internal)]
+pub(crate) struct Store {
+    pub(crate) plan: CrawlPlan,
     pub(crate) site: String,
+    pub(crate) pages: Vec<Page>,
 }
-/// Writes the CSV files. The reply has their row counts: pages, links and errors.
-#[message(reply = (u64, u64, u64))]
-#[derive(Clone)]
-pub(crate) struct Export;
+/// Asks for the number of URLs that remain at each unfinished site.
+#[message(reply = BTreeMap<String, usize>, idempotent, internal)]
+pub(crate) struct Remaining(pub(crate) CrawlPlan);
+/// Writes the CSV files.
+#[message(reply = Summary, idempotent, internal)]
+pub(crate) struct WriteFiles(pub(crate) CrawlPlan);
 
+#[derive(Default)]
 pub(crate) struct Archive {
-    folder: PathBuf,
-    database: Connection,
+    open: Option<OpenArchive>,
+}
+
+struct OpenArchive {
+    plan: CrawlPlan,
+    database: Database,
+    frontier: Frontier,
+    is_exported: bool,
+    bar: ProgressBar,
+    logged: Instant,
 }
 
 #[actor("crawl.archive", blocking, stateless, requires = "archive")]
 impl Archive {
-    fn start(folder: String) -> odeon::Result<Self> {
-        let folder = PathBuf::from(folder);
-        std::fs::create_dir_all(&folder)?;
-        let file = folder.join("crawl.sqlite");
-        let database = Connection::open(&file).and_then(|database| database.execute_batch(TABLES).map(|()| database));
-        Ok(Self { database: database.map_err(|error| Error::other(format!("{}: {error}", file.display())))?, folder })
+    fn begin(&mut self, Begin(plan): Begin) -> Result<(), String> {
+        self.with(&plan, |open| {
+            open.database.forget_temporary_errors()?;
+            open.frontier = open.database.frontier(&plan)?;
+            Ok(())
+        })
     }
 
-    fn keep(&mut self, keep: Keep) -> rusqlite::Result<()> {
-        let (Page { url, status, bytes, links, error, .. }, all) = (keep.page, self.database.transaction()?);
-        for table in ["pages", "links", "errors"] {
-            all.execute(&format!("DELETE FROM {table} WHERE url = ?"), [&url])?;
-        }
-        if status.is_some() {
-            all.execute("INSERT INTO pages VALUES (?, ?, ?, ?)", params![url, status, bytes, links.len()])?;
-        }
-        if error.is_some() {
-            all.execute("INSERT INTO errors VALUES (?, ?)", params![url, error])?;
-        }
-        for link in &links {
-            all.prepare_cached("INSERT INTO links VALUES (?, ?, ?)")?.execute([&url, link, &site_of(link)])?;
-        }
-        all.commit()
+    fn store(&mut self, Store { plan, site, pages }: Store) -> Result<Vec<Visit>, String> {
+        self.with(&plan, |open| {
+            open.is_exported &= pages.is_empty();
+            open.database.apply(pages.into_iter().flat_map(|page| open.frontier.visited(page)))?;
+            open.show_progress();
+            // The queue begins with the URLs that the site's actor is working on, which are up to twice its members.
+            let queue = open.frontier.sites.get(&site).into_iter().flat_map(|site| &site.queue);
+            Ok(queue.take(3 * plan.members as usize).cloned().collect())
+        })
     }
 
-    fn unvisited(&mut self, wanted: Unvisited) -> rusqlite::Result<Vec<String>> {
-        self.database.prepare(UNVISITED)?.query_map([wanted.site], |row| row.get(0))?.collect()
+    fn remaining(&mut self, Remaining(plan): Remaining) -> Result<BTreeMap<String, usize>, String> {
+        self.with(&plan, |open| {
+            let sites = open.frontier.sites.iter().filter(|(_, urls)| !urls.queue.is_empty());
+            Ok(sites.map(|(site, urls)| (site.clone(), urls.queue.len())).collect())
+        })
     }
 
-    fn export(&mut self, _: Export) -> odeon::Result<(u64, u64, u64)> {
-        let write = |table, columns: &[&str]| {
-            self.write(table, columns).map_err(|error| Error::other(format!("{table}.csv: {error}")))
-        };
-        Ok((
-            write("pages", &["url", "status", "bytes", "links"])?,
-            write("links", &["url", "target"])?,
-            write("errors", &["url", "error"])?,
-        ))
+    fn write_files(&mut self, WriteFiles(plan): WriteFiles) -> Result<Summary, String> {
+        self.with(&plan, OpenArchive::export)
+    }
+
+    /// Writes the results so far, for example after Ctrl-C.
+    fn stopping(&mut self) -> odeon::Result {
+        if let Some(mut open) = self.open.take().filter(|open| !open.is_exported) {
+            let summary = open.export().map_err(Error::other)?;
+            tracing::warn!("stopped before the end of the crawl, and {}", summary.written);
+        }
+        Ok(())
     }
 }
 
 impl Archive {
-    /// Exports a table to a temporary file and renames it, so that readers never see a partial file.
-    fn write(&self, table: &str, columns: &[&str]) -> Result<u64, Box<dyn std::error::Error>> {
-        let part = self.folder.join(table).with_extension("part");
-        let (mut file, mut count) = (csv::Writer::from_path(&part)?, 0);
-        file.write_record(columns)?;
-        let texts: Vec<_> = columns.iter().map(|column| format!("CAST({column} AS TEXT)")).collect();
-        let mut query = self.database.prepare(&format!("SELECT {} FROM {table} ORDER BY url", texts.join(", ")))?;
-        for row in
-            query.query_map([], |row| (0..columns.len()).map(|at| row.get(at)).collect::<Result<Vec<String>, _>>())?
-        {
-            file.write_record(row?)?;
-            count += 1;
+    /// Opens the archive if necessary. An error closes it, because the frontier may then be ahead of the database.
+    fn with<T>(&mut self, plan: &CrawlPlan, work: impl FnOnce(&mut OpenArchive) -> Outcome<T>) -> Result<T, String> {
+        let failed = |error| format!("cannot write to {}: {error}", plan.out);
+        let mut open = match self.open.take().filter(|open| open.plan == *plan) {
+            Some(open) => open,
+            None => OpenArchive::new(plan).map_err(failed)?,
+        };
+        let result = work(&mut open).map_err(failed)?;
+        self.open = Some(open);
+        Ok(result)
+    }
+}
+
+impl OpenArchive {
+    fn new(plan: &CrawlPlan) -> Outcome<Self> {
+        let database = Database::open(Path::new(&plan.out))?;
+        let bar =
+            ProgressBar::new(0).with_style(ProgressStyle::with_template("{bar:40} {pos}/{len} pages, {per_sec}")?);
+        let frontier = database.frontier(plan)?;
+        Ok(Self { plan: plan.clone(), database, frontier, is_exported: false, bar, logged: Instant::now() })
+    }
+
+    fn export(&mut self) -> Outcome<Summary> {
+        self.bar.finish_and_clear();
+        for (site, _) in self.frontier.sites.iter().filter(|(_, urls)| urls.is_cut) {
+            tracing::warn!("{site} exceeds the limit of {} pages. The others were not fetched", self.plan.max_pages);
         }
-        file.flush()?;
-        std::fs::rename(&part, part.with_extension("csv"))?;
-        Ok(count)
+        self.is_exported = true;
+        self.database.export(&self.plan)
+    }
+
+    fn show_progress(&mut self) {
+        let (visited, seen) = self.frontier.progress();
+        self.bar.set_length(seen);
+        self.bar.set_position(visited);
+        if self.bar.is_hidden() && self.logged.elapsed() >= LOG_PERIOD {
+            self.logged = Instant::now();
+            tracing::info!("crawled {visited} of {seen} pages");
+        }
     }
 }

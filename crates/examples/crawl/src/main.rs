@@ -1,28 +1,37 @@
-//! A crawler. Read `site` first.
+//! A crawler. Read [`crawl`] first, and then [`site`].
 
 mod archive;
+mod cookies;
+mod database;
 mod fetcher;
 mod frontier;
 mod limits;
 mod links;
+mod logins;
+mod pace;
+mod page;
+mod robots;
 mod site;
 
-use archive::{Archive, Export};
-use clap::{Parser, value_parser};
+use archive::{Archive, Begin, Remaining, WriteFiles};
+use clap::{CommandFactory, Parser, error::ErrorKind, value_parser};
+use database::Summary;
 use fetcher::Fetcher;
-use indicatif::{ProgressBar, ProgressStyle};
-use odeon::{Handler, Message, Worker, prelude::*};
-use site::{Crawl, Site, SiteProgress};
-use std::{collections::BTreeSet, io::Write, path::Path, process::ExitCode};
-use tokio::time::sleep;
+use odeon::{Handler, Message, Retry, prelude::*};
+use site::{CrawlSite, Site};
+use std::{collections::BTreeSet, io::Write, process::ExitCode};
+use tokio::task::JoinSet;
+
+/// How long the archive may be unreachable. It is longer than a failover takes.
+const ARCHIVE_WAIT: Duration = Duration::from_secs(120);
 
 /// Fetches every page of the given sites. Run the same command again to resume an interrupted crawl.
 #[data]
-#[derive(Clone, Parser)]
+#[derive(Clone, PartialEq, Parser)]
 #[command(version)]
 struct CrawlPlan {
     /// The URLs to start from. Links to other sites are recorded but not followed.
-    #[arg(required = true, value_name = "URL", value_parser = address)]
+    #[arg(required = true, value_name = "URL")]
     urls: Vec<String>,
     /// The output folder for pages.csv, links.csv, errors.csv and crawl.sqlite.
     #[arg(long, value_name = "FOLDER")]
@@ -36,13 +45,12 @@ struct CrawlPlan {
     /// The timeout for fetching one page.
     #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = seconds)]
     timeout: Duration,
+    /// How long all requests to a site may fail before it is given up.
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    patience: Duration,
     /// The maximum number of pages to fetch from one site.
     #[arg(long, default_value_t = limits::PAGES_MAX, value_parser = value_parser!(u32).range(1..=limits::PAGES_MAX.into()))]
     max_pages: u32,
-}
-
-fn address(text: &str) -> Result<String, &'static str> {
-    text.parse().ok().and_then(links::plain).ok_or("expected a URL that starts with http:// or https://")
 }
 
 fn seconds(text: &str) -> Result<Duration, &'static str> {
@@ -51,94 +59,76 @@ fn seconds(text: &str) -> Result<Duration, &'static str> {
 }
 
 impl CrawlPlan {
-    fn sites(&self) -> BTreeSet<String> {
-        self.urls.iter().map(|url| links::site_of(url)).collect()
+    /// Parses the command line, and moves the passwords out of the URLs. Errors do not repeat a URL, because it may contain one.
+    fn from_command_line() -> Self {
+        let (mut plan, mut originals) = (Self::parse(), Vec::new());
+        for (text, number) in plan.urls.iter_mut().zip(1..) {
+            let url: Option<reqwest::Url> = text.parse().ok();
+            *text = url.clone().and_then(links::plain).unwrap_or_else(|| {
+                let why =
+                    format!("URL number {number} is invalid. Expected a URL that starts with http:// or https://");
+                Self::command().error(ErrorKind::InvalidValue, why).exit()
+            });
+            originals.extend(url);
+        }
+        logins::remember(&originals);
+        plan
     }
 
-    /// In a cluster, the key includes the output folder to keep crawls apart. A standalone run stores its states in that folder anyway.
-    fn site(&self, system: &System, site: &str) -> ActorRef<Site> {
-        if Worker::is_under_agent() { system.named(format!("{site} {}", self.out)) } else { system.named(site) }
-    }
-
-    fn archive(&self, system: &System) -> ActorRef<Archive> {
-        system.named(&self.out)
+    fn ask_archive<M: Message>(&self, system: &System, message: M) -> Retry<M>
+    where
+        Archive: Handler<M>,
+    {
+        system.named::<Archive>(&self.out).ask(message).retry().timeout(ARCHIVE_WAIT)
     }
 }
 
 fn main() -> ExitCode {
-    let plan = CrawlPlan::parse();
-    let worker = odeon::worker![Site, Fetcher, Archive]
-        .capability_if_alone("archive", true)
-        .keep_states_if_alone(Path::new(&plan.out).join("states"));
-    let Err(error) = worker.serve(|system| serve(system, plan)).run() else { return ExitCode::SUCCESS };
-    eprintln!("crawl: {error}");
-    ExitCode::FAILURE
+    let plan = CrawlPlan::from_command_line();
+    odeon::worker![Site, Fetcher, Archive].capability_if_alone("archive", true).run_job(|system| crawl(system, plan))
 }
 
-async fn serve(system: System, plan: CrawlPlan) -> odeon::Result {
-    if !Worker::is_under_agent() {
-        // Fail early if the archive cannot start. Without a cluster, retrying would not help.
-        plan.archive(&system).ask(archive::Unvisited { site: String::new() }).timeout(plan.timeout * 4).await?;
-    }
-    let sites = until_done(&system, &plan).await;
-    let (pages, links, errors) = insist(&plan.archive(&system), Export, &plan).await;
-    writeln!(
-        std::io::stdout(),
-        "wrote the results to {} (pages: {pages}, links: {links}, errors: {errors})",
-        plan.out
-    )?;
-    for (site, _) in sites.iter().filter(|(_, progress)| progress.is_cut) {
-        tracing::warn!("{site} exceeds the page limit of {}; the remaining pages were not fetched", plan.max_pages);
-    }
-    let failures: Vec<_> = sites.into_values().filter_map(|progress| progress.failure).collect();
-    if !failures.is_empty() {
-        return Err(Error::other(format!("failed to crawl a site: {}", failures.join("; "))));
-    }
-    if Worker::is_under_agent() {
-        system.stopping().await;
-    }
-    Ok(())
-}
-
-/// Polls the sites until all queues are empty and a whole round has changed nothing, because one site can give another new work.
-async fn until_done(system: &System, plan: &CrawlPlan) -> BTreeMap<String, SiteProgress> {
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} pages, {per_sec}");
-    let bar = ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-    let mut sites: BTreeMap<_, _> = plan.sites().into_iter().map(|site| (site, SiteProgress::default())).collect();
-    for round in 1_u64.. {
-        let mut is_done = true;
-        for (site, before) in &mut sites {
-            if before.failure.is_none() {
-                let now =
-                    insist(&plan.site(system, site), Crawl { site: site.clone(), plan: plan.clone() }, plan).await;
-                is_done &= now.waiting == 0 && now == *before;
-                *before = now;
+/// Crawls sites until none has URLs left. A site that has finished can get new URLs from another one.
+///
+/// Every host runs this function, so the crawl continues as long as any host does. The retried ask restarts a site whose host is lost.
+async fn crawl(system: System, plan: CrawlPlan) -> odeon::Result {
+    plan.ask_archive(&system, Begin(plan.clone())).await?;
+    let (mut asks, mut started, mut problems) = (JoinSet::new(), BTreeSet::new(), Vec::new());
+    loop {
+        for site in plan.ask_archive(&system, Remaining(plan.clone())).await?.into_keys() {
+            if started.insert(site.clone()) {
+                let actor = system.named::<Site>(format!("{site} {}", plan.out));
+                let ask =
+                    actor.ask(CrawlSite { site: site.clone(), plan: plan.clone() }).retry().timeout(Duration::MAX);
+                asks.spawn(async move { (site, ask.await) });
             }
         }
-        if is_done {
-            break;
+        match asks.join_next().await.transpose().map_err(Error::other)? {
+            Some((site, Ok(()))) => drop(started.remove(&site)),
+            Some((site, Err(error))) => problems.push(format!("{site} was given up: {}", error.text())),
+            None => break,
         }
-        bar.set_length(sites.values().map(|site| site.seen as u64).sum());
-        bar.set_position(sites.values().map(|site| (site.seen - site.waiting) as u64).sum());
-        if bar.is_hidden() && round % 25 == 0 {
-            tracing::info!("crawled {} of {} pages", bar.position(), bar.length().unwrap_or(0));
-        }
-        sleep(Duration::from_millis(200)).await;
     }
-    sites
+    let remaining = plan.ask_archive(&system, Remaining(plan.clone())).await?.into_values().sum();
+    let summary = plan.ask_archive(&system, WriteFiles(plan.clone())).await?;
+    writeln!(std::io::stdout(), "{}", summary.written)?;
+    conclude(summary, remaining, problems)
 }
 
-/// Retries an ask until it succeeds, even if a host is lost. Use it only for messages that are safe to handle twice.
-async fn insist<A: Handler<M>, M: Message + Clone + Sync>(
-    actor: &ActorRef<A>,
-    message: M,
-    plan: &CrawlPlan,
-) -> M::Reply {
-    loop {
-        match actor.ask(message.clone()).timeout(plan.timeout * 4 + Duration::from_secs(30)).await {
-            Ok(reply) => return reply,
-            Err(error) => tracing::warn!("ask failed; retrying: {error}"),
-        }
-        sleep(Duration::from_millis(500)).await;
+/// Fails with a list of the problems if the results are incomplete.
+fn conclude(summary: Summary, remaining: usize, mut problems: Vec<String>) -> odeon::Result {
+    problems.extend(summary.failed_starts.iter().map(|error| format!("a start URL has failed: {error}")));
+    if summary.successes == 0 && problems.is_empty() {
+        problems.push("no page could be fetched. See errors.csv and the redirects in links.csv".to_owned());
     }
+    if remaining > 0 || summary.temporary_errors > 0 {
+        problems.push(format!(
+            "URLs not fetched: {remaining}, temporary errors: {}. Run the same command again to retry them",
+            summary.temporary_errors
+        ));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Error::other(format!("the crawl is incomplete:\n  {}", problems.join("\n  "))))
 }

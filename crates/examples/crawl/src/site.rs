@@ -1,198 +1,229 @@
-//! One durable actor per site, which tracks the URLs seen, the site's robots.txt and the request rate.
-//!
-//! Any message to this actor may be delivered twice.
+//! One actor per site. It takes URLs from the archive, hands them to fetchers at the site's pace, and passes the pages to the archive.
 
 use crate::{
     CrawlPlan,
-    archive::{Keep, Unvisited},
-    fetcher::{Fetch, Fetcher, Page, USER_AGENT},
-    frontier::{Frontier, Visit},
-    insist,
-    limits::{PAUSE_MAX, REDIRECTS_MAX, REPEATS_MAX, TRIES_MAX},
-    links::site_of,
+    archive::Store,
+    cookies::Cookies,
+    fetcher::{Fetch, Fetched, Fetcher},
+    limits::{LINK_BYTES_MAX, REDIRECTS_MAX, REPEATS_MAX},
+    pace::Pace,
+    page::{Page, Trouble, Visit},
+    robots::{DISALLOWED, Robots},
 };
-use odeon::prelude::*;
-use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
-use texting_robots::Robot;
+use odeon::{Deferred, Handler, Message, prelude::*};
+use std::collections::{BTreeSet, VecDeque};
 
-/// Starts the crawl, or resumes it after a crash. The reply is the site's progress.
-#[message(reply = SiteProgress)]
-#[derive(Clone)]
-pub(crate) struct Crawl {
+/// Starts the crawl of a site, or joins it. The reply is sent when no URL remains, or when the site is given up.
+#[message(idempotent, internal)]
+pub(crate) struct CrawlSite {
     pub(crate) site: String,
     pub(crate) plan: CrawlPlan,
 }
-#[message]
-#[derive(Clone)]
-pub(crate) struct Found {
+#[message(internal)]
+struct Stored {
     urls: Vec<String>,
-    redirects: u8,
-    most: u32,
+    queue: Vec<Visit>,
 }
-#[message]
-#[derive(Clone)]
-pub(crate) struct Visited {
-    url: String,
-    again: Option<Duration>,
-}
-/// Signals that the rate limit allows the next request.
-#[message]
-pub(crate) struct Due;
-
-#[data]
-#[derive(Default, PartialEq)]
-pub(crate) struct SiteProgress {
-    pub(crate) seen: usize,
-    pub(crate) waiting: usize,
-    /// Whether the site has more pages than the plan allows.
-    pub(crate) is_cut: bool,
-    /// The reason why the site cannot be crawled at all.
-    pub(crate) failure: Option<String>,
-}
-
-#[data]
-#[derive(Default)]
-struct SiteState {
-    frontier: Frontier,
-    robots: Option<Vec<u8>>,
-    /// The earliest time for the next request, measured from the Unix epoch.
-    not_before: Duration,
-}
-
-/// Resources that are not persisted. Each instance creates its own.
-struct SiteTools {
-    plan: CrawlPlan,
-    fetchers: ActorRef<Fetcher>,
-    rules: Robot,
-}
+#[message(internal)]
+struct GiveUp(String);
+/// Ends a pause.
+#[message(internal)]
+struct Resume;
 
 #[derive(Default)]
 pub(crate) struct Site {
-    state: SiteState,
-    tools: Option<Arc<SiteTools>>,
-    under_way: BTreeSet<String>,
-    pauses: bool,
+    pace: Pace,
+    run: Option<Run>,
 }
 
-#[actor("crawl.site", durable = "always", state = state)]
+/// The work in progress. It is not saved, because the archive has every unfinished URL, and the callers repeat their ask after a crash.
+struct Run {
+    site: String,
+    plan: CrawlPlan,
+    callers: Vec<ReplyTo<()>>,
+    fetchers: ActorRef<Fetcher>,
+    robots: Option<Robots>,
+    cookies: Cookies,
+    queue: VecDeque<Visit>,
+    /// The URLs that have left the queue and are not stored yet. A crash fetches these again.
+    taken: BTreeSet<String>,
+    fetching: usize,
+    pages: Vec<Page>,
+    is_storing: bool,
+}
+
+#[actor("crawl.site", durable, state = pace)]
 impl Site {
-    async fn crawl(&mut self, crawl: Crawl, ctx: &mut Context<Self>) -> odeon::Result<SiteProgress> {
-        let Crawl { site, plan } = crawl;
-        if self.tools.is_none() {
-            let seeds: Vec<_> = plan.urls.iter().filter(|url| site_of(url) == site).cloned().collect();
-            let fetchers = ctx.create::<Fetcher>(()).troupe(plan.members, plan.members).await?; // start all: links come in bursts
-            match self.rules(&fetchers, seeds.first().unwrap_or(&site), &plan).await {
-                Ok(rules) => self.tools = Some(Arc::new(SiteTools { plan: plan.clone(), fetchers, rules })),
-                Err(why) => {
-                    fetchers.stop();
-                    return Ok(SiteProgress { failure: Some(why), ..SiteProgress::default() });
+    async fn crawl(&mut self, CrawlSite { site, plan }: CrawlSite, ctx: &mut Context<Self>) -> odeon::Result<Deferred> {
+        let run = match &mut self.run {
+            Some(run) => run,
+            None => {
+                // Start all members now, because links come in bursts.
+                let fetchers = ctx.create::<Fetcher>(()).troupe(plan.members, plan.members).await?;
+                let run = self.run.insert(Run::new(site, plan, fetchers));
+                run.store(ctx);
+                run
+            }
+        };
+        let (caller, deferred) = ctx.defer();
+        run.callers.retain(ReplyTo::is_awaited);
+        run.callers.push(caller);
+        Ok(deferred)
+    }
+
+    fn fetched(&mut self, Fetched { page, set_cookies, robots }: Fetched, ctx: &mut Context<Self>) {
+        let Some(run) = &mut self.run else { return };
+        run.fetching -= 1;
+        run.cookies.store(&page.visit.url, &set_cookies);
+        // An error page with the status 500 shows that the site is up. For robots.txt, RFC 9309 forbids crawling after any server error.
+        match page.trouble.filter(|trouble| *trouble != Trouble::ServerError || robots.is_some()) {
+            None => self.pace.succeeded(run.plan.members),
+            Some(trouble) => {
+                let error = format!("{}: {}", page.visit.url, page.error.as_deref().unwrap_or_default());
+                if self.pace.paused_until(ctx.now()).is_none() {
+                    tracing::warn!("backing off after an error at {error}");
+                }
+                let outage = self.pace.failed(ctx.now(), trouble, page.retry_after, run.plan.members);
+                if outage >= run.plan.patience {
+                    return self
+                        .end(Err(format!("all requests have failed for {outage:.0?}. The last was {error}")), ctx);
                 }
             }
-            self.state.frontier.add(seeds, 0, plan.max_pages);
         }
-        let frontier = &mut self.state.frontier;
-        if frontier.has_spilled && frontier.queue.is_empty() && frontier.seen.len() < plan.max_pages as usize {
-            let urls = plan.archive(&ctx.system()).ask(Unvisited { site }).await?;
-            frontier.has_spilled = !urls.is_empty();
-            frontier.add(urls, 0, plan.max_pages);
+        match robots.map(|body| Robots::new(&body, ctx.now())) {
+            None => run.pages.push(page),
+            Some(_) if page.trouble.is_some() => {}
+            Some(Ok(robots)) => run.robots = Some(robots),
+            Some(Err(why)) => return self.end(Err(why), ctx),
         }
-        let progress = SiteProgress {
-            seen: frontier.seen.len(),
-            waiting: frontier.queue.len(),
-            is_cut: frontier.has_spilled,
-            failure: None,
-        };
-        self.go_on(ctx);
-        Ok(progress)
+        self.advance(ctx);
     }
 
-    fn found(&mut self, found: Found, ctx: &mut Context<Self>) {
-        self.state.frontier.add(found.urls, found.redirects, found.most);
-        self.go_on(ctx);
+    fn stored(&mut self, Stored { urls, queue }: Stored, ctx: &mut Context<Self>) {
+        let Some(run) = &mut self.run else { return };
+        for url in urls {
+            run.taken.remove(&url);
+        }
+        run.queue = queue.into_iter().filter(|visit| !run.taken.contains(&visit.url)).collect();
+        run.is_storing = false;
+        self.advance(ctx);
     }
 
-    fn visited(&mut self, visited: Visited, ctx: &mut Context<Self>) {
-        self.under_way.remove(&visited.url);
-        self.state.frontier.end(&visited.url, visited.again.is_some());
-        self.state.not_before = self.state.not_before.max(now() + visited.again.unwrap_or_default());
-        self.go_on(ctx);
+    fn resume(&mut self, _: Resume, ctx: &mut Context<Self>) {
+        self.advance(ctx);
     }
 
-    fn due(&mut self, _: Due, ctx: &mut Context<Self>) {
-        self.pauses = false;
-        self.go_on(ctx);
+    fn give_up(&mut self, GiveUp(why): GiveUp, ctx: &mut Context<Self>) {
+        self.end(Err(why), ctx);
     }
 }
 
 impl Site {
-    /// Starts as many visits as the concurrency limit and the rate limit allow.
-    fn go_on(&mut self, ctx: &mut Context<Self>) {
-        let Some(tools) = self.tools.as_ref().filter(|_| !self.pauses) else { return };
-        let asked =
-            tools.rules.delay.and_then(|seconds| Duration::try_from_secs_f32(seconds.min(PAUSE_MAX.into())).ok());
-        while self.under_way.len() < tools.plan.members as usize
-            && let Some(next) = self.state.frontier.queue.iter().find(|visit| !self.under_way.contains(&visit.url))
+    /// Starts as many requests as the pace allows, and stores the pages that have arrived.
+    fn advance(&mut self, ctx: &mut Context<Self>) {
+        let (Some(run), now) = (&mut self.run, ctx.now()) else { return };
+        while run.fetching < self.pace.concurrency(run.plan.members)
+            && run.taken.len() + 1 < 2 * run.plan.members as usize
+            && let Some(next) = run.queue.front()
         {
-            if let Some(pause) = self.state.not_before.checked_sub(now()) {
-                self.pauses = true;
-                ctx.after(pause, Due);
-                return;
+            let robots = run.robots.as_ref().filter(|robots| robots.is_valid(now));
+            if let Some(why) = robots.and_then(|robots| refusal(next, robots)) {
+                let visit = run.take_next();
+                run.pages.push(Page { visit, error: Some(why.to_owned()), ..Page::default() });
+            } else if robots.is_none() && run.fetching > 0 {
+                break;
+            } else if let Some(end) = self.pace.paused_until(now) {
+                ctx.remind_at("pause", end, Resume);
+                break;
+            } else {
+                self.pace.pause(now, robots.map(Robots::delay).unwrap_or_default().max(run.plan.delay));
+                run.fetch(robots.is_none(), ctx);
             }
-            self.state.not_before = now() + tools.plan.delay.max(asked.unwrap_or_default());
-            self.under_way.insert(next.url.clone());
-            ctx.spawn(visit(ctx.system(), tools.clone(), next.clone()));
+        }
+        if !run.is_storing && !run.pages.is_empty() {
+            run.store(ctx);
+        } else if !run.is_storing && run.queue.is_empty() && run.taken.is_empty() {
+            self.end(Ok(()), ctx);
         }
     }
 
-    /// Loads the site's robots.txt. Following RFC 9309, a missing file allows everything, and a server error allows nothing.
-    async fn rules(&mut self, fetchers: &ActorRef<Fetcher>, seed: &str, plan: &CrawlPlan) -> Result<Robot, String> {
-        let (mut url, mut tries) = (texting_robots::get_robots_url(seed).map_err(|error| error.to_string())?, 0);
-        while self.state.robots.is_none() {
-            let page = insist(fetchers, Fetch { url: url.clone(), timeout: plan.timeout, is_robots: true }, plan).await;
-            tries += 1;
-            match (page.status, page.redirect(), page.again) {
-                (_, Some(to), _) if tries < REDIRECTS_MAX && plan.sites().contains(&site_of(to)) => url.clone_from(to),
-                (.., Some(pause)) if tries < TRIES_MAX => tokio::time::sleep(pause).await,
-                (Some(200..300), ..) if page.error.is_none() => self.state.robots = Some(page.robots),
-                (Some(300..500), _, None) => self.state.robots = Some(Vec::new()),
-                _ => return Err(format!("{url}: {}", page.error.unwrap_or_default())),
+    /// Replies to the callers. Stopping the actor also ends its tasks and its fetchers.
+    fn end(&mut self, outcome: Result<(), String>, ctx: &mut Context<Self>) {
+        for caller in self.run.take().into_iter().flat_map(|run| run.callers) {
+            match &outcome {
+                Ok(()) => caller.send(()),
+                Err(why) => caller.fail(why),
             }
         }
-        Robot::new(USER_AGENT, self.state.robots.as_deref().unwrap_or_default())
-            .map_err(|error| format!("{url}: {error}"))
+        ctx.stop();
     }
 }
 
-/// Visits one URL. The visit completes only after the page is archived and its links have been delivered to their sites.
-async fn visit(system: System, tools: Arc<SiteTools>, visit: Visit) {
-    let (plan, url, sites) = (&tools.plan, visit.url.clone(), tools.plan.sites());
-    let mut page = match refusal(&visit, &tools.rules) {
-        Some(why) => Page { url: url.clone(), error: Some(why.to_owned()), ..Page::default() },
-        None => {
-            insist(&tools.fetchers, Fetch { url: url.clone(), timeout: plan.timeout, is_robots: false }, plan).await
-        }
-    };
-    let again = page.again.filter(|_| visit.tries < TRIES_MAX);
-    if again.is_none() {
-        if let Some(to) = page.redirect().filter(|to| !sites.contains(&site_of(to))) {
-            page.error = Some(format!("redirects to {to}, which is outside the crawled sites"));
-        }
-        insist(&plan.archive(&system), Keep { page: page.clone() }, plan).await;
-        let redirects = if page.redirect().is_some() { visit.redirects + 1 } else { 0 };
-        let mut by_site = BTreeMap::<_, Vec<_>>::new();
-        page.links.into_iter().for_each(|link| by_site.entry(site_of(&link)).or_default().push(link));
-        by_site.retain(|site, _| sites.contains(site));
-        for (site, urls) in by_site {
-            insist(&plan.site(&system, &site), Found { urls, redirects, most: plan.max_pages }, plan).await;
-        }
+impl Run {
+    fn new(site: String, plan: CrawlPlan, fetchers: ActorRef<Fetcher>) -> Self {
+        let (callers, robots, cookies, queue, taken, fetching, pages, is_storing) = Default::default();
+        Self { site, plan, callers, fetchers, robots, cookies, queue, taken, fetching, pages, is_storing }
     }
-    insist(&plan.site(&system, &site_of(&url)), Visited { url, again }, plan).await;
+
+    fn take_next(&mut self) -> Visit {
+        let visit = self.queue.pop_front().unwrap_or_default();
+        self.taken.insert(visit.url.clone());
+        visit
+    }
+
+    fn fetch(&mut self, is_robots: bool, ctx: &mut Context<Site>) {
+        let visit = match is_robots {
+            true => Visit { url: format!("{}/robots.txt", self.site), ..Visit::default() },
+            false => self.take_next(),
+        };
+        self.fetching += 1;
+        // The request may wait behind others, or be repeated after the loss of a host.
+        let timeout = self.plan.timeout * 4 + Duration::from_secs(30);
+        let fetch = Fetch { cookies: self.cookies.header(&visit.url), visit, timeout: self.plan.timeout, is_robots };
+        report(ctx, self.fetchers.ask(fetch).retry().timeout(timeout).into_future());
+    }
+
+    /// Stores all pages that fit into one message, so that they share a commit.
+    fn store(&mut self, ctx: &mut Context<Site>) {
+        let mut bytes = 0;
+        let fits = |page: &mut Page| {
+            let has_room = bytes < LINK_BYTES_MAX;
+            bytes += page.link_bytes();
+            has_room
+        };
+        let pages: Vec<_> = self.pages.extract_if(.., fits).collect();
+        let urls = pages.iter().map(|page| page.visit.url.clone()).collect();
+        let store = Store { plan: self.plan.clone(), site: self.site.clone(), pages };
+        let stored = self.plan.ask_archive(&ctx.system(), store).into_future();
+        self.is_storing = true;
+        report(ctx, async { Ok(Stored { urls, queue: stored.await? }) });
+    }
 }
 
-fn refusal(visit: &Visit, rules: &Robot) -> Option<&'static str> {
+/// Waits for the outcome of an ask in a task, and sends it to the site as a message.
+fn report<M: Message>(ctx: &mut Context<Site>, outcome: impl Future<Output = odeon::Result<M>> + Send + 'static)
+where
+    Site: Handler<M>,
+{
+    let site = ctx.me();
+    ctx.spawn(async move {
+        match outcome.await {
+            Ok(message) => drop(site.ask(message).timeout(Duration::MAX).await),
+            // The fetchers have stopped, for example with their process. The callers then start this actor again.
+            Err(Error::NoSuchActor(_)) => site.stop(),
+            Err(error) if error.is_temporary() => {
+                tracing::warn!("stopping the site's actor, so that it starts afresh: {error}");
+                site.stop();
+            }
+            Err(error) => drop(site.ask::<GiveUp>(GiveUp(error.to_string())).timeout(Duration::MAX).await),
+        }
+    });
+}
+
+fn refusal(visit: &Visit, robots: &Robots) -> Option<&'static str> {
     let names = || visit.url.split('/');
-    if !rules.allowed(&visit.url) {
-        Some("robots.txt disallows this URL")
+    if !robots.allows(&visit.url) {
+        Some(DISALLOWED)
     } else if visit.redirects > REDIRECTS_MAX {
         Some("too many redirects")
     } else {
@@ -200,8 +231,4 @@ fn refusal(visit: &Visit, rules: &Robot) -> Option<&'static str> {
             .any(|name| names().filter(|other| *other == name).count() > REPEATS_MAX)
             .then_some("the path repeats a segment too often")
     }
-}
-
-fn now() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

@@ -48,7 +48,7 @@ pub(crate) struct Flight {
     /// For example, `515` means 05:15.
     sched_dep_time: Option<i32>,
     carrier: String,
-    flight: i32,
+    pub(crate) flight: i32,
     origin: String,
     dest: String,
     /// In minutes, or `None` if the flight did not depart.
@@ -58,7 +58,7 @@ pub(crate) struct Flight {
 
 impl Flight {
     /// Returns a key that is equal for events about the same flight. It sorts an aircraft's flights chronologically.
-    pub(crate) fn identity(&self) -> impl Ord {
+    pub(crate) fn identity(&self) -> impl Ord + std::fmt::Debug {
         (&self.date, self.sched_dep_time, &self.carrier, self.flight, &self.origin)
     }
 

@@ -1,20 +1,31 @@
-//! A stream of flights, collated by aircraft. Read `actors` first.
+//! A stream of flights, collated by aircraft. An event passes from [`reader`] or [`kafka`] through [`schedule`] to [`aircraft`] and [`fleet`].
 
-mod actors;
+mod aircraft;
 mod file;
+mod fleet;
 mod flight;
 mod http;
 #[cfg_attr(not(feature = "kafka"), path = "no_kafka.rs")]
 mod kafka;
 mod reader;
+mod schedule;
+#[cfg(test)]
+mod tests;
 
-use actors::{Aircraft, Fleet};
+use aircraft::Aircraft;
 use clap::{Parser, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
-use odeon::{Error, System};
+use fleet::{Fleet, Reach, fleet};
+use flight::Flight;
+use http::SourceStatus;
+use odeon::System;
 use reader::{ReadOn, Reader};
-use std::{process::ExitCode, time::Duration};
-use tokio::time::{sleep, timeout};
+use schedule::Schedule;
+use std::{
+    collections::BTreeSet,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+use tokio::time::timeout;
 
 /// How long HTTP requests wait at startup, so that a small file is fully processed before the first response.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -35,6 +46,9 @@ struct Arguments {
     /// The Kafka topic. Each event is a JSON object with a flight's columns.
     #[arg(long, global = true, default_value = "flights")]
     topic: String,
+    /// A setting of the Kafka client, such as security.protocol=SASL_SSL. It can be repeated.
+    #[arg(short = 'X', global = true, value_name = "KEY=VALUE", value_parser = setting)]
+    settings: Vec<(String, String)>,
     /// The order of month and day in a date such as 1/2/2013.
     #[arg(long, global = true)]
     dates: Option<flight::DateOrder>,
@@ -50,6 +64,10 @@ enum Command {
     MockBroker,
 }
 
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
+}
+
 fn main() -> ExitCode {
     let Err(error) = run(Arguments::parse()) else { return ExitCode::SUCCESS };
     eprintln!("flights: {error}");
@@ -58,43 +76,42 @@ fn main() -> ExitCode {
 
 fn run(args: Arguments) -> odeon::Result {
     match &args.command {
-        Some(Command::Replay { file }) => kafka::replay(&file::read(file, args.dates)?, &args.brokers, &args.topic),
+        Some(Command::Replay { file }) => kafka::replay(&file::read(file, args.dates)?, &args),
         Some(Command::MockBroker) => kafka::mock_broker(&args.topic),
         None => {
-            let key = args
-                .file
-                .as_ref()
-                .map(|path| file::read(path, args.dates).map(|flights| reader::key(&flights)))
-                .transpose()?;
-            odeon::worker![Aircraft, Fleet, Reader]
-                .listen("flights", &args.http)
-                .serve(|system| serve(system, args, key))
-                .run()
+            let worker = odeon::worker![Schedule, Aircraft, Fleet, Reader].listen("flights", &args.http);
+            let Some(path) = args.file.clone() else {
+                return kafka::register(worker, &args)?.serve(|system| serve(system, None)).run();
+            };
+            let file = (file::read(&path, args.dates)?, ReadOn { path, dates: args.dates });
+            worker.serve(|system| serve(system, Some(file))).run()
         }
     }
 }
 
-async fn serve(system: System, args: Arguments, reader: Option<String>) -> odeon::Result {
-    let front = axum::serve(system.listener("flights")?, http::routes(system.clone()))
+async fn serve(system: System, file: Option<(Vec<Flight>, ReadOn)>) -> odeon::Result {
+    let status = SourceStatus::default();
+    let front = axum::serve(system.listener("flights")?, http::routes(system.clone(), status.clone()))
         .with_graceful_shutdown(system.stopping());
-    if let Some((path, key)) = args.file.zip(reader) {
-        let reading = system.spawn(reader::to_the_end(system.named(key), ReadOn { path, dates: args.dates }));
+    if let Some((flights, source)) = file {
+        let reading = read(system.clone(), flights, source);
+        let reading = system.spawn(async move { status.set(reading.await.err().map(|error| error.to_string())) });
         drop(timeout(HEAD_START, reading).await);
         return Ok(front.await?);
     }
     tokio::select! {
         served = front => Ok(served?),
-        failed = kafka::consume(&system, &args.brokers, &args.topic, args.dates) => failed,
+        failed = kafka::watch(&system, &status) => failed,
     }
 }
 
-async fn before_repeating(error: Error) {
-    tracing::warn!("failed to process a batch of events; retrying: {error}");
-    sleep(Duration::from_millis(500)).await;
-}
-
-/// Creates a progress bar. It is hidden if standard error is not a terminal.
-fn bar(events: usize) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} events, {per_sec}");
-    ProgressBar::new(events as u64).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+/// Starts the file's reader, and waits until the totals have at least as many flights as the file.
+async fn read(system: System, flights: Vec<Flight>, source: ReadOn) -> odeon::Result {
+    let (began, reader) = (Instant::now(), system.named::<Reader>(reader::key(&flights)));
+    let distinct = flights.iter().map(Flight::identity).collect::<BTreeSet<_>>().len() as u64;
+    drop(flights);
+    reader.ask(source).retry().timeout(Duration::MAX).await?;
+    fleet(&system).ask(Reach(distinct)).retry().timeout(Duration::MAX).await?;
+    tracing::info!("counted {distinct} flights in {:.1?}", began.elapsed());
+    Ok(())
 }

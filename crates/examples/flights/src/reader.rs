@@ -1,18 +1,18 @@
-//! Reads flights from a file.
-//!
-//! One actor stores the offset, as a broker would. Every host prompts that actor to continue, so reading survives the loss of any host.
+//! Reads flights from a file. A reminder drives the reader from batch to batch, so it continues by itself after the loss of any host.
 
 use crate::{
-    actors::{BATCH, WAIT, collate},
     file,
     flight::{DateOrder, Flight},
+    schedule::{BATCH, Event, collate},
 };
 use odeon::prelude::*;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    time::SystemTime,
+};
 
-/// Processes the next batch. The reply is the number of events processed so far, and their total number.
-#[message(reply = (usize, usize))]
-#[derive(Clone)]
+/// Reads the next batch, and schedules the one after it. The reply is the number of events read so far, and their total number.
+#[message(reply = (usize, usize), idempotent)]
 pub(crate) struct ReadOn {
     pub(crate) path: String,
     pub(crate) dates: Option<DateOrder>,
@@ -24,15 +24,21 @@ pub(crate) struct Reader {
     flights: Vec<Flight>,
 }
 
-#[actor("flights.reader", durable = "always", state = offset, idle = "1m", blocking)]
+#[actor("flights.reader", durable = "always", state = offset, idle = "1m", blocking, transactional)]
 impl Reader {
-    async fn read_on(&mut self, source: ReadOn, ctx: &mut Context<Self>) -> odeon::Result<(usize, usize)> {
+    fn read_on(&mut self, source: ReadOn, ctx: &mut Context<Self>) -> odeon::Result<(usize, usize)> {
         if self.flights.is_empty() {
-            self.flights = file::read(&source.path, source.dates)?;
+            let flights = file::read(&source.path, source.dates)?;
+            if ctx.key() != Some(&key(&flights)) {
+                return Err(Error::other(format!("{} has changed, or differs between the hosts", source.path)));
+            }
+            self.flights = flights;
         }
         if let Some(batch) = self.flights.get(self.offset..).and_then(|rest| rest.chunks(BATCH).next()) {
-            collate(&ctx.system(), batch).await?;
+            let time = ctx.now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+            collate(ctx, batch.iter().map(|flight| Event { flight: flight.clone(), partition: None, time }));
             self.offset += batch.len();
+            ctx.remind("read", Duration::ZERO, source);
         }
         Ok((self.offset, self.flights.len()))
     }
@@ -40,21 +46,5 @@ impl Reader {
 
 /// Returns the reader's key. It is a hash of the contents, so a changed file is read from the beginning.
 pub(crate) fn key(flights: &[Flight]) -> String {
-    format!("{:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(flights))
-}
-
-pub(crate) async fn to_the_end(reader: ActorRef<Reader>, source: ReadOn) {
-    let bar = crate::bar(0);
-    loop {
-        match reader.ask(source.clone()).timeout(WAIT * 4).await {
-            Ok((done, all)) if done >= all => {
-                break tracing::info!("processed {all} events in {:.1?}", bar.elapsed());
-            }
-            Ok((done, all)) => bar.update(|bar| {
-                bar.set_len(all as u64);
-                bar.set_pos(done as u64);
-            }),
-            Err(error) => crate::before_repeating(error).await,
-        }
-    }
+    format!("file {:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(flights))
 }

@@ -15,8 +15,13 @@ pub(crate) struct TestSite {
 }
 
 impl TestSite {
-    /// `answer` gets a path and which request for it this is, and gives all that follows `HTTP/1.0 `.
+    /// `answer` gets a path and the number of requests for it so far. It returns the response without the leading `HTTP/1.0 `.
     pub(crate) fn new(answer: impl Fn(&str, usize) -> String + Clone + Send + 'static) -> Self {
+        Self::with_headers(move |path, count, _| answer(path, count).into_bytes())
+    }
+
+    /// Like `new`, but `answer` also gets the lines of the request's head.
+    pub(crate) fn with_headers(answer: impl Fn(&str, usize, &[String]) -> Vec<u8> + Clone + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let site =
             Self { url: format!("http://{}", listener.local_addr().expect("an address")), requests: Arc::default() };
@@ -33,26 +38,28 @@ impl TestSite {
                     let path = head.first()?.split(' ').nth(1)?;
                     let count =
                         *requests.lock().ok()?.entry(path.to_owned()).and_modify(|count| *count += 1).or_insert(1);
-                    write!(stream, "HTTP/1.0 {}", answer(path, count)).ok()
+                    stream.write_all(&[b"HTTP/1.0 ", &answer(path, count, &head)[..]].concat()).ok()
                 });
             }
         });
         site
     }
 
-    /// So many pages from `/0` on, each with links to ten more, and that slow.
+    /// A site with the pages `/0`, `/1` and so on. Each links to ten others, and responds after the delay `slow`.
     pub(crate) fn tree(pages: usize, slow: Duration) -> Self {
-        Self::new(move |path, _| {
-            let Ok(page) = path[1..].parse::<usize>() else { return "404 No\r\n\r\n".to_owned() };
-            thread::park_timeout(slow);
-            html((1..=10).map(|next| ((page * 10 + next) % pages).to_string()))
-        })
+        Self::new(move |path, _| tree_page(path, pages, slow))
     }
 
-    /// By path.
+    /// Returns the number of requests for each path.
     pub(crate) fn requests(&self) -> BTreeMap<String, usize> {
         self.requests.lock().expect("no panic").clone()
     }
+}
+
+pub(crate) fn tree_page(path: &str, pages: usize, slow: Duration) -> String {
+    let Ok(page) = path[1..].parse::<usize>() else { return "404 No\r\n\r\n".to_owned() };
+    thread::park_timeout(slow);
+    html((1..=10).map(|next| ((page * 10 + next) % pages).to_string()))
 }
 
 pub(crate) fn html(links: impl IntoIterator<Item = impl AsRef<str>>) -> String {
