@@ -59,6 +59,8 @@ fn lateness_after_an_outage(count: usize, per_second: u64, delay: Duration) -> V
     let alarms = read_all(&convention, "probe.alarm", count, "Rings");
     assert_eq!(alarms.iter().find(|alarm| alarm["rings"] != 1 || alarm["late_ms"] == u64::MAX), None);
     let mut late = Vec::from_iter(alarms.iter().filter_map(|alarm| alarm["late_ms"].as_u64()));
+    let worst_by_second = late.chunks(per_second as usize).map(|second| second.iter().copied().max().unwrap_or(0));
+    println!("the worst lateness of each second, in ms: {:?}", Vec::from_iter(worst_by_second));
     late.sort_unstable();
     println!(
         "{count} reminders at {per_second}/s each fired once. Lateness in ms: p50 {}, p99 {}, max {}",

@@ -146,19 +146,27 @@ fn robots_txt_sets_the_pace_and_a_server_that_fails_on_it_is_left_alone() {
     assert!(crawled(&site.url, &out)[0].lines().count() == 5 && began.elapsed().as_millis() >= 1500);
 }
 
+/// Crawls a site that responds with `failure` for five seconds.
+fn crawl_through_an_outage(failure: &'static str) {
+    let outage = Arc::new(OnceLock::new());
+    let site = TestSite::new(move |path, _| {
+        let began = if path == "/40" { Some(outage.get_or_init(Instant::now)) } else { outage.get() };
+        match began.is_some_and(|began| began.elapsed().as_secs() < 5) {
+            true => failure.to_owned(),
+            false => tree_page(path, 300, Duration::ZERO),
+        }
+    });
+    assert_eq!(successes(&format!("{}/0", site.url)), 300);
+}
+
 #[test]
-fn an_outage_loses_no_page() {
-    for failure in ["no response", "503 Away\r\n\r\n"] {
-        let outage = Arc::new(OnceLock::new());
-        let site = TestSite::new(move |path, _| {
-            let began = if path == "/40" { Some(outage.get_or_init(Instant::now)) } else { outage.get() };
-            match began.is_some_and(|began| began.elapsed().as_secs() < 2) {
-                true => failure.to_owned(),
-                false => tree_page(path, 300, Duration::ZERO),
-            }
-        });
-        assert_eq!(successes(&format!("{}/0", site.url)), 300, "{failure}");
-    }
+fn an_outage_without_responses_loses_no_page() {
+    crawl_through_an_outage("no response");
+}
+
+#[test]
+fn an_outage_with_the_status_503_loses_no_page() {
+    crawl_through_an_outage("503 Away\r\n\r\n");
 }
 
 #[test]
@@ -178,13 +186,13 @@ fn a_rate_limit_loses_no_page() {
 
 #[test]
 fn retry_after_may_be_a_date_on_the_servers_clock() {
-    let dates = "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nRetry-After: Sun, 06 Nov 1994 08:49:39 GMT";
+    let dates = "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nRetry-After: Sun, 06 Nov 1994 08:49:41 GMT";
     let site = TestSite::new(move |path, count| match (path, count) {
         ("/", 1) => format!("429 Later\r\n{dates}\r\n\r\n"),
         _ => html(["/"]),
     });
     let began = Instant::now();
-    assert!(successes(&site.url) == 1 && began.elapsed().as_secs() >= 2);
+    assert!(successes(&site.url) == 1 && began.elapsed().as_secs() >= 4);
 }
 
 #[test]
