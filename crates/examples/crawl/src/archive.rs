@@ -49,8 +49,9 @@ struct OpenArchive {
 #[actor("crawl.archive", blocking, stateless, requires = "archive")]
 impl Archive {
     fn begin(&mut self, Begin(plan): Begin) -> Result<(), String> {
+        self.open.take_if(|open| open.database.is_gone());
         self.with(&plan, |open| {
-            open.database.forget_temporary_errors()?;
+            open.database.forget_temporary_errors(&plan)?;
             open.frontier = open.database.frontier(&plan)?;
             Ok(())
         })

@@ -55,9 +55,13 @@ impl Database {
         Ok(Self { folder: folder.to_owned(), connection, _lock: lock })
     }
 
-    /// Removes the temporary errors and the refusals of robots.txt, so that those URLs are tried again.
-    pub(crate) fn forget_temporary_errors(&mut self) -> Outcome<()> {
+    /// Removes the temporary errors, the errors of start URLs and the refusals of robots.txt, so that those URLs are tried again.
+    pub(crate) fn forget_temporary_errors(&mut self, plan: &CrawlPlan) -> Outcome<()> {
         let all = self.connection.transaction()?;
+        for url in &plan.urls {
+            // The user may have corrected the login since then.
+            all.execute("INSERT INTO retries SELECT url FROM errors WHERE url = ?", [url])?;
+        }
         all.execute("DELETE FROM errors WHERE error = ?", [DISALLOWED])?;
         for table in ["pages", "links", "errors", "retries"] {
             all.execute(&format!("DELETE FROM {table} WHERE url IN (SELECT url FROM retries)"), [])?;
@@ -78,7 +82,15 @@ impl Database {
         Ok(frontier)
     }
 
+    /// Returns whether the folder was deleted or renamed. `SQLite` would continue to write to its open files.
+    pub(crate) fn is_gone(&self) -> bool {
+        !self.folder.join("crawl.sqlite").exists()
+    }
+
     pub(crate) fn apply(&mut self, changes: impl Iterator<Item = Change>) -> Outcome<()> {
+        if self.is_gone() {
+            return Err("the folder was deleted or renamed during the crawl".into());
+        }
         let all = self.connection.transaction()?;
         for change in changes {
             match change {

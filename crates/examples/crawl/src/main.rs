@@ -66,7 +66,7 @@ impl CrawlPlan {
             let url: Option<reqwest::Url> = text.parse().ok();
             *text = url.clone().and_then(links::plain).unwrap_or_else(|| {
                 let why =
-                    format!("URL number {number} is invalid. Expected a URL that starts with http:// or https://");
+                    format!("URL number {number} is invalid. Expected a URL that starts with http:// or https://, and has a valid host and port");
                 Self::command().error(ErrorKind::InvalidValue, why).exit()
             });
             originals.extend(url);

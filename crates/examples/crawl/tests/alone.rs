@@ -293,3 +293,28 @@ fn ctrl_c_writes_the_results_so_far_and_a_second_copy_is_refused() {
     assert!(ran.status.code() == Some(130) && results(&out)[0].lines().count() > 20, "{ran:?}");
     assert!(String::from_utf8_lossy(&second.stderr).contains("another crawl is writing"), "{second:?}");
 }
+
+#[test]
+fn a_start_url_that_has_failed_is_tried_again() {
+    let site = TestSite::new(|path, count| match (path, count) {
+        ("/", 1) => "401 Who\r\n\r\n".to_owned(),
+        _ => html(["/next"]),
+    });
+    let out = tempdir().unwrap();
+    assert!(failed(&site.url, &out).contains("401"));
+    assert_eq!(crawled(&site.url, &out)[0].matches(",200,").count(), 2);
+}
+
+#[test]
+fn a_crawl_ends_early_when_its_folder_is_deleted() {
+    let out = tempdir().unwrap();
+    let folder = out.path().to_owned();
+    let site = TestSite::new(move |path, _| {
+        if path == "/0" {
+            std::fs::remove_dir_all(&folder).unwrap();
+        }
+        tree_page(path, 300, Duration::ZERO)
+    });
+    let summary = failed(&format!("{}/0", site.url), &out);
+    assert!(summary.contains("deleted or renamed") && site.requests().len() == 2, "{summary}");
+}
