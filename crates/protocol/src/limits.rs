@@ -320,3 +320,8 @@ pub const DUE_PAGE_ENTRIES: usize = 1024;
 pub const KEYS_PAGE_ENTRIES: usize = 2048;
 /// How long a request to delete an actor waits for that actor's deliveries.
 pub const DELETE_WAIT: Duration = Duration::from_secs(10);
+
+/// The pending watches of one actor.
+pub const WATCHERS_MAX: usize = 1 << 20;
+/// The messages that an inbox buffers in addition to its mailbox.
+pub const INBOX_MESSAGES: usize = 64;

@@ -181,6 +181,15 @@ pub enum ExitCause {
     Drained,
     /// The actor's host no longer meets its requirement. The string describes what the host lacks.
     Unfit(String),
+    /// The actor stopped so that its global name could continue in another process, for example in a deployment. Only watchers get this
+    /// cause and the following ones.
+    Moved,
+    /// The actor's process exited or disconnected.
+    ProcessLost,
+    /// The actor had already exited when the watch reached it, so the cause is unknown.
+    NotRunning,
+    /// The actor cannot be watched, for the given reason. It may still be running.
+    WatchFailed(String),
 }
 
 impl fmt::Display for ExitCause {
@@ -197,6 +206,10 @@ impl fmt::Display for ExitCause {
             Self::Fenced => f.write_str("fenced by a newer instance"),
             Self::Drained => f.write_str("drained"),
             Self::Unfit(lacks) => write!(f, "its host no longer meets the requirements: {lacks}"),
+            Self::Moved => f.write_str("moved to another process"),
+            Self::ProcessLost => f.write_str("its process exited or disconnected"),
+            Self::NotRunning => f.write_str("not running"),
+            Self::WatchFailed(why) => write!(f, "cannot be watched: {why}"),
         }
     }
 }

@@ -145,6 +145,7 @@ impl Backend for Rejoining {
         fn close(&self) -> BoxFuture<'static, ()>;
         fn closed(&self);
         fn sent(&self) -> Option<BoxFuture<'static, ()>>;
+        fn has_outstanding(&self, sender: Serial) -> bool;
         fn figures(&self) -> Figures;
         fn dead_letter(&self, letter: DeadLetter) -> bool;
         fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;

@@ -76,6 +76,13 @@ pub(crate) fn enter_system(system: &Arc<SystemInner>) -> CurrentGuard<'_> {
     CurrentGuard { before, borrowed: PhantomData }
 }
 
+/// Makes the running handler, if there is one, count as a task of its actor. Its asks then have no deadline or chain to inherit.
+pub(crate) fn leave_handler() -> CurrentGuard<'static> {
+    let before = RUNNING.get();
+    RUNNING.set(RunningActor { handler: false, ..before });
+    CurrentGuard { before, borrowed: PhantomData }
+}
+
 /// Runs a serialization whose output is only inspected. Reply handles in the value stay responsible for their replies.
 pub(crate) fn looking<T>(write: impl FnOnce() -> T) -> T {
     let before = LOOKS.replace(true);

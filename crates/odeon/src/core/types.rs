@@ -63,12 +63,7 @@ type Remote = fn(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandl
 static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType, FastHash>>> = LazyLock::new(RwLock::default);
 
 /// The entry for the message that the runtime handles for every actor. It is not listed among the handlers of any type.
-pub(crate) static BUILTIN: LazyLock<HandlerEntry> = LazyLock::new(|| {
-    HandlerEntry::with::<Builtin>(
-        (TellPath::<Builtin>::to_any().table(), AskPath::<Builtin>::to_any().table()),
-        read_builtin,
-    )
-});
+pub(crate) static BUILTIN: LazyLock<HandlerEntry> = LazyLock::new(HandlerEntry::unaddressed::<Builtin>);
 
 impl ActorType {
     /// Returns the description of `A`.
@@ -252,6 +247,11 @@ impl HandlerEntry {
         Self::with::<M>(envelope::tables::<A, M>(), read::<A, M>)
     }
 
+    /// Returns the entry for a message that the runtime handles for every actor type.
+    pub(crate) fn unaddressed<M: Message>() -> Self {
+        Self::with::<M>((TellPath::<M>::to_any().table(), AskPath::<M>::to_any().table()), read_unaddressed::<M>)
+    }
+
     fn with<M: Message>((tell, ask): (&'static MessageTable, &'static MessageTable), read: Read) -> Self {
         let silent = M::Reply::FINGERPRINT == <()>::FINGERPRINT;
         let reply = (!silent).then_some(M::Reply::FINGERPRINT);
@@ -324,13 +324,13 @@ fn read<A: Handler<M>, M: Message>(
     }
 }
 
-fn read_builtin(
+fn read_unaddressed<M: Message>(
     written: &WrittenAs,
     bytes: &[u8],
     origin: MessageOrigin,
     handle: Option<ReplyHandle>,
 ) -> Result<Envelope, Box<Unread>> {
-    match (written.read::<Builtin>(bytes), handle) {
+    match (written.read::<M>(bytes), handle) {
         (Ok(message), None) => Ok(TellPath::to_any().envelope(message, origin)),
         (Ok(message), Some(handle)) => Ok(AskPath::to_any().envelope(message, handle, origin)),
         (Err(error), handle) => Err(Box::new(Unread { error, origin, handle })),

@@ -17,6 +17,7 @@ use crate::{
         workflow::Builtin,
     },
     error::Error,
+    live::watch::{WATCH_ENTRY, WatchRequest},
     message::Message,
     supervision::{Returned, ReturnedBody},
     system::SystemInner,
@@ -360,7 +361,8 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
             .ok_or_else(|| Error::new(Reason::Protocol, "the frame does not specify a message type"))?;
         return if name == Builtin::NAME { Ok(&BUILTIN) } else { find_external(head, name) };
     }
-    head.kind.find(header.type_id).ok_or_else(|| {
+    let watch = || (header.type_id == WatchRequest::TYPE_ID).then(|| &*WATCH_ENTRY);
+    head.kind.find(header.type_id).or_else(watch).ok_or_else(|| {
         let text = format!("{} has no handler for message type {:x}", head.label(), header.type_id);
         Error::new(Reason::Unsupported, text)
     })

@@ -361,6 +361,7 @@ impl Link {
         self.asks.take_where(|_| true).into_iter().for_each(|ask| ask.slot.fail(lost.clone()));
         self.say_lost(why);
         self.requests.lose();
+        self.system().inspect(|system| system.close_inboxes());
         match self.system() {
             Some(system) if self.is_followed.load(Ordering::Relaxed) => system.hosts.cut_off(),
             Some(system) => {

@@ -268,3 +268,15 @@ impl<M: Message> Schema for Recipient<M> {
         shape.known("odeon reference", Self::FINGERPRINT);
     }
 }
+
+impl<A: Actor> From<&ActorRef<A>> for Address {
+    fn from(reference: &ActorRef<A>) -> Self {
+        reference.address()
+    }
+}
+
+impl<M: Message> From<&Recipient<M>> for Address {
+    fn from(recipient: &Recipient<M>) -> Self {
+        recipient.address()
+    }
+}

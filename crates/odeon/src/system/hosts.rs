@@ -3,7 +3,7 @@
 use super::{Capability, System, SystemInner};
 use crate::error::{Error, Result};
 use odeon_cluster::capability;
-use odeon_protocol::{HostInfo, NodeId, limits::HOST_WATCHERS_MAX};
+use odeon_protocol::{Direct, HostInfo, NodeId, limits::HOST_WATCHERS_MAX};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
     future::Future,
     sync::{Arc, Weak},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// A host in the convention (cluster).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,7 +211,7 @@ struct Watcher {
 }
 
 /// This process's view of the hosts, or `None` once it receives no more updates.
-pub(crate) struct SeenHosts(Mutex<Option<KnownHosts>>);
+pub(crate) struct SeenHosts(Mutex<Option<KnownHosts>>, watch::Sender<()>);
 
 #[derive(Default)]
 struct KnownHosts {
@@ -224,7 +224,7 @@ struct KnownHosts {
 
 impl Default for SeenHosts {
     fn default() -> Self {
-        Self(Mutex::new(Some(KnownHosts::default())))
+        Self(Mutex::new(Some(KnownHosts::default())), watch::Sender::new(()))
     }
 }
 
@@ -233,6 +233,22 @@ impl SeenHosts {
     pub(crate) fn known(&self, info: HostInfo) {
         let node = info.node;
         self.change(node, |known| drop(known.insert(node, info)));
+    }
+
+    /// Returns a receiver that is notified whenever a host changes.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.1.subscribe()
+    }
+
+    /// Returns whether the agent of this address responds, or `None` if its incarnation is unknown or gone.
+    pub(crate) fn is_reachable(&self, place: Direct) -> Option<bool> {
+        self.0
+            .lock()
+            .as_ref()?
+            .known
+            .get(&place.node)
+            .filter(|host| host.boot == place.boot)
+            .map(|host| !host.unreachable)
     }
 
     /// Records that a host is gone.
@@ -262,6 +278,7 @@ impl SeenHosts {
         let Some(seen) = seen.as_mut() else { return };
         change(&mut seen.known);
         seen.unheard.remove(&node);
+        self.1.send_replace(());
         for watcher in seen.watchers.iter().filter_map(Weak::upgrade) {
             watcher.waiting.lock().insert(node);
             watcher.news.notify_one();

@@ -400,6 +400,12 @@ impl SystemInner {
         self.stopping.send_replace(true);
     }
 
+    /// Waits until the system begins to stop.
+    pub(crate) async fn until_stopping(&self) {
+        // The sender lives as long as `self`.
+        drop(self.stopping.subscribe().wait_for(|stopping| *stopping).await);
+    }
+
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::SeqCst)
     }

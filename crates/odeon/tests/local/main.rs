@@ -16,3 +16,4 @@ mod poll;
 mod reminders;
 mod stop;
 mod test_kit;
+mod watch;

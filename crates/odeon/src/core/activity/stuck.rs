@@ -1,7 +1,7 @@
 //! Finds the handlers that do not finish, by comparing scans of all actors. Handlers therefore need not read a clock.
 
 use super::inspect::{self, Snapshot};
-use crate::{core::AnyCell, system::SystemInner};
+use crate::{core::AnyCell, live::waits_by_design, system::SystemInner};
 use odeon_protocol::{
     Serial,
     api::{ActorStatus, RunningHandler, StuckHandler},
@@ -46,7 +46,7 @@ impl BusyActors {
         for cell in system.registry.all() {
             let (head, seen) = (cell.head(), inspect::snapshot(cell.head()));
             // A paused actor is not stuck, because it may not run.
-            if seen.running.is_none() || seen.status == ActorStatus::Paused {
+            if seen.running.is_none() || seen.status == ActorStatus::Paused || waits_by_design(head.kind) {
                 continue;
             }
             let work = (seen.running, head.handled.load(Ordering::Relaxed));

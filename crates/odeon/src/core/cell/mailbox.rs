@@ -10,6 +10,7 @@ use crate::{
         types,
     },
     error::Error,
+    live::watch::{self, WatchRequest},
 };
 use std::{
     collections::VecDeque,
@@ -127,7 +128,7 @@ pub(crate) fn push_or_wait(
     if let MailboxEntry::Message(envelope) = &mut entry
         && let Err(error) = fit(head, envelope)
     {
-        return Err(NotTaken::Refused(Box::new((entry, error))));
+        return without_handler(cell, entry, error);
     }
     let mut inbox = head.inbox.lock();
     if inbox.is_closed() {
@@ -147,6 +148,17 @@ pub(crate) fn push_or_wait(
     }
     OpenMailbox { cell, inbox }.deliver();
     Ok(())
+}
+
+/// Refuses a message that the actor cannot handle, unless it is a watch request, which the runtime handles.
+#[cold]
+fn without_handler(cell: &Arc<dyn AnyCell>, entry: MailboxEntry, error: Error) -> Result<(), NotTaken> {
+    match entry {
+        MailboxEntry::Message(envelope) if envelope.is::<WatchRequest>() => {
+            watch::accept(cell, envelope).map_err(|envelope| NotTaken::Closed(MailboxEntry::Message(envelope)))
+        }
+        entry => Err(NotTaken::Refused(Box::new((entry, error)))),
+    }
 }
 
 /// A locked mailbox with room, in which a message is built in place. Building it first and moving it in costs three more copies.

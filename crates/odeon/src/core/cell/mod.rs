@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    live::LiveState,
     supervision::{ChildExited, Returned},
     system::SystemInner,
 };
@@ -136,13 +137,15 @@ pub(crate) struct Extra {
     pub(crate) handoff: Option<Box<Handoff>>,
     /// Set if the actor keeps its grant when it is idle.
     pub(crate) reactivation: Option<Box<Reactivation>>,
+    pub(crate) live: Option<Box<LiveState>>,
 }
 
 impl Extra {
-    /// Returns whether the actor consists only of its state, with no timer, task, child or deferred reply.
+    /// Returns whether the actor consists only of its state, with no timer, task, child, watch, subscription or deferred reply.
     pub(crate) fn has_nothing(&self) -> bool {
         let is_parent = !self.children.is_empty() || !self.away.is_empty();
-        !self.is_occupied() && !is_parent && self.timers.is_empty()
+        let listens = self.live.as_ref().is_some_and(|live| !live.interests.is_empty());
+        !self.is_occupied() && !is_parent && !listens && self.timers.is_empty()
     }
 
     /// Returns whether the actor has a task or a deferred reply.

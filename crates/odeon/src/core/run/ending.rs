@@ -12,6 +12,7 @@ use crate::{
         timers::Later,
     },
     error::Error,
+    live::watch,
     supervision::ChildExited,
 };
 use odeon_protocol::{Address, ExitCause, Reason, control::WireCodec};
@@ -225,20 +226,22 @@ impl RunningCell<'_> {
         let told_to_stop = self.body().told_to_stop;
         let ended = || system.backend().ended(self.task, &cause, failure.as_ref(), told_to_stop);
         let is_final = !self.head.recorded || ended();
-        tell_parent(self.head, cause, is_final);
+        tell_parent_and_watchers(self.head, cause, is_final);
         system.ended();
         NextStep::Stop(CellTurn::Rest)
     }
 
-    /// Stops the tasks, timers and anonymous children of this instance. The actor gets no more notifications about them.
+    /// Stops the tasks, timers, watches, subscriptions and anonymous children of this instance. The actor gets no more notifications about them.
     pub(super) fn end_belongings(&self, kill: bool) {
         let system = &self.head.system;
-        let (tasks, children, away) = {
+        let (tasks, children, away, interests) = {
             let Some(extra) = &mut *self.head.extra.lock() else { return };
             extra.timers.clear();
             extra.away.iter().for_each(|child| system.backend().disown(self.head.serial, *child));
-            (mem::take(&mut extra.tasks), mem::take(&mut extra.children), mem::take(&mut extra.away))
+            let interests = extra.live.as_mut().map(|live| mem::take(&mut live.interests));
+            (mem::take(&mut extra.tasks), mem::take(&mut extra.children), mem::take(&mut extra.away), interests)
         };
+        drop(interests);
         tasks.iter().for_each(tokio::task::AbortHandle::abort);
         let living = children.into_iter().filter_map(|serial| system.registry.get(serial));
         for child in living.filter(|child| child.head().identity.is_none()) {
@@ -258,10 +261,14 @@ impl RunningCell<'_> {
     }
 }
 
-/// Notifies the parent, unless a successor continues or the backend notifies it (L-1).
-fn tell_parent(head: &Head, cause: ExitCause, is_final: bool) {
+/// Notifies the watchers. Notifies the parent too, unless a successor continues or the backend notifies it (L-1).
+fn tell_parent_and_watchers(head: &Head, cause: ExitCause, is_final: bool) {
     let system = &head.system;
-    let remote = head.extra.lock().as_ref().and_then(|extra| extra.remote_parent);
+    let (remote, live) =
+        head.extra.lock().as_mut().map_or((None, None), |extra| (extra.remote_parent, extra.live.take()));
+    if let Some(live) = live {
+        watch::notify(head, live.watchers, &cause);
+    }
     if let Some(parent) = remote.filter(|_| is_final) {
         system.backend().child_ended(parent, head.address(), &cause);
     }

@@ -1,0 +1,35 @@
+//! Live messaging: watches, inboxes, topics, streaming replies and the members of troupes (pools).
+//!
+//! Everything except topics is built from ordinary asks, so it inherits their routing and failure detection.
+//! `docs/decisions/0026-live-messaging.md` has the reasons.
+
+mod inbox;
+mod runtime_actor;
+pub(crate) mod watch;
+
+pub use inbox::Inbox;
+pub(crate) use runtime_actor::waits_by_design;
+pub use watch::{Reachable, Terminated, Unreachable, Watch};
+
+use odeon_protocol::{Address, simulated::RandomState};
+use std::collections::HashMap;
+
+/// The watches of one actor. Only actors that use these features have it.
+#[derive(Default)]
+pub(crate) struct LiveState {
+    /// Who watches this actor. They stay when it restarts in place or is deactivated.
+    pub(crate) watchers: watch::Watchers,
+    pub(crate) interests: Interests,
+}
+
+/// What the current instance of an actor listens to. Dropping it cancels everything.
+#[derive(Default)]
+pub(crate) struct Interests {
+    watches: HashMap<Address, watch::WatchGuard, RandomState>,
+}
+
+impl Interests {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+}
