@@ -105,6 +105,14 @@ pub(crate) enum Command {
         /// The actor's global name or address.
         target: String,
     },
+    /// Print the messages of a topic until Ctrl-C, as one JSON document per line.
+    Subscribe {
+        /// The topic.
+        topic: String,
+        /// Exit after this many messages.
+        #[arg(long, value_name = "N")]
+        count: Option<u64>,
+    },
     /// Print the recent log lines of all hosts.
     Logs {
         #[command(flatten)]

@@ -33,7 +33,7 @@ pub(crate) const OLDER_AGENT: &str = "the agent is older than this command. Upgr
 /// A connection to an agent.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentClient {
-    admin: Admin,
+    pub(crate) admin: Admin,
 }
 
 impl From<client::Failure> for CommandFailure {

@@ -144,6 +144,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Delete(args) => commands::delete::run(client, args, json).await,
         Command::Reminders(args) => commands::reminders::run(client, args, json).await,
         Command::Tell(args) => messages::tell(client, args, json).await,
+        Command::Subscribe { topic, count } => commands::subscribe::run(client, &topic, count).await,
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
         Command::Stop { target, forget: true, .. } => stop::forget(client, &target, json).await,
         Command::Stop { target, kill, .. } => stop::run(client, &target, kill, json).await,

@@ -58,6 +58,8 @@ pub mod states;
 mod testing;
 #[cfg(feature = "agent")]
 pub mod tiers;
+#[cfg(feature = "agent")]
+pub mod topics;
 pub mod troupe;
 #[cfg(feature = "agent")]
 pub mod voters;

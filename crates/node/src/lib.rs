@@ -45,6 +45,7 @@ mod router;
 pub mod simulation;
 mod states;
 mod task;
+mod topics;
 mod workers;
 mod workflows;
 

@@ -128,6 +128,10 @@ impl PeerFrames for Backlog {
         Ok(())
     }
 
+    fn offer(&self, node: NodeId, frame: Bytes) -> bool {
+        self.convention.send(node, frame).is_ok()
+    }
+
     fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool {
         let all = self.waiting.lock();
         all.0.is_empty() && self.convention.send_run(node, run)

@@ -244,6 +244,10 @@ metrics! {
     counter letters_missed,
     /// Replies, reports and returned messages that were dropped because the queue to their host was full.
     counter answers_dropped,
+    /// Messages that this host's processes have published to topics.
+    counter publications,
+    /// Copies of published messages that were dropped because the queue to a process or host was full.
+    counter publications_dropped,
     /// Frames rejected because they named a false sender, or because another agent sent an invalid frame.
     counter refused,
     /// Worker processes that exited without being asked to.

@@ -26,7 +26,7 @@
 //! stores in `SystemInner::replies` under a correlation id.
 
 use crate::{
-    core::{AnyCell, Envelope, reply::AnySlot, saves::SaveReceipt},
+    core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
     error::{Error, Result},
     system::SystemInner,
 };
@@ -34,7 +34,7 @@ use odeon_protocol::{
     Address, Counts, DeadLetter, Direct, ExitCause, Reason, Serial,
     api::Page,
     control::{Placed, Refusal, Spec, Value},
-    frame::Codec,
+    frame::{Codec, Frame},
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave},
 };
@@ -196,6 +196,17 @@ pub(crate) trait Backend: Send + Sync + 'static {
         let _ = letter;
         false
     }
+
+    /// Sends a publication to the subscribers of its topic, including those in this process.
+    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result;
+
+    /// Subscribes this process to a topic at once. The future completes when the other hosts know of it.
+    fn subscribe(&self, _topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Unsubscribes this process from a topic.
+    fn unsubscribe(&self, _topic: Arc<str>) {}
 
     /// Subscribes to host changes, which are delivered to `SystemInner::hosts`.
     fn watch_hosts(&self) {}

@@ -62,6 +62,7 @@ impl SimulatedWorker {
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
         process.link.exchange_shapes(true);
         process.link.has_workflows.store(true, Ordering::Relaxed);
+        process.link.has_topics.store(true, Ordering::Relaxed);
         process.link.declare_types(worker.types(), true);
         process.link.say(&ToAgent::Listening);
         Ok(process)

@@ -238,6 +238,16 @@ pub enum ToAgent {
         /// The actor.
         serial: Serial,
     },
+    /// Subscribes the process to a topic. Answered by [`FromAgent::Subscribed`]. This and the next message need
+    /// [`TOPICS`](crate::frame::flags::TOPICS).
+    Subscribe {
+        /// Echoed in the reply.
+        request: u64,
+        /// The topic.
+        topic: Arc<str>,
+    },
+    /// The process no longer has a subscriber to this topic.
+    Unsubscribe(Arc<str>),
 }
 
 /// A control message from an agent to a worker or client.
@@ -427,6 +437,13 @@ pub enum FromAgent {
     },
     /// The time of day for reminders and expiry. It needs [`WORKFLOWS`](crate::frame::flags::WORKFLOWS).
     Clock(ClusterClock),
+    /// The answer to [`ToAgent::Subscribe`]. It is sent once the other hosts know of the subscription.
+    Subscribed {
+        /// Copied from the request.
+        request: u64,
+        /// Whether the process is subscribed.
+        result: Result<(), Refusal>,
+    },
 }
 
 /// A lifecycle signal to one actor, the body of a frame of kind `Signal`.

@@ -62,6 +62,7 @@ pub mod shape;
 pub mod simulated;
 pub mod state;
 pub mod time;
+pub mod topic;
 pub mod trace;
 pub mod workflow;
 

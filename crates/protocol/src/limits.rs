@@ -325,3 +325,17 @@ pub const DELETE_WAIT: Duration = Duration::from_secs(10);
 pub const WATCHERS_MAX: usize = 1 << 20;
 /// The messages that an inbox buffers in addition to its mailbox.
 pub const INBOX_MESSAGES: usize = 64;
+/// The size of a published message. A second copy as JSON is added if both together fit.
+pub const PUBLICATION_BYTES_MAX: usize = 120 << 10;
+/// The topics that one host subscribes to, and the topics for which one process keeps counting its publications.
+pub const TOPICS_MAX: usize = 256 << 10;
+/// The publishing processes of one topic whose losses a subscribing process detects.
+pub const TOPIC_PUBLISHERS_MAX: usize = 4096;
+/// The messages that a subscription outside of an actor buffers.
+pub const SUBSCRIPTION_MESSAGES: usize = 1024;
+/// The same in bytes.
+pub const SUBSCRIPTION_BYTES: usize = 4 << 20;
+/// An agent drops the publications for a process while this much is queued for it.
+pub const PUBLICATIONS_QUEUED_BYTES: usize = 8 << 20;
+/// How long a new subscription waits for the other hosts to learn of it.
+pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(2);

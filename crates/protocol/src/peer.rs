@@ -12,6 +12,7 @@ use crate::{
     reason::ExitCause,
     replica::{ReplicaReply, ReplicaRequest},
     state::{StateAnswers, StateBytes, StateRecord, StateRequest},
+    topic::TopicChanges,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -132,6 +133,8 @@ pub enum PeerRequest {
     Build(BuildId, u64),
     /// A request to the host's replica of the state store. Answered by [`PeerReply::Replica`].
     Replica(ReplicaRequest),
+    /// The topics of the sending host have changed. It needs [`LIVE_LEVEL`](crate::level::LIVE_LEVEL).
+    Topics(TopicChanges),
 }
 
 /// The answer to a [`PeerRequest`].

@@ -7,6 +7,7 @@
 //! | [`lending`] | a runtime whose thread runs actors between two turns of its tasks |
 //! | [`socket`] | one end of a link between a process and its agent, over [`unix`] or [`memory`] |
 //! | [`json_client`] | a client of an agent for JSON messages and control requests |
+//! | [`topics`] | the subscribers within a process, and their buffers |
 //! | [`shared`] | carrying the bytes of such a link through shared memory |
 //! | [`tls`] | keys, certificates and the cluster's certificate authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
@@ -32,6 +33,7 @@ pub mod shared;
 pub mod socket;
 #[cfg(feature = "quic")]
 pub mod tls;
+pub mod topics;
 pub mod unix;
 
 /// A future whose type is forgotten.

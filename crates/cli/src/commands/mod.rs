@@ -29,6 +29,7 @@ mod state_file;
 pub(crate) mod status;
 pub(crate) mod stop;
 mod store;
+pub(crate) mod subscribe;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod types;

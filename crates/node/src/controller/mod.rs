@@ -58,6 +58,7 @@ use crate::{
     router,
     states::{Operations, StateKeeper},
     task::boxed,
+    topics::HostTopics,
     workers::{self, listeners::Listeners},
 };
 use admin::AdminReply;
@@ -149,6 +150,7 @@ pub(crate) struct Controller {
     evacuation: Evacuation,
     move_traffic: moves::MoveTraffic,
     rebalancing: rebalance::Rebalancing,
+    topics: HostTopics,
     troupes: troupes::Troupes,
     dedicated: create::Dedicated,
     waiting_for_host: choosing::WaitingCreations,
@@ -260,6 +262,7 @@ impl Controller {
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
+            topics: HostTopics::new(&parts.convention, &parts.router),
             parts,
             events,
             listeners,
@@ -443,6 +446,8 @@ impl Controller {
             }
             ToAgent::Activity(json) => self.on_activity(process, &json),
             ToAgent::QueryAnswer { request, .. } => self.observing.questions.answered(process, request, message),
+            ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),
+            ToAgent::Unsubscribe(topic) => self.topics.unsubscribe(process, &topic),
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "ignoring an unknown control message"),
         }

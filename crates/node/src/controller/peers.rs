@@ -118,6 +118,12 @@ impl Controller {
                 self.letters_from_peer(letters);
                 done(reply);
             }
+            PeerRequest::Topics(changes) => {
+                if !self.is_dead(from, changes.boot) {
+                    self.parts.router.topics(|table| table.apply(from, &changes));
+                }
+                done(reply);
+            }
             other => {
                 let text = format!(
                     "this agent does not support the request {other:?}. Run the same version of Odeon on all hosts"

@@ -256,6 +256,7 @@ impl Controller {
     fn look_through(&mut self) {
         self.watched.dirty = false;
         self.look_for_dead_hosts();
+        self.topics.reconcile();
         self.reconcile_deployments();
         let (names, lost) = self.names_to_look_at();
         if !lost.is_empty() {
@@ -474,6 +475,7 @@ impl Controller {
         self.rebalance_if_due();
         self.reconcile_deployments();
         self.look_for_listeners();
+        self.topics.reconcile();
         self.look_for_hosts();
         self.on_name(NameEvent::Tick);
         self.tell_of_hosts();

@@ -12,15 +12,17 @@ use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Semaphore,
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 /// The delay after a failed `accept`, for example when there are no free file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a connection may take to finish its response when the agent stops.
+const LAST_RESPONSE: Duration = Duration::from_secs(60);
 
 /// Returns the connection limit, which is a quarter of the limit on open files and at most `HTTP_CONNECTIONS_MAX`.
-fn most() -> usize {
+pub(super) fn most() -> usize {
     open_files()
         .and_then(|files| usize::try_from(files / 4).ok())
         .map_or(HTTP_CONNECTIONS_MAX, |files| files.clamp(1, HTTP_CONNECTIONS_MAX))
@@ -73,5 +75,6 @@ async fn one(stream: TcpStream, pipeline: Arc<RequestPipeline>, stop: Cancellati
         _ = &mut connection => return,
         () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
     }
-    let _ = connection.await;
+    // A client that has stopped reading a stream of events must not keep its connection forever.
+    let _ = timeout(LAST_RESPONSE, connection).await;
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `connections`, `pipeline`, `guard` | the steps that every request passes through, including access control |
 //! | `actors` | creating and stopping actors, and sending messages to them |
+//! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
 //! | `openapi` | the description of the routes and of the deployed messages |
 //! | `dashboard` | the files of the dashboard |
@@ -13,6 +14,7 @@ mod connections;
 mod dashboard;
 mod error;
 mod guard;
+mod live;
 mod openapi;
 mod pipeline;
 mod queries;
@@ -62,6 +64,7 @@ struct HttpState {
     events: Arc<Queue<ControllerEvent>>,
     metrics: Arc<Metrics>,
     tracer: Tracer,
+    streams: live::EventStreams,
 }
 
 /// Binds the listener. If the default port is in use, a free port is used instead.
@@ -93,7 +96,8 @@ pub(crate) async fn serve(
         config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
     let gateway = inner_client::connect(socket, "http").await?;
-    let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone(), tracer }));
+    let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
+    let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone(), tracer, streams }));
     let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);
     connections::serve(listener, Arc::new(pipeline), stop).await;
     Ok(())
@@ -105,6 +109,7 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/actors/{*target}", get(queries::inspect).delete(actors::stop))
         .route("/v1/tell/{*path}", post(actors::tell))
         .route("/v1/ask/{*path}", post(actors::ask))
+        .route("/v1/topics/{*topic}", get(live::subscribe))
         .route("/v1/status", get(|state| answer(state, OperatorCommand::Status)))
         .route("/v1/hosts", get(|state, query| list(state, query, ListKind::Hosts)))
         .route("/v1/names", get(|state, query| list(state, query, ListKind::Names)))

@@ -26,6 +26,7 @@ const ROUTES: &[Route] = &[
     ("delete", "/v1/actors/{target}", "202", "", &["kill", "delete"], "Stop, kill or delete an actor"),
     ("post", "/v1/ask/{target}/{message}", "200", "any", ASK, "Ask any actor"),
     ("post", "/v1/tell/{target}/{message}", "202", "", TELL, "Tell any actor"),
+    ("get", "/v1/topics/{topic}", "200", "", &[], "Receive the messages of a topic as server-sent events"),
     ("get", "/v1/status", "200", "object", &[], "Summarize the cluster"),
     ("get", "/v1/hosts", "200", "array", &["search", "limit", "after"], "List the hosts"),
     ("get", "/v1/names", "200", "array", &["type", "search", "limit", "after"], "List the global names"),

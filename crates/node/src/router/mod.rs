@@ -31,6 +31,7 @@ use crate::{convention::NameSet, event::ControllerEvent, metrics::Metrics, queue
 pub(crate) use back::Why;
 use bytes::{Bytes, BytesMut};
 pub(crate) use forward::{Router, SaveSink, WorkerSave};
+use odeon_cluster::topics::TopicTable;
 use odeon_protocol::limits::{HELD_BYTES, UNREAD_BYTES};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,
@@ -62,6 +63,11 @@ pub(crate) trait PeerFrames: Send + Sync + 'static {
     /// Queues a frame. Fails with [`Reason::Full`] if too much is queued for that agent, and with [`Reason::Unreachable`] if the host is
     /// unknown. Never blocks and never calls back into the router.
     fn send(&self, node: NodeId, frame: Bytes) -> Result<(), Reason>;
+
+    /// Queues a frame that may be lost, unless its lane is full. Returns whether it was queued.
+    fn offer(&self, node: NodeId, frame: Bytes) -> bool {
+        self.send(node, frame).is_ok()
+    }
 
     /// Queues either all of these small frames of one flow or none of them. Never blocks and never calls back into the router.
     fn send_run(&self, node: NodeId, run: &[BytesMut]) -> bool;
@@ -368,6 +374,11 @@ impl RouterHandle {
     /// Returns the troupes that this host uses, and forgets the others.
     pub(crate) fn troupes_in_use(&self) -> Vec<Direct> {
         self.with(|router| router.troupes.in_use(router.now))
+    }
+
+    /// Changes the subscribers of topics.
+    pub(crate) fn topics<T>(&self, change: impl FnOnce(&mut TopicTable) -> T) -> T {
+        self.with(|router| change(&mut router.topics))
     }
 
     /// Returns the process that owns a local address.

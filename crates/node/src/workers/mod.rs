@@ -424,7 +424,12 @@ fn control_frame(message: &FromAgent) -> Frame {
     Frame::new(
         Header {
             class: Class::Urgent,
-            flags: flags::WIDE | flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS,
+            flags: flags::WIDE
+                | flags::KEEPS_STATES
+                | flags::DEACTIVATES
+                | flags::REPORTS_ACTIVITY
+                | flags::WORKFLOWS
+                | flags::TOPICS,
             ..Header::new(Kind::Control)
         },
         NONE,

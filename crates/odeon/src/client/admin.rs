@@ -1,13 +1,16 @@
 //! A lightweight client for tools. It sends operator requests and JSON messages without linking any actor code.
 
-use crate::link::handshake::{handshake, hello};
+use crate::link::{
+    handshake::{handshake, hello},
+    topics::NO_TOPICS,
+};
 pub use odeon_protocol::Failure;
 use odeon_protocol::{
     Address, Direct, Reason,
     control::{FromAgent, Placed, Role, Spec, ToAgent, Welcome},
 };
 use odeon_transport::{
-    json_client::{JsonClient, JsonMessage, mismatch},
+    json_client::{JsonClient, JsonMessage, JsonSubscription, mismatch},
     socket::Socket,
     unix,
 };
@@ -23,6 +26,7 @@ const HANGS: Duration = Duration::from_secs(60);
 pub struct Admin {
     client: Arc<JsonClient>,
     welcome: Arc<Welcome>,
+    has_topics: bool,
 }
 
 impl fmt::Debug for Admin {
@@ -49,11 +53,12 @@ impl Admin {
     /// Fails in the same cases as [`Admin::connect`].
     pub async fn over(mut socket: Socket) -> Result<Self, Failure> {
         let admitted = handshake(&mut socket, hello(Role::Client), None).await;
-        let welcome = admitted.map_err(|error| Failure::not_run(error.reason(), error.to_string()))?.welcome;
+        let admitted = admitted.map_err(|error| Failure::not_run(error.reason(), error.to_string()))?;
+        let (welcome, has_topics) = (admitted.welcome, admitted.has_topics);
         let client = JsonClient::start(socket, &welcome).map_err(|error| {
             Failure::not_run(Reason::Unreachable, format!("failed to set up the connection to the agent: {error}"))
         })?;
-        Ok(Self { client: Arc::new(client), welcome: Arc::new(welcome) })
+        Ok(Self { client: Arc::new(client), welcome: Arc::new(welcome), has_topics })
     }
 
     /// Returns the information that the agent sent in the handshake.
@@ -153,6 +158,15 @@ impl Admin {
     ) -> Result<String, Failure> {
         let message = JsonMessage { target, name: message, body: json.as_bytes(), extensions: &[] };
         Ok(String::from_utf8_lossy(&self.client.ask_keyed(message, key, wait).await?).into_owned())
+    }
+
+    /// Subscribes to the messages of a topic as JSON.
+    #[doc(hidden)]
+    pub async fn subscribe_json(&self, topic: &str) -> Result<JsonSubscription, Failure> {
+        if !self.has_topics {
+            return Err(Failure::not_run(Reason::Unsupported, NO_TOPICS));
+        }
+        self.client.subscribe(topic).await
     }
 
     /// Sends a JSON message as a tell and waits up to `wait` for the outcome.

@@ -7,7 +7,7 @@
 
 use crate::{
     backend::{Backend, BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
-    core::{AnyCell, Envelope, saves::SaveReceipt},
+    core::{AnyCell, Envelope, envelope::MessageTable, saves::SaveReceipt},
     error::Error,
     link::{
         Link, LinkState,
@@ -21,6 +21,7 @@ use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, Serial,
     api::Page,
     control::{Placed, Refusal, Role, Spec, Value},
+    frame::Frame,
     operator::OperatorCommand,
     state::{StateBytes, StateSave},
 };
@@ -88,6 +89,7 @@ impl Rejoining {
         link.bind(system);
         *self.now.write() = link;
         greeted.begin(system);
+        system.topics.renew(system);
         if self.letters.load(Ordering::SeqCst) {
             self.backend().listen(true);
         }
@@ -146,6 +148,9 @@ impl Backend for Rejoining {
         fn closed(&self);
         fn sent(&self) -> Option<BoxFuture<'static, ()>>;
         fn has_outstanding(&self, sender: Serial) -> bool;
+        fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error>;
+        fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>>;
+        fn unsubscribe(&self, topic: Arc<str>);
         fn figures(&self) -> Figures;
         fn dead_letter(&self, letter: DeadLetter) -> bool;
         fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;

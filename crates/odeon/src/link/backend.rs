@@ -3,7 +3,9 @@
 use super::{Link, LinkState, check_size, names::Lookup};
 use crate::{
     backend::{Backend, BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
-    core::{AnyCell, Envelope, MessageOrigin, current, reply::AnySlot, saves::SaveReceipt, wire},
+    core::{
+        AnyCell, Envelope, MessageOrigin, current, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt, wire,
+    },
     error::Error,
     supervision::{Returned, ReturnedBody},
 };
@@ -12,7 +14,7 @@ use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, Reason, Serial,
     api::Page,
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
-    frame::{self, Class, Extension, Header, Kind, flags},
+    frame::{self, Class, Extension, Frame, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
     shape::strip_shape,
@@ -236,6 +238,18 @@ impl Backend for LinkBackend {
         self.0.say(&ToAgent::ListenDeadLetters { listen });
     }
 
+    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error> {
+        self.0.publish(table, publication)
+    }
+
+    fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
+        self.0.subscribe(topic)
+    }
+
+    fn unsubscribe(&self, topic: Arc<str>) {
+        self.0.unsubscribe(topic);
+    }
+
     fn watch_hosts(&self) {
         if !self.0.watches_hosts.swap(true, Ordering::Relaxed) {
             self.0.say(&ToAgent::WatchHosts);
@@ -342,7 +356,7 @@ fn parse<T: DeserializeOwned>(answer: Result<String, Refusal>) -> Result<T, Refu
     }
 }
 
-fn odd() -> Refusal {
+pub(super) fn odd() -> Refusal {
     Refusal { reason: Reason::Protocol, text: "the agent's response does not match the request".to_owned() }
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Admitted {
     pub(crate) takes_activity: bool,
     /// See [`flags::WORKFLOWS`].
     pub(crate) has_workflows: bool,
+    /// See [`flags::TOPICS`].
+    pub(crate) has_topics: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
 }
@@ -91,8 +93,8 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
             let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
             let (deactivates, is_staged) = (frame.header.has(flags::DEACTIVATES), frame.header.has(flags::STAGED));
-            let [takes_activity, has_workflows] =
-                [flags::REPORTS_ACTIVITY, flags::WORKFLOWS].map(|flag| frame.header.has(flag));
+            let [takes_activity, has_workflows, has_topics] =
+                [flags::REPORTS_ACTIVITY, flags::WORKFLOWS, flags::TOPICS].map(|flag| frame.header.has(flag));
             Ok(Admitted {
                 welcome,
                 listeners,
@@ -101,6 +103,7 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
                 deactivates,
                 takes_activity,
                 has_workflows,
+                has_topics,
                 is_staged,
             })
         }

@@ -82,6 +82,7 @@ impl Link {
                 let count = u32::try_from(header.correlation).unwrap_or(u32::MAX);
                 self.settle(header.flow, (header.sequence, count), SentEnd::Settled);
             }
+            Kind::Publish => system.topics.receive(frame, self.shapes.written_as(header, 0)),
             Kind::Signal => self.signal(frame),
             Kind::Control => {
                 // Clear the cache, because a control message may start another actor with the same serial.

@@ -16,6 +16,7 @@
 //! | `asks` | pending asks to other processes |
 //! | `chain` | the wire format of the chain of actors that wait for an ask |
 //! | `control` | requests to the agent, and control messages from it |
+//! | `topics` | publications and subscriptions |
 //! | `counts` | counts messages by outcome, and reports the counts to the agent |
 //! | `activity` | reports the figures of handlers, and answers queries about actors |
 //! | `pause_ack` | notifies the agent that named actors are paused |
@@ -47,6 +48,7 @@ mod sending;
 mod shapes;
 mod stopped;
 pub(crate) mod thread;
+pub(crate) mod topics;
 
 use crate::{
     core::{
@@ -152,6 +154,8 @@ pub(crate) struct Link {
     reports_activity: AtomicBool,
     /// Whether the agent supports workflows.
     pub(crate) has_workflows: AtomicBool,
+    /// Whether the agent supports topics.
+    pub(crate) has_topics: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
@@ -191,6 +195,7 @@ impl Link {
             observed: Mutex::default(),
             reports_activity: AtomicBool::new(false),
             has_workflows: AtomicBool::new(false),
+            has_topics: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),
             is_wide: AtomicBool::new(true),
@@ -367,6 +372,7 @@ impl Link {
             Some(system) => {
                 system.letters.close();
                 system.hosts.close();
+                system.topics.close();
             }
             None => {}
         }

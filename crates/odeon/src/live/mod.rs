@@ -5,16 +5,19 @@
 
 mod inbox;
 mod runtime_actor;
+mod topic;
 pub(crate) mod watch;
 
 pub use inbox::Inbox;
 pub(crate) use runtime_actor::waits_by_design;
+pub(crate) use topic::TopicHub;
+pub use topic::{Missed, Subscription, Topic};
 pub use watch::{Reachable, Terminated, Unreachable, Watch};
 
 use odeon_protocol::{Address, simulated::RandomState};
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
-/// The watches of one actor. Only actors that use these features have it.
+/// The watches and subscriptions of one actor. Only actors that use these features have it.
 #[derive(Default)]
 pub(crate) struct LiveState {
     /// Who watches this actor. They stay when it restarts in place or is deactivated.
@@ -26,10 +29,12 @@ pub(crate) struct LiveState {
 #[derive(Default)]
 pub(crate) struct Interests {
     watches: HashMap<Address, watch::WatchGuard, RandomState>,
+    /// By topic and message type.
+    subscriptions: HashMap<(Arc<str>, u64), topic::SubscriptionGuard, RandomState>,
 }
 
 impl Interests {
     pub(crate) fn is_empty(&self) -> bool {
-        self.watches.is_empty()
+        self.watches.is_empty() && self.subscriptions.is_empty()
     }
 }

@@ -17,9 +17,12 @@ use crate::{
     core::{
         ActorType, AnyCell, Envelope,
         cell::{self, Birth, Extra},
+        current,
+        envelope::MessageTable,
         saves::SaveReceipt,
     },
     error::{Error, Result},
+    shape::WrittenAs,
     system::SystemInner,
 };
 use names::LocalNames;
@@ -31,6 +34,7 @@ use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, HostInfo, Reason, Serial,
     api::Page,
     control::{OnStop, Placed, Policy, Refusal, Restart, Spec, Value, WireCodec},
+    frame::Frame,
     state::{StateBytes, StateSave},
 };
 use parking_lot::Mutex;
@@ -297,6 +301,13 @@ impl Backend for LocalSystem {
             system.letters.hear(&letter);
             true
         })
+    }
+
+    fn publish(&self, _: &'static MessageTable, publication: &Frame) -> Result {
+        let system = self.system()?;
+        let _here = current::enter_system(&system);
+        system.topics.receive(publication, WrittenAs::own(publication.header.codec));
+        Ok(())
     }
 
     fn watch_hosts(&self) {

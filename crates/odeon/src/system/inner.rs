@@ -17,6 +17,7 @@ use crate::{
         unsaved::UnsavedActors,
     },
     error::Error,
+    live::TopicHub,
     shape::WrittenAs,
 };
 use odeon_protocol::{
@@ -116,6 +117,7 @@ pub(crate) struct SystemInner {
     pub(crate) returns: Returns,
     pub(crate) letters: LetterListeners,
     pub(crate) hosts: SeenHosts,
+    pub(crate) topics: TopicHub,
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
     pub(crate) unsaved: UnsavedActors,
@@ -224,6 +226,7 @@ impl SystemInner {
             returns: Returns::default(),
             letters: LetterListeners::default(),
             hosts: SeenHosts::default(),
+            topics: TopicHub::default(),
             saving_bytes: AtomicUsize::new(0),
             unsaved: UnsavedActors::default(),
             types: RwLock::default(),
@@ -514,6 +517,7 @@ impl SystemInner {
         self.returns.close();
         self.letters.close();
         self.hosts.close();
+        self.topics.close();
         if let Some(runtime) = self.runtime.lock().take() {
             runtime.shutdown_background();
         }

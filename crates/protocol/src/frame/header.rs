@@ -44,6 +44,8 @@ pub enum Kind {
     Chunk = 10,
     /// Between a process and its agent: `correlation` chunks were consumed, so that many more may be sent.
     Credit = 11,
+    /// A message for all subscribers of a topic. See [`crate::topic`].
+    Publish = 12,
 }
 
 impl Kind {
@@ -60,6 +62,7 @@ impl Kind {
             9 => Self::Void,
             10 => Self::Chunk,
             11 => Self::Credit,
+            12 => Self::Publish,
             _ => return None,
         })
     }
@@ -125,6 +128,8 @@ pub mod flags {
     pub const REPORTS_ACTIVITY: u16 = 1 << 12;
     /// On a greeting and on the agent's reply: the sender supports [workflows](crate::workflow).
     pub const WORKFLOWS: u16 = 1 << 13;
+    /// On the agent's reply to a greeting: the agent supports [topics](crate::topic).
+    pub const TOPICS: u16 = 1 << 14;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

@@ -124,6 +124,7 @@ impl Router {
     /// Handles the death of another agent's incarnation.
     pub(crate) fn host_dead(&mut self, node: NodeId, boot: Boot, why: &Why) {
         self.table.host_dead(node, boot);
+        self.topics.forget_host(node, boot);
         // Take queued messages back before notifying the senders, so that they do not count these messages as lost.
         let back =
             self.peers.take_back(node, &|frame| is_message(frame) && to_of(frame).is_some_and(|to| to.boot <= boot));
@@ -143,7 +144,8 @@ impl Router {
     /// Replies and fences stay queued until the agent is reachable or declared dead, because it may still return messages that it received
     /// earlier.
     pub(crate) fn peer_unreachable(&mut self, node: NodeId, why: &Why) {
-        let given_up = |frame: &[u8]| is_message(frame) && !is_fence(frame) || planted::is(Fault::AnswersGivenUp);
+        let is_stale = |frame: &[u8]| is_message(frame) && !is_fence(frame) || kind_of(frame) == Some(Kind::Publish);
+        let given_up = |frame: &[u8]| is_stale(frame) || planted::is(Fault::AnswersGivenUp);
         let back = self.peers.take_back(node, &given_up);
         self.brought_back(back, why, false);
         let lost = self.asks.lose(Towards::Peer(node));

@@ -18,6 +18,7 @@ mod members;
 mod names;
 mod runs;
 mod saves;
+mod topics;
 mod way_back;
 
 use super::{
@@ -34,7 +35,7 @@ use super::{
 };
 use crate::{event::ControllerEvent, metrics::Metrics, queue::Queue};
 use bytes::{Bytes, BytesMut};
-use odeon_cluster::RateLimit;
+use odeon_cluster::{RateLimit, topics::TopicTable};
 use odeon_protocol::{
     Direct, NodeId, Reason, Time, WorkerId,
     control::{FromAgent, encode},
@@ -122,6 +123,7 @@ impl LocalProcess {
 pub(crate) struct Router {
     pub(crate) table: RoutingTable,
     pub(in crate::router) troupes: TroupeRoutes,
+    pub(in crate::router) topics: TopicTable,
     pub(crate) now: Time,
     holds: Holds,
     asks: AskTable,
@@ -157,6 +159,7 @@ impl Router {
         Self {
             table: RoutingTable::new(me.node, me.boot),
             troupes: TroupeRoutes::default(),
+            topics: TopicTable::default(),
             now: Time::ZERO,
             holds: Holds::default(),
             asks: AskTable::default(),
@@ -376,6 +379,7 @@ impl Router {
                 self.answer(&header, frame);
             }
             Kind::Returned => self.returned(origin, &header, frame),
+            Kind::Publish => self.publish(origin, frame),
             Kind::Control | Kind::Void | Kind::Chunk | Kind::Credit => {}
         }
     }

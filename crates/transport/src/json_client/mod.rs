@@ -1,6 +1,10 @@
 //! A client of an agent that sends JSON messages and control requests, without any actor code. The command line and the agent's HTTP
 //! gateway both use it.
 
+mod subscription;
+
+pub use subscription::JsonSubscription;
+
 use crate::{
     frame_io::{FrameGate, Inlet, Outbox, ReadError, read_frames, write_frames},
     socket::Socket,
@@ -21,6 +25,7 @@ use std::{
     },
     time::Duration,
 };
+use subscription::JsonTopics;
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 /// A message with a JSON body.
@@ -55,6 +60,7 @@ pub struct JsonClient {
     me: Direct,
     next: AtomicU32,
     requests: Arc<Mutex<Requests>>,
+    topics: Arc<JsonTopics>,
     reader: JoinHandle<()>,
 }
 
@@ -67,10 +73,13 @@ impl JsonClient {
         let (reader, writer) = socket.split()?;
         let (outbox, requests) = (Outbox::default(), Arc::<Mutex<Requests>>::default());
         let (writing, reading, answered) = (outbox.clone(), outbox.clone(), requests.clone());
+        let topics = Arc::new(JsonTopics::new(outbox.clone()));
+        let subscribed = topics.clone();
         tokio::spawn(async move { write_frames(&writing, writer).await });
         let reader = tokio::spawn(async move {
             let end = read_frames(reader, Inlet::new(reading.clone(), FrameGate::default()), |batch| {
                 let frames = batch.into_iter().filter_map(|bytes| Frame::read(bytes.freeze()).ok());
+                let frames = frames.inspect(|frame| subscribed.receive(frame));
                 for (number, response) in frames.filter_map(|frame| response(&frame)) {
                     let caller = answered.lock().waiting.remove(&number);
                     // The caller may have stopped waiting.
@@ -79,11 +88,12 @@ impl JsonClient {
             });
             let lost = why_lost(&end.await);
             reading.close();
+            subscribed.close();
             *answered.lock() = Requests { lost: Some(lost), ..Requests::default() };
         });
         let serial = Serial(Serial::first_of(welcome.block).0.max(1));
         let me = Direct { node: welcome.node, boot: welcome.boot, serial };
-        Ok(Self { outbox, me, next: AtomicU32::new(1), requests, reader })
+        Ok(Self { outbox, me, next: AtomicU32::new(1), requests, topics, reader })
     }
 
     /// Sends an ask, and returns the JSON of the reply.
@@ -213,6 +223,7 @@ impl Drop for JsonClient {
     fn drop(&mut self) {
         self.outbox.close();
         self.reader.abort();
+        self.topics.close();
     }
 }
 
@@ -263,13 +274,14 @@ fn response(frame: &Frame) -> Option<(u64, Result<Response, Failure>)> {
             let message = control::decode(frame.body_slice()).ok()?;
             let (FromAgent::Admin { request, .. }
             | FromAgent::Created { request, .. }
-            | FromAgent::Found { request, .. }) = message
+            | FromAgent::Found { request, .. }
+            | FromAgent::Subscribed { request, .. }) = message
             else {
                 return None;
             };
             Some((request, Ok(Response::Control(Box::new(message)))))
         }
-        Kind::Tell | Kind::Ask | Kind::Signal | Kind::Void | Kind::Chunk | Kind::Credit => None,
+        Kind::Tell | Kind::Ask | Kind::Signal | Kind::Void | Kind::Chunk | Kind::Credit | Kind::Publish => None,
     }
 }
 

@@ -1,0 +1,31 @@
+//! `odeon subscribe`: prints the messages of a topic.
+
+use crate::{
+    client::AgentClient,
+    failure::{CommandFailure, CommandOutcome, ExitStatus},
+    output, signals,
+};
+use odeon_protocol::topic::check_topic;
+use std::pin::pin;
+
+pub(crate) async fn run(client: &AgentClient, topic: &str, count: Option<u64>) -> CommandOutcome {
+    check_topic(topic).map_err(CommandFailure::usage)?;
+    let subscription = client.admin.subscribe_json(topic).await?;
+    output::note(format!("subscribed to {topic}. Press Ctrl-C to stop"));
+    let (mut stopped, mut gone, mut printed) = (pin!(signals::wait()), pin!(output::reader_gone()), 0);
+    while count != Some(printed) {
+        tokio::select! {
+            stopped = &mut stopped => return stopped,
+            () = &mut gone => break,
+            next = subscription.next() => match next {
+                Some(Ok(json)) => {
+                    output::line(&*json);
+                    printed += 1;
+                }
+                Some(Err(missed)) => output::note(format!("messages missed: {missed}")),
+                None => return Err(CommandFailure::new(ExitStatus::NoAgent, "subscribe: lost the connection to the agent")),
+            },
+        }
+    }
+    Ok(())
+}

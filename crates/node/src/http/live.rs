@@ -1,0 +1,59 @@
+//! Topics and streaming replies as server-sent events.
+
+use super::{HttpError, HttpState};
+use axum::{
+    extract::{Path, State},
+    http::StatusCode,
+    response::{
+        IntoResponse, Response,
+        sse::{Event, KeepAlive, Sse},
+    },
+};
+use futures_util::{Stream, StreamExt, stream};
+use std::{convert::Infallible, sync::Arc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+/// Limits the responses that stay open, so that they cannot use up the connections that operators and probes need.
+pub(super) struct EventStreams {
+    room: Arc<Semaphore>,
+    limit: usize,
+    stop: CancellationToken,
+}
+
+impl EventStreams {
+    pub(super) fn new(limit: usize, stop: CancellationToken) -> Self {
+        Self { room: Arc::new(Semaphore::new(limit)), limit, stop }
+    }
+
+    fn reserve(&self) -> Result<OwnedSemaphorePermit, HttpError> {
+        self.room.clone().try_acquire_owned().map_err(|_| {
+            let text = format!("this agent has reached its limit of {} event streams. Use another host", self.limit);
+            HttpError::new(StatusCode::TOO_MANY_REQUESTS, "full", text)
+        })
+    }
+
+    /// Sends the events until they end or the agent stops.
+    fn respond(&self, permit: OwnedSemaphorePermit, events: impl Stream<Item = Event> + Send + 'static) -> Response {
+        let events = events.take_until(self.stop.clone().cancelled_owned()).map(move |event| {
+            let _held = &permit;
+            Ok::<_, Infallible>(event)
+        });
+        Sse::new(events).keep_alive(KeepAlive::default()).into_response()
+    }
+}
+
+pub(super) async fn subscribe(
+    State(shared): State<Arc<HttpState>>,
+    Path(topic): Path<String>,
+) -> Result<Response, HttpError> {
+    let permit = shared.streams.reserve()?;
+    let messages = stream::unfold(shared.gateway.subscribe(&topic).await?, |subscription| async move {
+        let event = match subscription.next().await? {
+            Ok(json) => Event::default().data(json),
+            Err(count) => Event::default().event("missed").data(format!("{{\"count\":{count}}}")),
+        };
+        Some((event, subscription))
+    });
+    Ok(shared.streams.respond(permit, stream::iter([Event::default().comment("subscribed")]).chain(messages)))
+}

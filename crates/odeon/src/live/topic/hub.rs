@@ -1,0 +1,155 @@
+//! The topics of one process. It numbers the outgoing publications, and passes each incoming one to the local subscribers.
+
+use super::subscriber::Subscriber;
+use crate::{
+    core::{clock, current, envelope::TellPath, wire},
+    error::{Error, Result},
+    message::Message,
+    shape::WrittenAs,
+    system::SystemInner,
+};
+use odeon_protocol::{
+    Reason,
+    frame::{Codec, Extension, Frame, Header, Kind, flags},
+    limits::{PUBLICATION_BYTES_MAX, TOPICS_MAX},
+    simulated::RandomState,
+    topic::{bodies, check_topic},
+};
+use odeon_transport::topics::Subscribers;
+use parking_lot::Mutex;
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+/// The minimum time between two warnings about lost messages.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A received message, which all subscribers of the process share.
+pub(crate) struct Publication {
+    pub(super) type_id: u64,
+    pub(super) written: WrittenAs,
+    pub(super) body: Box<[u8]>,
+}
+
+/// See the module documentation.
+#[derive(Default)]
+pub(crate) struct TopicHub {
+    subscribers: Mutex<Subscribers<Subscriber>>,
+    /// The number of the next publication to each topic. The lock also keeps the publications in that order.
+    numbers: Mutex<HashMap<Arc<str>, u32, RandomState>>,
+    is_closed: AtomicBool,
+    next_warning: AtomicU64,
+}
+
+/// Unsubscribes when it is dropped.
+pub(crate) struct SubscriptionGuard {
+    pub(super) system: Arc<SystemInner>,
+    pub(super) topic: Arc<str>,
+    id: u64,
+}
+
+impl Drop for SubscriptionGuard {
+    fn drop(&mut self) {
+        // Sent under the lock, so that it cannot cancel a later subscription.
+        let mut subscribers = self.system.topics.subscribers.lock();
+        if subscribers.remove(&self.topic, self.id) {
+            self.system.backend().unsubscribe(self.topic.clone());
+        }
+    }
+}
+
+impl TopicHub {
+    pub(super) fn add(
+        system: &Arc<SystemInner>,
+        topic: &Arc<str>,
+        subscriber: Subscriber,
+    ) -> Result<SubscriptionGuard> {
+        check_topic(topic).map_err(Error::Unsupported)?;
+        let mut subscribers = system.topics.subscribers.lock();
+        if system.topics.is_closed.load(Ordering::Relaxed) {
+            return Err(Error::new(Reason::Unreachable, "the system has stopped or lost its agent"));
+        }
+        Ok(SubscriptionGuard { system: system.clone(), topic: topic.clone(), id: subscribers.add(topic, subscriber) })
+    }
+
+    pub(super) fn publish<M: Message>(&self, system: &Arc<SystemInner>, topic: &Arc<str>, message: &M) -> Result {
+        check_topic(topic).map_err(Error::Unsupported)?;
+        if let Some(fenced) = current::fenced(false) {
+            return Err(fenced);
+        }
+        let (body, postcard_bytes) = current::looking(|| encode(message))?;
+        let mut numbers = self.numbers.lock();
+        if numbers.len() >= TOPICS_MAX {
+            numbers.clear();
+        }
+        let number = numbers.get(topic).copied();
+        let header = Header {
+            codec: Codec::Postcard,
+            flags: if number.is_none() { flags::OPENS } else { 0 },
+            from: system.me(),
+            sequence: number.unwrap_or(0),
+            correlation: postcard_bytes as u64,
+            type_id: M::TYPE_ID,
+            fingerprint: M::FINGERPRINT,
+            ..Header::new(Kind::Publish)
+        };
+        let frame = Frame::new(header, &[Extension::To(topic)], &body);
+        system.backend().publish(TellPath::<M>::to_any().table(), &frame)?;
+        numbers.insert(topic.clone(), header.sequence.wrapping_add(1));
+        Ok(())
+    }
+
+    /// Passes a publication to the subscribers. The current system must be set.
+    pub(crate) fn receive(&self, frame: &Frame, written: WrittenAs) {
+        let mut subscribers = self.subscribers.lock();
+        let Some((lost, subscribers)) = subscribers.receive(frame) else { return };
+        // The body is copied, because the frame would keep a whole read buffer alive.
+        let publication =
+            Arc::new(Publication { type_id: frame.header.type_id, written, body: bodies(frame).0.into() });
+        subscribers.for_each(|subscriber| subscriber.deliver(lost, &publication));
+    }
+
+    /// Subscribes again after the process has reconnected.
+    pub(crate) fn renew(&self, system: &SystemInner) {
+        self.subscribers.lock().topics().for_each(|topic| drop(system.backend().subscribe(topic.clone())));
+    }
+
+    /// Ends all subscriptions.
+    pub(crate) fn close(&self) {
+        let mut subscribers = self.subscribers.lock();
+        self.is_closed.store(true, Ordering::Relaxed);
+        subscribers.take_all().for_each(|subscriber| subscriber.close());
+    }
+
+    /// Logs a message that a subscriber cannot read. Returns the number of messages that it has missed, which is one.
+    pub(super) fn note_unreadable(&self, topic: &str, error: &Error) -> u64 {
+        if self.may_warn() {
+            tracing::warn!(topic, %error, "a subscriber cannot read a published message");
+        }
+        1
+    }
+
+    pub(super) fn may_warn(&self) -> bool {
+        let now = clock::coarse();
+        let later = |next| (next <= now).then(|| now + clock::nanos(WARNING_INTERVAL));
+        self.next_warning.fetch_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok()
+    }
+}
+
+/// Returns the body of a publication, and the length of its postcard part.
+fn encode<M: Message>(message: &M) -> Result<(Vec<u8>, usize)> {
+    let mut body = wire::write(Codec::Postcard, message)?;
+    let bytes = body.len();
+    if bytes > PUBLICATION_BYTES_MAX {
+        let text = format!("{} is {bytes} bytes, but the limit for a topic is {PUBLICATION_BYTES_MAX}", M::NAME);
+        return Err(Error::new(Reason::TooBig, text));
+    }
+    let json = if M::INTERNAL { None } else { wire::write(Codec::Json, message).ok() };
+    body.extend(json.filter(|json| bytes + json.len() <= PUBLICATION_BYTES_MAX).unwrap_or_default());
+    Ok((body, bytes))
+}
