@@ -5,7 +5,7 @@ use crate::{
     failure::{CommandFailure, ExitStatus},
     output,
 };
-use odeon::client::{self, Admin};
+use odeon::client::{self, Admin, JsonAnswer};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
     Address, Direct, Reason,
@@ -163,20 +163,20 @@ impl AgentClient {
         fields: &str,
         wait: Duration,
     ) -> Result<String, CommandFailure> {
-        self.ask_with_key((&address(target)?, None), message, fields, wait).await
+        Ok(self.admin.ask_json(&address(target)?, message, fields, wait).await?)
     }
 
-    /// Does the same as [`Self::ask`], with an idempotency key if there is one.
+    /// Does the same as [`Self::ask`], with an idempotency key if there is one. The reply may be a stream.
     pub(crate) async fn ask_with_key(
         &self,
         (target, key): (&Address, Option<&str>),
         message: &str,
         fields: &str,
         wait: Duration,
-    ) -> Result<String, CommandFailure> {
+    ) -> Result<JsonAnswer, CommandFailure> {
         Ok(match key {
-            Some(key) => self.admin.ask_json_with_key((target, key), message, fields, wait).await?,
-            None => self.admin.ask_json(target, message, fields, wait).await?,
+            Some(key) => JsonAnswer::Value(self.admin.ask_json_with_key((target, key), message, fields, wait).await?),
+            None => self.admin.ask_json_or_stream(target, message, fields, wait).await?,
         })
     }
 

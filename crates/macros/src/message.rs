@@ -14,6 +14,7 @@ use syn::{LitStr, Type, ext::IdentExt, parse::Parser};
 #[derive(Default)]
 struct MessageOptions {
     reply: Option<Type>,
+    is_stream: bool,
     name: Option<LitStr>,
     was: Vec<LitStr>,
     idempotent: bool,
@@ -28,7 +29,10 @@ impl MessageOptions {
             let word = meta.path.get_ident().map(ToString::to_string).unwrap_or_default();
             match word.as_str() {
                 "reply" if meta.input.peek2(LitStr) => return Err(meta.error("write the reply's type without quotes, as in `reply = u64`")),
-                "reply" => options.reply = Some(value(&meta)?),
+                "reply" | "stream" if options.reply.is_some() && (options.is_stream || word == "stream") => {
+                    return Err(meta.error("a message has either one `reply` or one `stream`"));
+                }
+                "reply" | "stream" => (options.reply, options.is_stream) = (Some(value(&meta)?), word == "stream"),
                 "name" => options.name = Some(value(&meta)?),
                 "was" => options.was.extend(values(&meta)?),
                 "idempotent" => options.idempotent = true,
@@ -36,7 +40,7 @@ impl MessageOptions {
                 "opaque" => options.opaque = Some(value(&meta)?),
                 _ => {
                     return Err(meta.error(
-                        "`#[message]` takes `reply = Type`, `name = \"crate.Name\"`, `was = \"OldName\"`, `idempotent`, `internal` and `opaque = \"v1\"`",
+                        "`#[message]` takes `reply = Type`, `stream = Type`, `name = \"crate.Name\"`, `was = \"OldName\"`, `idempotent`, `internal` and `opaque = \"v1\"`",
                     ));
                 }
             }
@@ -79,7 +83,11 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     });
     let former =
         (!options.was.is_empty()).then(|| quote!(const FORMER_NAMES: &'static [&'static str] = &[#(#former),*];));
-    let reply = options.reply.map_or_else(|| quote!(()), |reply| quote!(#reply));
+    let reply = match options.reply {
+        Some(item) if options.is_stream => quote!(::odeon::ReplyStream<#item>),
+        Some(reply) => quote!(#reply),
+        None => quote!(()),
+    };
     let idempotent = options.idempotent.then(|| {
         quote!(
             const IDEMPOTENT: bool = true;

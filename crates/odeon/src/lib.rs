@@ -96,7 +96,9 @@ pub use core::ReplyTo;
 pub use error::{AskError, Error, Result, TellError, chain};
 pub use json::Json;
 pub use key::FromKey;
-pub use live::{Inbox, Missed, Reachable, Subscription, Terminated, Topic, Unreachable, Watch};
+pub use live::{
+    Inbox, Missed, Reachable, ReplyStream, StreamSender, Subscription, Terminated, Topic, Unreachable, Watch,
+};
 pub use message::Message;
 pub use odeon_macros::{actor, data, message};
 pub use odeon_protocol::{Address, DeadLetter, ExitCause, Reason, frame::Codec};

@@ -61,6 +61,7 @@ pub mod shape;
 #[doc(hidden)]
 pub mod simulated;
 pub mod state;
+pub mod stream;
 pub mod time;
 pub mod topic;
 pub mod trace;

@@ -339,3 +339,7 @@ pub const SUBSCRIPTION_BYTES: usize = 4 << 20;
 pub const PUBLICATIONS_QUEUED_BYTES: usize = 8 << 20;
 /// How long a new subscription waits for the other hosts to learn of it.
 pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(2);
+/// A stream buffers at most this many items, which are also the largest batch.
+pub const STREAM_ITEMS: usize = 1024;
+/// The same in bytes. A larger item is buffered alone.
+pub const STREAM_BYTES: usize = 1 << 20;

@@ -2,13 +2,17 @@
 
 use crate::{
     args::{AskArgs, CreateArgs, TellArgs},
-    client::{AgentClient, address},
+    client::{AgentClient, INTERRUPTED, address},
     failure::{CommandFailure, CommandOutcome},
-    output,
+    output, signals,
 };
-use odeon_protocol::limits::ASK_WAIT;
+use odeon::client::JsonAnswer;
+use odeon_protocol::{limits::ASK_WAIT, operator::OperatorCommand};
+use odeon_transport::json_client::JsonStream;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// `odeon create TYPE [ARGS-JSON]`
 pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool) -> CommandOutcome {
@@ -30,7 +34,31 @@ pub(crate) async fn ask(client: &AgentClient, args: AskArgs) -> CommandOutcome {
     let reply =
         client.ask_with_key((&target, args.idempotency_key.as_deref()), &args.message, json, args.timeout).await;
     let explain = |failure| if fields.is_none() { explain_missing_fields(failure, &args.message) } else { failure };
-    output::line(reply.map_err(explain)?);
+    match reply.map_err(explain)? {
+        JsonAnswer::Value(json) => output::line(json),
+        JsonAnswer::Stream(items) => print_items(client, items).await?,
+    }
+    Ok(())
+}
+
+/// Prints one line for each item, until the stream ends or the user interrupts it.
+async fn print_items(client: &AgentClient, mut items: JsonStream) -> CommandOutcome {
+    let print = async move {
+        while let Some(item) = items.next().await {
+            output::line(item.map_err(|failure| CommandFailure::reason(failure.reason, failure.text))?);
+        }
+        Ok(())
+    };
+    let is_interrupted = tokio::select! {
+        printed = print => return printed,
+        () = output::reader_gone() => false,
+        Ok(()) = signals::wait() => true,
+    };
+    // The response shows that the agent has read the cancellation, which was sent before the request.
+    drop(timeout(Duration::from_secs(1), client.admin(OperatorCommand::Progress)).await);
+    if is_interrupted {
+        std::process::exit(INTERRUPTED);
+    }
     Ok(())
 }
 

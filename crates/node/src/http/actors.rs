@@ -1,6 +1,6 @@
 //! The routes that create and stop actors, and that send messages to them.
 
-use super::{HttpError, HttpState, WAIT_MAX, address, bad_query, duration, no_such_page, switch};
+use super::{HttpError, HttpState, WAIT_MAX, address, bad_query, duration, live, no_such_page, switch};
 use axum::{
     Json,
     body::Bytes,
@@ -17,7 +17,7 @@ use odeon_protocol::{
     trace::Span,
     workflow::check_idempotency_key,
 };
-use odeon_transport::json_client::JsonMessage;
+use odeon_transport::json_client::{JsonMessage, JsonReply};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -165,11 +165,13 @@ async fn send_ask(
     message: JsonMessage<'_>,
     key: Option<&str>,
     wait: Duration,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<JsonReply, Failure> {
     match key {
         // It is boxed so that the future of an ordinary ask stays small.
-        Some(key) => Box::pin(shared.gateway.ask_keyed(message, key, wait)).await,
-        None => shared.gateway.ask(message, wait).await,
+        Some(key) => Box::pin(shared.gateway.ask_keyed(message, key, wait))
+            .await
+            .map(|json| JsonReply { json, is_stream: false }),
+        None => shared.gateway.ask_any(message, wait).await,
     }
 }
 
@@ -196,7 +198,10 @@ pub(super) async fn ask(
             reply
         }
     }?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], reply).into_response())
+    if reply.is_stream {
+        return live::stream_reply(&shared, &reply);
+    }
+    Ok(([(header::CONTENT_TYPE, "application/json")], reply.json).into_response())
 }
 
 #[derive(Deserialize)]

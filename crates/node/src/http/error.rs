@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use odeon_protocol::{Failure, Reason, control::Refusal, rollout::KEY_REJECTED};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// An error response.
 #[derive(Debug)]
@@ -20,6 +20,10 @@ pub(super) struct HttpError {
 impl HttpError {
     pub(super) fn new(status: StatusCode, kind: &'static str, message: impl Into<String>) -> Self {
         Self { status, kind, message: message.into(), may_have_run: false }
+    }
+
+    pub(super) fn body(&self) -> Value {
+        json!({ "error": { "kind": self.kind, "message": self.message, "may_have_run": self.may_have_run } })
     }
 }
 
@@ -43,8 +47,7 @@ impl From<Refusal> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let error = json!({ "kind": self.kind, "message": self.message, "may_have_run": self.may_have_run });
-        (self.status, Json(json!({ "error": error }))).into_response()
+        (self.status, Json(self.body())).into_response()
     }
 }
 

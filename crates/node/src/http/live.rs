@@ -10,6 +10,7 @@ use axum::{
     },
 };
 use futures_util::{Stream, StreamExt, stream};
+use odeon_transport::json_client::{JsonReply, JsonStream};
 use std::{convert::Infallible, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -56,4 +57,20 @@ pub(super) async fn subscribe(
         Some((event, subscription))
     });
     Ok(shared.streams.respond(permit, stream::iter([Event::default().comment("subscribed")]).chain(messages)))
+}
+
+/// Sends the items of a streaming reply, and then the event `end` or `error`.
+pub(super) fn stream_reply(shared: &HttpState, reply: &JsonReply) -> Result<Response, HttpError> {
+    let items = JsonStream::open(&shared.gateway, reply)?;
+    let events = stream::unfold(Some(items), |items| async move {
+        let mut items = items?;
+        Some(match items.next().await {
+            Some(Ok(json)) => (Event::default().data(json), Some(items)),
+            Some(Err(failure)) => {
+                (Event::default().event("error").data(HttpError::from(failure).body().to_string()), None)
+            }
+            None => (Event::default().event("end"), None),
+        })
+    });
+    Ok(shared.streams.respond(shared.streams.reserve()?, events))
 }

@@ -60,7 +60,7 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The state that the request handlers share.
 struct HttpState {
     convention: ConventionHandle,
-    gateway: JsonClient,
+    gateway: Arc<JsonClient>,
     events: Arc<Queue<ControllerEvent>>,
     metrics: Arc<Metrics>,
     tracer: Tracer,
@@ -95,7 +95,7 @@ pub(crate) async fn serve(
     let advertised =
         config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
-    let gateway = inner_client::connect(socket, "http").await?;
+    let gateway = Arc::new(inner_client::connect(socket, "http").await?);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
     let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone(), tracer, streams }));
     let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);

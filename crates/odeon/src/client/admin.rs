@@ -10,7 +10,7 @@ use odeon_protocol::{
     control::{FromAgent, Placed, Role, Spec, ToAgent, Welcome},
 };
 use odeon_transport::{
-    json_client::{JsonClient, JsonMessage, JsonSubscription, mismatch},
+    json_client::{JsonClient, JsonMessage, JsonStream, JsonSubscription, mismatch},
     socket::Socket,
     unix,
 };
@@ -27,6 +27,14 @@ pub struct Admin {
     client: Arc<JsonClient>,
     welcome: Arc<Welcome>,
     has_topics: bool,
+}
+
+/// See [`Admin::ask_json_or_stream`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum JsonAnswer {
+    Value(String),
+    Stream(JsonStream),
 }
 
 impl fmt::Debug for Admin {
@@ -142,6 +150,23 @@ impl Admin {
         let reply =
             self.client.ask(JsonMessage { target, name: message, body: json.as_bytes(), extensions: &[] }, wait);
         Ok(String::from_utf8_lossy(&reply.await?).into_owned())
+    }
+
+    /// Does the same as [`Admin::ask_json`] for a message whose reply may be a stream.
+    #[doc(hidden)]
+    pub async fn ask_json_or_stream(
+        &self,
+        target: &Address,
+        message: &str,
+        json: &str,
+        wait: Duration,
+    ) -> Result<JsonAnswer, Failure> {
+        let message = JsonMessage { target, name: message, body: json.as_bytes(), extensions: &[] };
+        let reply = self.client.ask_any(message, wait).await?;
+        Ok(match reply.is_stream {
+            true => JsonAnswer::Stream(JsonStream::open(&self.client, &reply)?),
+            false => JsonAnswer::Value(String::from_utf8_lossy(&reply.json).into_owned()),
+        })
     }
 
     /// Does the same as [`Admin::ask_json`] with an [idempotency key](crate::Ask::idempotency_key). It does not retry.

@@ -10,6 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[doc(hidden)]
+pub use admin::JsonAnswer;
 pub use admin::{Admin, Failure};
 #[doc(hidden)]
 pub use states::{state_from_json, state_to_json};

@@ -5,11 +5,13 @@
 
 mod inbox;
 mod runtime_actor;
+mod stream;
 mod topic;
 pub(crate) mod watch;
 
 pub use inbox::Inbox;
 pub(crate) use runtime_actor::waits_by_design;
+pub use stream::{ReplyStream, StreamSender};
 pub(crate) use topic::TopicHub;
 pub use topic::{Missed, Subscription, Topic};
 pub use watch::{Reachable, Terminated, Unreachable, Watch};

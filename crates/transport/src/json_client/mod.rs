@@ -1,8 +1,10 @@
 //! A client of an agent that sends JSON messages and control requests, without any actor code. The command line and the agent's HTTP
 //! gateway both use it.
 
+mod stream;
 mod subscription;
 
+pub use stream::{JsonReply, JsonStream};
 pub use subscription::JsonSubscription;
 
 use crate::{
@@ -13,6 +15,7 @@ use odeon_protocol::{
     Address, Direct, Failure, Reason, Serial,
     control::{self, FromAgent, ToAgent, Welcome},
     frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
+    stream::STREAM_FINGERPRINT,
     workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
 };
 use parking_lot::Mutex;
@@ -42,7 +45,7 @@ pub struct JsonMessage<'a> {
 }
 
 enum Response {
-    Reply(Vec<u8>),
+    Reply(JsonReply),
     Control(Box<FromAgent>),
 }
 
@@ -101,11 +104,19 @@ impl JsonClient {
     /// # Errors
     /// Fails with [`Reason::Deadline`] if no reply arrives within `wait`, and otherwise with the reason of the failure.
     pub async fn ask(&self, message: JsonMessage<'_>, wait: Duration) -> Result<Vec<u8>, Failure> {
+        Ok(self.ask_any(message, wait).await?.json)
+    }
+
+    /// Does the same as [`Self::ask`] for a message whose reply may be a stream.
+    ///
+    /// # Errors
+    /// Fails like [`Self::ask`].
+    pub async fn ask_any(&self, message: JsonMessage<'_>, wait: Duration) -> Result<JsonReply, Failure> {
         let correlation = u64::from(self.number());
         let remaining_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let header = Header { correlation, remaining_ms, ..Header::new(Kind::Ask) };
         match self.exchange(correlation, self.frame(header, message), wait).await? {
-            Response::Reply(json) => Ok(json),
+            Response::Reply(reply) => Ok(reply),
             Response::Control(_) => Err(mismatch()),
         }
     }
@@ -260,10 +271,17 @@ pub fn mismatch() -> Failure {
 fn response(frame: &Frame) -> Option<(u64, Result<Response, Failure>)> {
     let header = &frame.header;
     match header.kind {
-        Kind::Reply => Some((header.correlation, Ok(Response::Reply(frame.body_slice().to_vec())))),
+        Kind::Reply => {
+            let reply =
+                JsonReply { json: frame.body_slice().to_vec(), is_stream: header.fingerprint == STREAM_FINGERPRINT };
+            Some((header.correlation, Ok(Response::Reply(reply))))
+        }
         Kind::Settled => {
             let lost = |text| Err(Failure { reason: Reason::WorkerLost, text, may_have_run: true });
-            Some((header.flow.into(), header.lost_with_member().map_or(Ok(Response::Reply(Vec::new())), lost)))
+            Some((
+                header.flow.into(),
+                header.lost_with_member().map_or(Ok(Response::Reply(JsonReply::default())), lost),
+            ))
         }
         Kind::Failure | Kind::Returned => {
             let (reason, text) = frame.reason().unwrap_or((Reason::Protocol, "no reason was given"));

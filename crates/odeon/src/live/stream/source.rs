@@ -1,0 +1,217 @@
+//! The producer's side of a stream: a task that fills a bounded buffer, and the actor from which the consumer fetches batches.
+
+use super::ReplyStream;
+use crate::{
+    actor::{Actor, Handler, HandlerTable, Outcome},
+    context::Context,
+    error::{Error, Result},
+    live::runtime_actor::{self, NoCalls, Prebuilt, STREAM_TYPE},
+    message::Message,
+    schema::{Fingerprint, Schema},
+    shape::ShapeWriter,
+};
+use odeon_protocol::{
+    limits::{STREAM_BYTES, STREAM_ITEMS},
+    stream::{ABANDON_CHECK_INTERVAL, BATCH_WAIT, KEEP_ALIVE_MESSAGE, NEXT_MESSAGE},
+};
+use postcard::{ser_flavors::Size, serialize_with_flavor};
+use serde::{Deserialize, Serialize};
+use std::{fmt, marker::PhantomData, mem, sync::Arc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// The channel needs no limit of its own, because each item holds a share of the semaphore.
+enum Produced<T> {
+    Item(T, OwnedSemaphorePermit),
+    End(Result),
+}
+
+/// Sends the items of a stream. See [`Context::stream`].
+pub struct StreamSender<T> {
+    items: mpsc::UnboundedSender<Produced<T>>,
+    room: Arc<Semaphore>,
+}
+
+impl<T: Schema + Send + 'static> StreamSender<T> {
+    /// Sends an item. It waits while the consumer is 1,024 items or 1 MiB behind.
+    ///
+    /// # Errors
+    ///
+    /// Returns `Error::ActorStopped` if the stream was cancelled.
+    pub async fn send(&self, item: T) -> Result {
+        let cancelled = || Error::ActorStopped { text: "the stream was cancelled".to_owned(), may_have_run: false };
+        let bytes = crate::core::current::looking(|| serialize_with_flavor(&item, Size::default())).unwrap_or(0);
+        let share = bytes.clamp(STREAM_BYTES / STREAM_ITEMS, STREAM_BYTES) as u32;
+        let permit = self.room.clone().acquire_many_owned(share).await.map_err(|_| cancelled())?;
+        self.items.send(Produced::Item(item, permit)).map_err(|_| cancelled())
+    }
+}
+
+impl<T> fmt::Debug for StreamSender<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamSender").field("is_cancelled", &self.items.is_closed()).finish()
+    }
+}
+
+impl<A: Actor> Context<A> {
+    /// Creates the reply to a message with `#[message(stream = T)]`.
+    ///
+    /// `produce` runs as a [task](Self::spawn), so the actor continues to handle messages. The stream ends when it returns, and the
+    /// consumer receives its error if it fails. It is dropped if the consumer cancels the stream or this actor exits.
+    pub fn stream<T, F>(&mut self, produce: impl FnOnce(StreamSender<T>) -> F) -> ReplyStream<T>
+    where
+        T: Schema + Send + 'static,
+        F: Future<Output = Result> + Send + 'static,
+    {
+        let (head, (sender, items)) = (self.cell().head(), mpsc::unbounded_channel());
+        let source = Source { items, producer: head.label(), failure: None, is_wanted: false };
+        let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
+        let produced = produce(StreamSender { items: sender.clone(), room: Arc::new(Semaphore::new(STREAM_BYTES)) });
+        self.spawn(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                outcome = produced => drop(sender.send(Produced::End(outcome))),
+            }
+        });
+        stream
+    }
+
+    /// Creates a stream of the items of a collection or an iterator. See [`Self::stream`].
+    pub fn stream_from<T, I>(&mut self, items: I) -> ReplyStream<T>
+    where
+        T: Schema + Send + 'static,
+        I: IntoIterator<Item = T, IntoIter: Send + 'static>,
+    {
+        let items = items.into_iter();
+        self.stream(|sender| async move {
+            for item in items {
+                sender.send(item).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "")]
+pub(super) struct Next<T>(PhantomData<fn(T)>);
+
+impl<T> Default for Next<T> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<T: Schema> Schema for Next<T> {
+    // It depends on the item, because a link declares the schema of a reply once for each fingerprint of its message.
+    const FINGERPRINT: u64 = Fingerprint::new("odeon stream next").part("item", T::FINGERPRINT).finish();
+
+    fn shape(shape: &mut ShapeWriter) {
+        <()>::shape(shape);
+    }
+}
+
+impl<T: Schema + Send + 'static> Message for Next<T> {
+    type Reply = (Vec<T>, bool);
+    const NAME: &'static str = NEXT_MESSAGE;
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct KeepAlive;
+
+impl Schema for KeepAlive {
+    const FINGERPRINT: u64 = Fingerprint::leaf("odeon stream keep-alive");
+}
+
+impl Message for KeepAlive {
+    type Reply = ();
+    const NAME: &'static str = KEEP_ALIVE_MESSAGE;
+}
+
+#[crate::message(name = "odeon.StreamCheck", internal)]
+struct Check;
+
+struct Source<T> {
+    items: mpsc::UnboundedReceiver<Produced<T>>,
+    producer: String,
+    /// The error that follows the batch that was returned last.
+    failure: Option<String>,
+    /// Whether the consumer has been heard since the last check.
+    is_wanted: bool,
+}
+
+impl<T: Schema + Send + 'static> Actor for Source<T> {
+    type Args = Prebuilt<Self>;
+    type Calls = NoCalls;
+    const TYPE: &'static str = STREAM_TYPE;
+
+    async fn start(prebuilt: Prebuilt<Self>, ctx: &mut Context<Self>) -> Result<Self> {
+        ctx.every(ABANDON_CHECK_INTERVAL, Check);
+        prebuilt.into_actor()
+    }
+
+    fn handlers(table: &mut HandlerTable<Self>) {
+        table.add::<Next<T>>().add::<KeepAlive>().add::<Check>();
+    }
+}
+
+impl<T: Schema + Send + 'static> Source<T> {
+    /// Takes the buffered items, beginning with `first`. Returns them and whether the stream is complete.
+    fn take_batch(&mut self, first: Option<Produced<T>>) -> (Vec<T>, bool) {
+        // The permits are kept until the batch is complete, because a fast producer could otherwise extend it forever.
+        let (mut batch, mut permits, mut next) = (Vec::new(), Vec::new(), first);
+        while let Some(Produced::Item(item, permit)) = next {
+            batch.push(item);
+            permits.push(permit);
+            next = match self.items.try_recv() {
+                Err(mpsc::error::TryRecvError::Empty) => return (batch, false),
+                received => received.ok(),
+            };
+        }
+        self.failure = match next {
+            Some(Produced::End(outcome)) => outcome.err().map(|error| format!("{}: {error}", self.producer)),
+            _ => Some(format!("{} stopped, moved or panicked before the stream was complete", self.producer)),
+        };
+        (batch, self.failure.is_none())
+    }
+}
+
+impl<T: Schema + Send + 'static> Handler<Next<T>> for Source<T> {
+    async fn handle(&mut self, _: Next<T>, ctx: &mut Context<Self>) -> Outcome<(Vec<T>, bool)> {
+        self.is_wanted = true;
+        if let Some(failure) = self.failure.take() {
+            ctx.stop();
+            // Unlike a handler's error, this one is not prefixed with the source's label.
+            let (reply, _) = ctx.defer::<(Vec<T>, bool)>();
+            reply.fail(failure);
+            return Outcome::Deferred;
+        }
+        let system = ctx.system();
+        let first = tokio::select! {
+            biased;
+            first = self.items.recv() => first,
+            () = system.inner.timers.sleep(BATCH_WAIT) => return Outcome::Reply((Vec::new(), false)),
+        };
+        let (batch, is_last) = self.take_batch(first);
+        if is_last {
+            ctx.stop();
+        }
+        Outcome::Reply((batch, is_last))
+    }
+}
+
+impl<T: Schema + Send + 'static> Handler<KeepAlive> for Source<T> {
+    async fn handle(&mut self, _: KeepAlive, _: &mut Context<Self>) -> Outcome<()> {
+        self.is_wanted = true;
+        Outcome::Reply(())
+    }
+}
+
+impl<T: Schema + Send + 'static> Handler<Check> for Source<T> {
+    async fn handle(&mut self, _: Check, ctx: &mut Context<Self>) -> Outcome<()> {
+        if !mem::take(&mut self.is_wanted) {
+            ctx.stop();
+        }
+        Outcome::Reply(())
+    }
+}
