@@ -65,9 +65,39 @@ pub fn retire(size: Troupe, members: &[TroupeMember], now: Time) -> Vec<Direct> 
     idle.into_iter().take(spare).filter(long_idle).map(|(_, place)| place).collect()
 }
 
+/// Returns the member that is responsible for a key, given as its hash.
+///
+/// This is rendezvous hashing. When a member is added or removed, only the keys of that member move.
+#[must_use]
+pub fn member_for_key(members: impl Iterator<Item = Direct>, key: u64) -> Option<Direct> {
+    // The finalizer of SplitMix64. It must never change, because processes of different builds have to agree.
+    let mix = |hash: u64, word: u64| {
+        let hash = (hash ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let hash = (hash ^ hash >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        hash ^ hash >> 31
+    };
+    members.max_by_key(|member| ([member.node.0, member.boot.0, member.serial.0].into_iter().fold(key, mix), *member))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_are_spread_evenly_and_only_those_of_a_new_member_move() {
+        let member_of = |members: u64, key: u32| {
+            let members = (0..members).map(|serial| Direct { serial: odeon_protocol::Serial(serial), ..Direct::NONE });
+            member_for_key(members, odeon_protocol::hash::fnv1a(&format!("user-{key}"))).unwrap().serial.0
+        };
+        let mut shares = [0; 8];
+        for key in 0..8000 {
+            let (before, after) = (member_of(7, key), member_of(8, key));
+            assert!(after == before || after == 7, "{key} moved from {before} to {after}");
+            shares[after as usize] += 1;
+        }
+        assert!(shares.iter().all(|share| (900..1100).contains(share)), "{shares:?}");
+    }
     use odeon_protocol::{Boot, Serial};
     use std::collections::BTreeSet;
 

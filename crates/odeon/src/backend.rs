@@ -127,6 +127,9 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the next keys of a type's named actors in order.
     fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>>;
 
+    /// Returns the members of a troupe, after it has grown to its idle size.
+    fn members(&self, troupe: Direct) -> BoxFuture<'static, Result<Vec<Direct>, Refusal>>;
+
     /// Stops or kills the actor at `target`.
     fn end(&self, target: Address, kill: bool);
 

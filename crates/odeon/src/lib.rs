@@ -97,7 +97,7 @@ pub use error::{AskError, Error, Result, TellError, chain};
 pub use json::Json;
 pub use key::FromKey;
 pub use live::{
-    Inbox, Missed, Reachable, ReplyStream, StreamSender, Subscription, Terminated, Topic, Unreachable, Watch,
+    Inbox, Members, Missed, Reachable, ReplyStream, StreamSender, Subscription, Terminated, Topic, Unreachable, Watch,
 };
 pub use message::Message;
 pub use odeon_macros::{actor, data, message};

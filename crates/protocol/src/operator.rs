@@ -2,7 +2,10 @@
 //!
 //! Each request is one line of JSON, for example `{"command": "hosts"}`. It may also have a `user`, which events record.
 
-use crate::api::{ListKind, ListQuery, RecentQuery};
+use crate::{
+    Direct,
+    api::{ListKind, ListQuery, RecentQuery},
+};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -20,6 +23,12 @@ pub enum OperatorCommand {
     Actors,
     /// The troupes of this host.
     Troupes,
+    /// The addresses of a troupe's members, for routing by key. The troupe first grows to its `idle` size.
+    #[serde(rename = "troupe members")]
+    TroupeMembers {
+        /// The troupe.
+        troupe: Direct,
+    },
     /// The workers of this host.
     Workers,
     /// The actor types that this host knows.

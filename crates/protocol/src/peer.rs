@@ -135,6 +135,8 @@ pub enum PeerRequest {
     Replica(ReplicaRequest),
     /// The topics of the sending host have changed. It needs [`LIVE_LEVEL`](crate::level::LIVE_LEVEL).
     Topics(TopicChanges),
+    /// Like [`Self::Troupe`], for a program that addresses the members itself. It needs the same level.
+    TroupeMembers(Direct),
 }
 
 /// The answer to a [`PeerRequest`].

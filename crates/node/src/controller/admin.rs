@@ -122,6 +122,7 @@ impl Controller {
                 self.answer(reply, self.parts.workflows.clone().reminders(type_name, after))
             }
             OperatorCommand::Troupes => reply(Ok(json!(self.troupe_list()))),
+            OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),
             OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
             OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
             OperatorCommand::Links => reply(Ok(json!(self.link_list()))),

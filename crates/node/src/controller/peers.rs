@@ -110,6 +110,12 @@ impl Controller {
             PeerRequest::Troupe { troupe, grow, used } => {
                 self.troupe_for_peer(troupe, grow, &used, Box::new(move |answer| drop(reply.send(answer))));
             }
+            PeerRequest::TroupeMembers(troupe) => {
+                let answer = |members| PeerReply::Troupe { members, room: false };
+                let send =
+                    move |members: Result<_, _>| drop(reply.send(members.map_or_else(PeerReply::Refused, answer)));
+                self.own_troupe_members(troupe, Box::new(send));
+            }
             PeerRequest::Lost { boot, blocks } => {
                 self.peer_blocks_lost(from, boot, blocks);
                 done(reply);

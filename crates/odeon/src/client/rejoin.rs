@@ -135,6 +135,7 @@ impl Backend for Rejoining {
         fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
         fn deleted(&self, cell: &Arc<dyn AnyCell>);
         fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>>;
+        fn members(&self, troupe: Direct) -> BoxFuture<'static, Result<Vec<Direct>, Refusal>>;
         fn end(&self, target: Address, kill: bool);
         fn disown(&self, parent: Serial, child: Direct);
         fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>);

@@ -109,6 +109,11 @@ impl Backend for LinkBackend {
         Box::pin(async move { parse(answer.await) })
     }
 
+    fn members(&self, troupe: Direct) -> BoxFuture<'static, Result<Vec<Direct>, Refusal>> {
+        let answer = self.operate(&OperatorCommand::TroupeMembers { troupe });
+        Box::pin(async move { parse(answer.await) })
+    }
+
     fn end(&self, target: Address, kill: bool) {
         // Unlike a kill, a stop must stay behind the messages that the sender has already sent.
         let (sender, flow) = if kill { (Direct::NONE, 0) } else { self.0.flow_to(&target) };

@@ -4,12 +4,14 @@
 //! `docs/decisions/0026-live-messaging.md` has the reasons.
 
 mod inbox;
+mod members;
 mod runtime_actor;
 mod stream;
 mod topic;
 pub(crate) mod watch;
 
 pub use inbox::Inbox;
+pub use members::Members;
 pub(crate) use runtime_actor::waits_by_design;
 pub use stream::{ReplyStream, StreamSender};
 pub(crate) use topic::TopicHub;

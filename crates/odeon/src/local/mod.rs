@@ -169,8 +169,12 @@ impl LocalSystem {
 
     fn troupe_of(&self, cell: &Arc<dyn AnyCell>) -> Option<Arc<LocalTroupe>> {
         let place = cell.head().extra.lock().as_ref()?.troupe?;
-        let unnamed = self.troupes.lock().get(&place.serial).cloned();
-        unnamed.or_else(|| self.names.troupe(place.serial))
+        self.troupe(place.serial)
+    }
+
+    fn troupe(&self, serial: Serial) -> Option<Arc<LocalTroupe>> {
+        let unnamed = self.troupes.lock().get(&serial).cloned();
+        unnamed.or_else(|| self.names.troupe(serial))
     }
 }
 
@@ -247,6 +251,11 @@ impl Backend for LocalSystem {
 
     fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>> {
         Box::pin(ready(Ok(self.page_of_keys(type_name, after.as_deref()))))
+    }
+
+    fn members(&self, troupe: Direct) -> BoxFuture<'static, Result<Vec<Direct>, Refusal>> {
+        let found = self.troupe(troupe.serial).ok_or_else(|| Error::NoSuchActor(Address::Troupe(troupe).to_string()));
+        Box::pin(ready(found.and_then(|troupe| troupe.members(&self.system()?)).map_err(Refusal::from)))
     }
 
     fn end(&self, target: Address, kill: bool) {

@@ -13,7 +13,7 @@ use crate::{
     system::SystemInner,
 };
 use odeon_cluster::troupe::{RETIRE_AFTER, TroupeMember, grow, pick, retire};
-use odeon_protocol::{Serial, Time, control};
+use odeon_protocol::{Direct, Serial, Time, control};
 use parking_lot::Mutex;
 use std::{
     mem,
@@ -83,6 +83,19 @@ impl LocalTroupe {
         let cell = self.declaration.make(system, birth)?;
         system.admit(cell.clone())?;
         Ok(LocalMember { cell, used: clock::coarse() })
+    }
+
+    /// Grows to the idle size, and returns the members. They count as used, because the caller sends to them directly.
+    pub(super) fn members(&self, system: &Arc<SystemInner>) -> Result<Vec<Direct>> {
+        let (mut inside, size) = (self.inside.lock(), self.size());
+        if inside.closed {
+            return Err(Error::NoSuchActor(format!("the troupe of {} has stopped", self.declaration.kind.name)));
+        }
+        while inside.members.len() < size.idle.min(size.max).max(1) as usize {
+            inside.members.push(self.member(system)?);
+        }
+        inside.members.iter_mut().for_each(|member| member.used = clock::coarse());
+        Ok(inside.members.iter().map(|member| member.cell.head().place()).collect())
     }
 
     /// Sends a message to the least loaded member. Starts another member if all are busy.

@@ -2,6 +2,8 @@
 //!
 //! Other agents request the member list. Each request also reports which members that agent has used.
 
+mod members;
+
 use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish, refusal};
 use crate::{convention::CallError, router::Why};
 use odeon_cluster::names::NameEvent;
