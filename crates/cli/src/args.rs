@@ -37,6 +37,12 @@ pub(crate) struct Global {
     /// Connect to this host of a running `odeon dev`.
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "agent")]
     pub(crate) host: Option<String>,
+    /// Connect to an agent on another machine, or to the first of several that responds [env: ODEON_REMOTE].
+    #[arg(long, global = true, value_name = "HOST:PORT,...")]
+    pub(crate) remote: Option<String>,
+    /// The token for --remote, with the role client or admin [env: ODEON_TOKEN].
+    #[arg(long, global = true, value_name = "T")]
+    pub(crate) token: Option<String>,
     /// Print the result as one JSON document. Errors still go to standard error as text.
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -61,7 +67,7 @@ pub(crate) enum Command {
         /// The folder.
         folder: PathBuf,
     },
-    /// Create, list or revoke join tokens.
+    /// Create, list or revoke tokens.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Show the leader, the voters, the state replicas, and whether the cluster tolerates a failure.
@@ -362,17 +368,18 @@ pub(crate) struct RestoreArgs {
 /// `odeon token …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Create a join token.
+    /// Create a token for joining hosts or for remote clients.
     ///
-    /// It prints the token on standard output, and the command for joining on standard error.
+    /// It prints the token on standard output, and a command that uses it on standard error.
     Create {
-        /// The role of the hosts that join with it. A voter can read the cluster's keys and can deploy.
-        #[arg(long, default_value = "voter", value_parser = ["voter", "member", "client"])]
+        /// Hosts join as a voter, which can read the cluster's keys and can deploy, or as a member. With --remote, a client can use
+        /// actors, and an admin can also deploy and operate the cluster.
+        #[arg(long, default_value = "voter", value_parser = ["voter", "member", "client", "admin"])]
         role: String,
         /// How long it is valid.
         #[arg(long, default_value = "24h", value_parser = some_time)]
         ttl: Duration,
-        /// How many times it can be used [default: no limit].
+        /// How many hosts can join with it [default: no limit].
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         uses: Option<u32>,
     },

@@ -1,7 +1,7 @@
 //! Command failures, which consist of an exit code and one line of the form `odeon: operation: cause. Advice`.
 
 use odeon_node::convention::ProposeError;
-use odeon_protocol::Reason;
+use odeon_protocol::{Reason, access::NOT_PERMITTED};
 use std::{fmt, process::ExitCode};
 
 /// Exit codes, as scripts rely on them.
@@ -46,6 +46,9 @@ impl CommandFailure {
     /// A refusal by the runtime, with its typed reason.
     pub(crate) fn reason(reason: Reason, text: impl fmt::Display) -> Self {
         let (code, text) = (code_of(reason), text.to_string());
+        if reason == Reason::Unsupported && text.ends_with(NOT_PERMITTED) {
+            return Self::new(ExitStatus::Refused, text);
+        }
         // Other `NoQuorum` refusals contain their own, different advice. The second text is that of earlier agents.
         let without_advice = [&ProposeError::NoQuorum.to_string(), "`odeon doctor` says why"];
         if reason == Reason::NoQuorum && without_advice.iter().any(|known| text.contains(known)) {

@@ -4,6 +4,7 @@ mod args;
 mod bench_actors;
 mod client;
 mod commands;
+mod connection;
 mod failure;
 mod local_hosts;
 mod logs;
@@ -12,18 +13,17 @@ mod output;
 mod signals;
 mod systemd;
 
-use args::{Cli, Command, Global, StateCommand};
+use args::{Cli, Command, StateCommand};
 use clap::FromArgMatches;
 use client::AgentClient;
 use commands::{
     agent, backup, bench, capability, dead_letters, demo, deploy, deployments, dev, doctor, drain, hosts, inspect,
     lists, manual, membership, messages, new, recent, recovery, state, stop, token, top, types, worker,
 };
-use failure::{CommandFailure, CommandOutcome};
-use odeon_node::identity;
+use connection::{connect, socket, system};
+use failure::{CommandFailure, CommandOutcome, ExitStatus};
 use std::{
     ffi::{OsStr, OsString},
-    path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
 };
@@ -84,6 +84,7 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
     if let Command::Logs { recent, .. } | Command::Events(recent) = &command
         && global.host.is_none()
         && global.agent.is_none()
+        && connection::remote(&global).is_none()
         && !odeon::client::socket_path().exists()
         && local_hosts::dev_runs()
     {
@@ -91,6 +92,24 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
     }
     let json = global.json;
     match command {
+        // `odeon agent` and `odeon dev` ignore ODEON_REMOTE, but the others could be mistaken for acting on the remote cluster.
+        Command::Agent(_) | Command::Dev(_) | Command::Demo(_) | Command::Bench(_) if global.remote.is_some() => {
+            Err(only_local())
+        }
+        Command::Doctor
+        | Command::Recover { .. }
+        | Command::Restore(_)
+        | Command::Run { .. }
+        | Command::Backup { .. }
+            if connection::remote(&global).is_some() =>
+        {
+            Err(only_local())
+        }
+        Command::State(StateCommand::Adopt { store })
+            if store.contains([':', '=', '/']) && connection::remote(&global).is_some() =>
+        {
+            Err(only_local())
+        }
         Command::Agent(args) => agent::run(*args).await,
         Command::Dev(args) => dev::run(args, json).await,
         Command::Demo(args) => demo::run(args, json).await,
@@ -107,10 +126,17 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
             deploy::rollback(&system(&global).await?, name, to, &rollout, json).await
         }
         Command::Apply { file, rollout } => deploy::apply(&system(&global).await?, &file, &rollout, json).await,
-        Command::DeadLetters => dead_letters::run(&socket(&global), json).await,
-        Command::Hosts { watch: true, .. } => hosts::watch(&socket(&global), json).await,
+        Command::DeadLetters => dead_letters::run(system(&global).await?, json).await,
+        Command::Hosts { watch: true, .. } => hosts::watch(system(&global).await?, json).await,
         other => talk(&connect(&global).await?, other, json).await,
     }
+}
+
+fn only_local() -> CommandFailure {
+    CommandFailure::new(
+        ExitStatus::Refused,
+        "this command works only on the agent's own host. Run it there, without --remote and ODEON_REMOTE",
+    )
 }
 
 /// Runs the commands that send requests to the agent.
@@ -181,48 +207,6 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         | Command::New { .. }
         | Command::Worker { .. } => Ok(()),
     }
-}
-
-async fn connect(global: &Global) -> Result<AgentClient, CommandFailure> {
-    let path = socket(global);
-    AgentClient::connect(&path).await.map_err(|failure| explain(failure, global, &path))
-}
-
-async fn system(global: &Global) -> Result<odeon::System, CommandFailure> {
-    let path = socket(global);
-    odeon::System::connect_once(&path)
-        .await
-        .map_err(|error| explain(CommandFailure::unconnected(&error), global, &path))
-}
-
-/// Adds the likely cause to a failure to reach the agent, if one is known.
-fn explain(failure: CommandFailure, global: &Global, path: &Path) -> CommandFailure {
-    if let Some(why) = path.parent().and_then(identity::waits_for) {
-        return CommandFailure::new(
-            failure.code,
-            format_args!("the agent is running, but is still waiting to join the cluster: {why}"),
-        );
-    }
-    let runs = local_hosts::dev_runs();
-    let text = match &global.host {
-        Some(host) if runs && path.parent().is_some_and(Path::exists) => {
-            format!("host {host} is down. Use another host, or start it with `odeon dev --restart {host}`")
-        }
-        Some(host) if runs => format!("`odeon dev` has no host {host}. Its hosts are named h1, h2 and so on"),
-        Some(host) => format!("cannot reach host {host}. --host selects a host of `odeon dev`, which is not running"),
-        None if runs && global.agent.is_none() => {
-            format!("{}. `odeon dev` is running: add --host h1 to use its first host", failure.text)
-        }
-        None => failure.text,
-    };
-    CommandFailure::new(failure.code, text)
-}
-
-fn socket(global: &Global) -> PathBuf {
-    if let Some(host) = &global.host {
-        return local_hosts::socket_of(host);
-    }
-    global.agent.clone().unwrap_or_else(odeon::client::socket_path)
 }
 
 /// Reads a variable directly. This is needed for conflicting flags, because clap treats a variable like a flag that was typed.

@@ -226,7 +226,12 @@ impl Agent {
             log_level,
         };
         let controller = Controller::new(parts, events.clone());
-        convention.serve(Arc::new(AgentPeerService { events: events.clone(), router, states: states.clone() }));
+        convention.serve(Arc::new(AgentPeerService {
+            events: events.clone(),
+            router,
+            states: states.clone(),
+            kit: kit.clone(),
+        }));
         let handle = EmbeddedHandle { kit, convention };
         let outside = LocalInterfaces {
             config: &config,

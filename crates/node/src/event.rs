@@ -1,6 +1,6 @@
 //! The events that the controller handles. They all arrive through one ordered queue.
 
-use crate::{router::PacedRequest, workers};
+use crate::{convention::RemoteClient, router::PacedRequest, workers};
 use bytes::Bytes;
 use odeon_protocol::{
     Direct, NodeId, WorkerId,
@@ -95,6 +95,8 @@ pub(crate) enum ProcessGreeting {
     Client,
     /// It lives in the agent's own process.
     Embedded,
+    /// It connected from another machine, with a token.
+    Remote(RemoteClient),
 }
 
 /// The first frame of a process.

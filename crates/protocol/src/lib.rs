@@ -28,6 +28,7 @@
 //! | [`api`] | the replies to those requests |
 //! | [`level`] | compatibility between agents of different builds |
 
+pub mod access;
 pub mod activity;
 pub mod address;
 pub mod api;

@@ -343,3 +343,5 @@ pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(2);
 pub const STREAM_ITEMS: usize = 1024;
 /// The same in bytes. A larger item is buffered alone.
 pub const STREAM_BYTES: usize = 1 << 20;
+/// The remote clients of one agent. It is below [`CLIENTS_MAX`], so that local operators can always connect.
+pub const REMOTE_CLIENTS_MAX: usize = CLIENTS_MAX / 4 * 3;

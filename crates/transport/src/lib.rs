@@ -11,6 +11,7 @@
 //! | [`shared`] | carrying the bytes of such a link through shared memory |
 //! | [`tls`] | keys, certificates and the cluster's certificate authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
+//! | [`remote`] | the links of clients on machines without an agent (feature `quic`) |
 //! | [`quic`] | connections between agents (feature `quic`) |
 
 #[cfg(feature = "quic")]
@@ -29,6 +30,8 @@ mod link_end;
 pub mod memory;
 #[cfg(feature = "quic")]
 pub mod quic;
+#[cfg(feature = "quic")]
+pub mod remote;
 pub mod shared;
 pub mod socket;
 #[cfg(feature = "quic")]

@@ -7,11 +7,10 @@ use crate::{
 use odeon::{Codec, DeadLetter, System};
 use odeon_protocol::Reason;
 use serde_json::{Value, json};
-use std::{fmt::Write, path::Path, pin::pin};
+use std::{fmt::Write, pin::pin};
 
 /// Runs `odeon dead-letters`. Prints one line per dead letter, as text or as a JSON document.
-pub(crate) async fn run(socket: &Path, as_json: bool) -> CommandOutcome {
-    let system = System::connect_once(socket).await.map_err(|error| CommandFailure::unconnected(&error))?;
+pub(crate) async fn run(system: System, as_json: bool) -> CommandOutcome {
     let mut letters = system.dead_letters().map_err(CommandFailure::failed)?;
     if !as_json {
         eprintln!("listening on {} for dead letters from all hosts. Press Ctrl-C to stop", system.host());

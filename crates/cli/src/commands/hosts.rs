@@ -8,11 +8,10 @@ use crate::{
 use odeon::{Capability, Host, HostChange, System};
 use odeon_protocol::Boot;
 use serde_json::{Value, json};
-use std::{path::Path, pin::pin};
+use std::pin::pin;
 
 /// Prints one line per change, as text or as a JSON document.
-pub(crate) async fn watch(socket: &Path, as_json: bool) -> CommandOutcome {
-    let system = System::connect_once(socket).await.map_err(|error| CommandFailure::unconnected(&error))?;
+pub(crate) async fn watch(system: System, as_json: bool) -> CommandOutcome {
     let mut hosts = system.hosts().map_err(CommandFailure::failed)?;
     let (mut stopped, mut gone) = (pin!(signals::wait()), pin!(output::reader_gone()));
     loop {

@@ -21,7 +21,9 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             output::line(&token);
             // The hint goes to standard error, so that a script captures only the token.
             if token.starts_with("odeon1-client-") {
-                output::note("this token admits clients only. Hosts cannot join with it");
+                output::note(format!(
+                    "this token admits clients only. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} status"
+                ));
             } else {
                 output::note(format!(
                     "run this on the new host, adding --worker for each worker that it should run: odeon agent --join \
@@ -33,7 +35,8 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             let tokens: Vec<TokenRow> = client.get(OperatorCommand::Tokens).await?;
             let row = |token: &TokenRow| {
                 let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
-                vec![token.id.clone(), token.role.clone(), expiry(token.expires, SystemTime::now()), uses]
+                let role = if token.admin { "admin" } else { &token.role };
+                vec![token.id.clone(), role.to_owned(), expiry(token.expires, SystemTime::now()), uses]
             };
             if as_json || tokens.is_empty() {
                 print_done(&tokens, as_json, "no tokens");

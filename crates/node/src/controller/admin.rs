@@ -17,6 +17,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, Reason, WorkerId,
+    access::Access,
     api::{Event, NewToken, TokenRow},
     control::{FromAgent, Refusal},
     directory::{Denied, Role, TokenId},
@@ -58,14 +59,17 @@ impl Controller {
             router.control(process, &FromAgent::Admin { request, result });
         });
         match serde_json::from_str(json) {
-            Ok(command) => self.admin(command, |controller| controller.author(process, json), reply),
+            Ok(command) => match self.remote_clients.access(process).check(Access::for_command(&command)) {
+                Ok(()) => self.admin(command, |controller| controller.author(process, json), reply),
+                Err(why) => reply(Err(refusal(Reason::Unsupported, why))),
+            },
             Err(error) => reply(Err(refusal(Reason::Protocol, format!("the operator request is not valid: {error}")))),
         }
     }
 
     /// Describes who has sent a request. The name of a user is the client's own claim.
     fn author(&self, process: WorkerId, json: &str) -> String {
-        let host = &self.parts.config.name;
+        let host = self.remote_clients.origin(process).unwrap_or_else(|| self.parts.config.name.clone());
         match (serde_json::from_str(json), self.workers.get(&process)) {
             (Ok(Author { user }), _) => format!("{}@{host}", &user[..user.floor_char_boundary(USER_BYTES_MAX)]),
             (_, Some(worker)) => format!("the worker {} on {host}", worker.name),
@@ -294,7 +298,11 @@ impl Controller {
 /// Cluster administration.
 impl Controller {
     fn create_token(&self, role: Option<&str>, (ttl_ms, uses): (Option<u64>, Option<u64>), reply: AdminReply) {
-        let role = match role.unwrap_or("voter").parse::<Role>() {
+        let is_admin = role == Some("admin");
+        if is_admin && uses.is_some() {
+            return reply(Err(refusal(Reason::Protocol, "an admin token cannot have a limit on its uses")));
+        }
+        let role = match if is_admin { "client" } else { role.unwrap_or("voter") }.parse::<Role>() {
             Ok(role) => role,
             Err(why) => return reply(Err(refusal(Reason::Protocol, why))),
         };
@@ -308,7 +316,14 @@ impl Controller {
         }
         let convention = self.parts.convention.clone();
         let join = self.join_address();
-        self.begin(async move { convention.create_token(role, life, uses).await }, move |_, made| {
+        let created = async move {
+            if is_admin {
+                convention.create_admin_token(life).await
+            } else {
+                convention.create_token(role, life, uses).await
+            }
+        };
+        self.begin(created, move |_, made| {
             reply(made.map(|token| json!(NewToken { token, join })).map_err(Refusal::from));
         });
     }

@@ -33,6 +33,7 @@ mod pending_notices;
 mod processes;
 mod rebalance;
 mod records;
+mod remote;
 mod removal;
 mod shapes;
 mod shutdown;
@@ -74,6 +75,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time, WorkerId,
+    access::Access,
     api::EventKind,
     control::{Placed, Policy, Refusal, Spec, ToAgent, WireCodec, decode},
     shape::strip_shape,
@@ -140,6 +142,7 @@ pub(crate) struct Controller {
     units: BTreeMap<u32, processes::WorkerUnit>,
     workers: BTreeMap<WorkerId, processes::WorkerProcess>,
     clients: BTreeMap<WorkerId, processes::ClientProcess>,
+    remote_clients: remote::RemoteClients,
     messages: processes::Messages,
     types: types::Types,
     shapes: shapes::KeptShapes,
@@ -273,6 +276,7 @@ impl Controller {
             units: BTreeMap::new(),
             workers: BTreeMap::new(),
             clients: BTreeMap::new(),
+            remote_clients: remote::RemoteClients::default(),
             messages: processes::Messages::default(),
             types: types::Types::default(),
             shapes: shapes::KeptShapes::default(),
@@ -388,7 +392,9 @@ impl Controller {
     }
 
     fn on_control(&mut self, process: WorkerId, body: &[u8]) {
-        match decode(body) {
+        let access = self.remote_clients.access(process);
+        let permitted = |message| access.check(Access::for_message(&message)).map(|()| message);
+        match decode(body).map_err(|error| error.to_string()).and_then(permitted) {
             Ok(message) => self.on_message(process, message),
             Err(error) => {
                 warn!(%process, %error, "link closed");

@@ -2,12 +2,12 @@
 
 use super::{Controller, CreationReply, Placement, undo_creation};
 use crate::{
-    convention::{Answering, PeerService},
-    event::ControllerEvent,
+    convention::{Answering, PeerService, RemoteClient},
+    event::{ControllerEvent, ProcessGreeting},
     queue::Queue,
     router::{self, Why},
     states::StateKeeper,
-    workers::UnitOrder,
+    workers::{Kit, UnitOrder},
 };
 use bytes::BytesMut;
 use odeon_cluster::names::{NameEvent, wait_of};
@@ -16,7 +16,7 @@ use odeon_protocol::{
     control::{FromAgent, Refusal, Spec},
     peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
-use odeon_transport::{frame_io::FrameGate, quic::Undelivered};
+use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
 use std::sync::Arc;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -25,6 +25,7 @@ pub(crate) struct AgentPeerService {
     pub(crate) events: Arc<Queue<ControllerEvent>>,
     pub(crate) router: router::RouterHandle,
     pub(crate) states: StateKeeper,
+    pub(crate) kit: Kit,
 }
 
 impl PeerService for AgentPeerService {
@@ -56,6 +57,10 @@ impl PeerService for AgentPeerService {
 
     fn reachable(&self, node: NodeId, reachable: bool) {
         self.events.push(ControllerEvent::Reachable { node, reachable });
+    }
+
+    fn open_client(&self, client: RemoteClient) -> Option<Socket> {
+        Some(self.kit.connect_as(ProcessGreeting::Remote(client)))
     }
 }
 

@@ -475,6 +475,7 @@ impl Controller {
         self.rebalance_if_due();
         self.reconcile_deployments();
         self.look_for_listeners();
+        self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
         self.topics.reconcile();
         self.look_for_hosts();
         self.on_name(NameEvent::Tick);

@@ -422,7 +422,12 @@ impl ConventionHandle {
     /// Returns `ProposeError::NoQuorum` if no quorum responds in time, `ProposeError::Denied` if the name directory refuses, and
     /// `ProposeError::NoVoter` if this host cannot create a voter's token.
     pub async fn create_token(&self, role: Role, life: Duration, uses: Option<u32>) -> Result<String, ProposeError> {
-        tokens::create(&self.shared, role, life, uses).await
+        tokens::create(&self.shared, (role, false), life, uses).await
+    }
+
+    /// Creates a token for remote clients that may deploy and operate the cluster.
+    pub(crate) async fn create_admin_token(&self, life: Duration) -> Result<String, ProposeError> {
+        tokens::create(&self.shared, (Role::Client, true), life, None).await
     }
 
     /// Returns all tokens that have not been revoked or removed.

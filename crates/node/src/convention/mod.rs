@@ -45,6 +45,8 @@ pub(crate) use log::copies::{Changed, NameSet};
 pub use log::lease::Lease;
 pub(crate) use log::proposals::NameLookup;
 pub(crate) use membership::admission::authority;
+pub use membership::remote::RemoteClient;
+pub(crate) use membership::remote::access_of;
 pub(crate) use peers::link_calls::are_small_saves;
 #[cfg(feature = "simulation")]
 pub(crate) use peers::links::{DOWN_MAX, replaced};

@@ -19,6 +19,7 @@ use crate::convention::{
         accept::Entrance,
         admission::{JoinDesk, authority},
         joining,
+        remote::ClientDesk,
     },
     peers::{connections::PeerConnections, server::Server},
     shared::ConventionCore,
@@ -366,7 +367,8 @@ pub(super) async fn build(
     let server = Arc::new(Server { shared: Arc::downgrade(&shared), arriving: Mutex::default() });
     peers.live_in(server.clone());
     let admission = Arc::new(JoinDesk { shared: Arc::downgrade(&shared), runtime: runtime::Handle::current() });
-    let acceptor = Arc::new(Entrance { peers: Arc::downgrade(&peers), server, admission });
+    let clients = Arc::new(ClientDesk { shared: Arc::downgrade(&shared), runtime: runtime::Handle::current() });
+    let acceptor = Arc::new(Entrance { peers: Arc::downgrade(&peers), server, admission, clients });
     let _router = router.enter();
     endpoint.listen(acceptor);
     Ok((shared, queue))

@@ -15,6 +15,7 @@ use odeon_protocol::{
 use odeon_transport::{
     join::{JoinAttempt, JoinGrant, Refused},
     quic::Urgency,
+    remote::ClientProof,
 };
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,8 @@ pub(crate) enum Request {
     History {
         standby: NodeId,
     },
+    /// To the leader: checks the token of a remote client.
+    VerifyClient(ClientProof),
 }
 
 impl Request {
@@ -107,6 +110,8 @@ pub(crate) enum ConventionReply {
         outcome: Result<(), String>,
     },
     History(History),
+    /// Whether the proof is valid, or `None` if the token is unknown.
+    Verified(Option<bool>),
 }
 
 /// An agent's description of itself.

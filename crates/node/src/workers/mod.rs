@@ -69,10 +69,15 @@ impl Kit {
 
     /// Opens a link for a client or worker that runs in this process.
     pub(crate) fn connect(&self) -> Socket {
+        self.connect_as(ProcessGreeting::Embedded)
+    }
+
+    /// Does the same as [`Self::connect`] for any kind of process.
+    pub(crate) fn connect_as(&self, greeting: ProcessGreeting) -> Socket {
         let (ours, theirs) = self.router.link_inside();
         let (kit, id) = (self.clone(), self.next_id());
         self.router.spawn(async move {
-            if let Err(why) = greet(&kit, id, ProcessGreeting::Embedded, ours).await {
+            if let Err(why) = greet(&kit, id, greeting, ours).await {
                 warn!(process = %id, "link closed: {why}");
             }
         });

@@ -1,6 +1,6 @@
 //! Connects a `System` to the host's agent as a client.
 
-use super::{rejoin::Rejoining, socket_path};
+use super::{agent::AgentLocation, rejoin::Rejoining, socket_path};
 use crate::{
     core::current,
     error::Result,
@@ -41,7 +41,25 @@ impl System {
     ///
     /// Fails in the same cases as [`System::connect`].
     pub async fn connect_to(path: &Path) -> Result<Self> {
-        client(AgentDial::Path(path.to_owned()), true).await
+        reconnecting_client(AgentLocation::Socket(path.to_owned())).await
+    }
+
+    /// Connects from a machine without an agent. It needs the Cargo feature `remote`.
+    ///
+    /// `addresses` is the `HOST:PORT` of one or more agents, separated by commas. `token` comes from `odeon token create --role client`
+    /// or `--role admin`, and its role determines the client's rights.
+    ///
+    /// If its host fails, the client reconnects to another one, and references, watches and subscriptions remain valid. Until then,
+    /// operations fail with [`Error::Unreachable`](crate::Error::Unreachable).
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Unreachable`](crate::Error::Unreachable) if no agent responds, and [`Error::Other`](crate::Error::Other) if
+    /// the token is malformed or refused.
+    #[cfg(feature = "remote")]
+    pub async fn connect_remote(addresses: &str, token: &str) -> Result<Self> {
+        let cluster = odeon_transport::remote::RemoteCluster::new(addresses, token);
+        reconnecting_client(AgentLocation::Remote(cluster.map_err(super::agent::remote_error)?)).await
     }
 
     /// Connects like [`System::connect_to`], but does not reconnect. This is for tools that exit when the agent does.
@@ -51,7 +69,7 @@ impl System {
     /// Fails in the same cases as [`System::connect`].
     #[doc(hidden)]
     pub async fn connect_once(path: &Path) -> Result<Self> {
-        client(AgentDial::Path(path.to_owned()), false).await
+        client(AgentDial::Path(path.to_owned()), None).await
     }
 
     /// Connects as a client to the agent at the other end of `socket`, which is a connection within this process.
@@ -60,19 +78,22 @@ impl System {
     ///
     /// Fails if the agent rejects the connection.
     pub async fn connect_in(socket: Socket) -> Result<Self> {
-        client(AgentDial::Given(socket), false).await
+        client(AgentDial::Given(socket), None).await
     }
 }
 
-async fn client(dial: AgentDial, rejoins: bool) -> Result<System> {
-    let path = if let AgentDial::Path(path) = &dial { Some(path.clone()).filter(|_| rejoins) } else { None };
+async fn reconnecting_client(agent: AgentLocation) -> Result<System> {
+    client(agent.dial().await?, Some(agent)).await
+}
+
+async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result<System> {
     let greeted = greet(dial, hello(Role::Client)).await?;
     let (link, welcome) = (&greeted.link, &greeted.admitted.welcome);
-    let system = match path {
-        Some(path) => {
+    let system = match reconnects_to {
+        Some(agent) => {
             let rejoining = Rejoining::new(link.clone());
             let system = system_of(rejoining.clone(), welcome, None)?;
-            system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner), path));
+            system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner), agent));
             system
         }
         None => system_of(Arc::new(LinkBackend(link.clone())), welcome, None)?,

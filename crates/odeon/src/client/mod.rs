@@ -1,6 +1,7 @@
 //! Support for client programs, which send messages to actors in a cluster but do not host any.
 
 mod admin;
+mod agent;
 mod connect;
 mod rejoin;
 mod states;

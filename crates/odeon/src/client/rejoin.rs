@@ -5,6 +5,7 @@
 //! - **RE-2.** Actors in the client process keep running. After the agent restarts, other processes can no longer resolve their
 //!   addresses, so their messages are sent with the program as the sender.
 
+use super::agent::AgentLocation;
 use crate::{
     backend::{Backend, BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
     core::{AnyCell, Envelope, envelope::MessageTable, saves::SaveReceipt},
@@ -13,7 +14,7 @@ use crate::{
         Link, LinkState,
         backend::LinkBackend,
         handshake::hello,
-        thread::{AgentDial, Greeted, greet},
+        thread::{Greeted, greet},
     },
     system::SystemInner,
 };
@@ -27,7 +28,6 @@ use odeon_protocol::{
 };
 use parking_lot::RwLock;
 use std::{
-    path::{Path, PathBuf},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -62,15 +62,16 @@ impl Rejoining {
     }
 
     /// Reconnects whenever the link is lost, until the system stops or is dropped.
-    pub(super) async fn keep(self: Arc<Self>, system: Weak<SystemInner>, path: PathBuf) {
+    pub(super) async fn keep(self: Arc<Self>, system: Weak<SystemInner>, agent: AgentLocation) {
         loop {
             let mut state = self.now.read().watch();
             // An error means that the link is gone as well.
             let _ = state.wait_for(|state| matches!(state, LinkState::Lost(_))).await;
-            let Some(greeted) = again(&system, &path).await else { return };
+            let Some(greeted) = again(&system, &agent).await else { return };
             let Some(system) = system.upgrade() else { return };
+            let host = greeted.admitted.welcome.host.clone();
             self.go_on(&system, greeted);
-            tracing::info!(host = system.host, "reconnected to the agent");
+            tracing::info!(host, "reconnected to the agent");
             let heard = Arc::downgrade(&system);
             system.tokio.spawn(async move {
                 sleep(HOSTS_KNOWN).await;
@@ -100,11 +101,11 @@ impl Rejoining {
 }
 
 /// Retries the handshake until an agent responds. Returns `None` if the system stops first.
-async fn again(system: &Weak<SystemInner>, path: &Path) -> Option<Greeted> {
+async fn again(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
     let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
     let (mut pause, mut said) = (PAUSE, false);
     while runs() {
-        match greet(AgentDial::Path(path.to_owned()), hello(Role::Client)).await {
+        match async { greet(agent.dial().await?, hello(Role::Client)).await }.await {
             Ok(greeted) => return Some(greeted),
             Err(error) if !said => {
                 tracing::warn!(%error, "the agent is unreachable; retrying")

@@ -60,7 +60,7 @@ pub struct StoredSecret(pub [u8; 32]);
 
 impl StoredSecret {
     /// The proof that the token's holder said `said`.
-    pub(super) fn tag(&self, said: &[u8]) -> blake3::Hash {
+    pub(crate) fn tag(&self, said: &[u8]) -> blake3::Hash {
         blake3::keyed_hash(&self.0, said)
     }
 }

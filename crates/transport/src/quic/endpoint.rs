@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     join::{self, Admit},
+    remote::{self, AdmitClient},
     tls::{self, Identity, Judge, PeerCertificate, Recovery, TlsError},
 };
 use odeon_protocol::{
@@ -51,6 +52,11 @@ pub trait Acceptor: Send + Sync + 'static {
 
     /// Returns the handler of join requests, or `None` if this agent accepts none.
     fn join(&self) -> Option<Arc<dyn Admit>>;
+
+    /// Returns the handler of remote clients, or `None` if this agent accepts none.
+    fn clients(&self) -> Option<Arc<dyn AdmitClient>> {
+        None
+    }
 }
 
 /// An agent's end of all its connections. Clones are the same endpoint.
@@ -158,7 +164,7 @@ impl Endpoint {
     /// The socket or the certificate does not work; the socket is closed.
     pub fn on(socket: UdpSocket, identity: Arc<Identity>, settings: Settings) -> Result<Self, EndpointError> {
         let [control, data, large] = ConnectionPurpose::PROTOCOLS;
-        let protocols = [control, data, large, join::PROTOCOL];
+        let protocols = [control, data, large, join::PROTOCOL, remote::PROTOCOL];
         let crypto = tls::server(&identity, &protocols)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         server.transport_config(settings.transport_of_strangers()).max_incoming(4 * HANDSHAKES_MAX);
@@ -413,12 +419,16 @@ async fn accept_one(
     let late = |_| "the handshake timed out".to_owned();
     let connecting = incoming.accept().map_err(|error| error.to_string())?;
     let connection = timeout(ACCEPT_WITHIN, connecting).await.map_err(late)?.map_err(|error| error.to_string())?;
-    let Some(kind) = kind(&connection) else {
+    let protocol = protocol(&connection);
+    let Some(kind) = ConnectionPurpose::of_protocol(&protocol) else {
         let Some(_place) = endpoint.joins.take(connection.remote_address().ip()) else {
             connection.close(CloseCode::Refused.into(), b"too many hosts are joining at once. Try again");
             return Err("too many hosts are joining at once".into());
         };
-        join::answer(&connection, acceptor.join()).await;
+        match protocol == remote::PROTOCOL {
+            true => remote::admit(connection, acceptor.clients()).await,
+            false => join::answer(&connection, acceptor.join()).await,
+        }
         return Ok(());
     };
     let certificate = member(&connection)?;
@@ -438,13 +448,14 @@ async fn accept_one(
     }
 }
 
-/// The kind of a connection by its protocol; nothing for the join protocol.
-fn kind(connection: &quinn::Connection) -> Option<ConnectionPurpose> {
-    let data = connection.handshake_data()?.downcast::<quinn::crypto::rustls::HandshakeData>().ok()?;
-    ConnectionPurpose::of_protocol(data.protocol.as_deref()?)
+/// Returns the name of the protocol that was negotiated.
+fn protocol(connection: &quinn::Connection) -> Vec<u8> {
+    let data =
+        connection.handshake_data().and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok());
+    data.and_then(|data| data.protocol).unwrap_or_default()
 }
 
-/// The one gate between "has shown no certificate" and everything but joining: such a connection is closed here.
+/// The one gate between "has shown no certificate" and the protocols between agents: such a connection is closed here.
 ///
 /// TLS lets a peer without certificate in, because joiners have none yet.
 fn member(connection: &quinn::Connection) -> Result<PeerCertificate, String> {

@@ -5,7 +5,8 @@
 //! | `odeon/1` | control | [`Control`]: requests and replies, subscriptions, datagrams (gossip) |
 //! | `odeon-data/1` | data | [`Lanes`]: frames, in order within each lane |
 //! | `odeon-large/1` | large | the lane of large frames |
-//! | `odeon-join/1` | short-lived | the join protocol, which is the only one without a client certificate |
+//! | `odeon-join/1` | short-lived | the join protocol, without a client certificate |
+//! | `odeon-client/1` | client | the link of a [remote client](crate::remote), without a client certificate |
 //!
 //! Control traffic has its own connection so that heartbeats never queue behind bulk data. If two agents dial each other at the same time,
 //! [`stays`] decides which connection is kept.

@@ -64,6 +64,11 @@ impl Controller {
             (Role::Worker, _) => {
                 return Err("workers must be started by their agent. Use `odeon run PATH` or --worker".to_owned());
             }
+            (_, ProcessGreeting::Remote(client)) => {
+                self.remote_clients.check_room()?;
+                self.admit_client(id, &hello)?;
+                self.remote_clients.add(id, client);
+            }
             _ => self.admit_client(id, &hello)?,
         }
         let welcome = Welcome {

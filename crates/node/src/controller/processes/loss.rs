@@ -19,6 +19,7 @@ impl Controller {
     pub(in crate::controller) fn on_closed(&mut self, process: WorkerId, why: Option<&str>) {
         self.on_listen(process, false);
         self.forget_watcher(process);
+        self.remote_clients.remove(process);
         self.topics.forget_process(process);
         if let Some(client) = self.clients.remove(&process) {
             if let Some(why) = why {

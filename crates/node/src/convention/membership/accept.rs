@@ -1,7 +1,7 @@
 //! Admits incoming connections from other agents, and dispatches them by purpose.
 
 use crate::convention::{
-    membership::admission::JoinDesk,
+    membership::{admission::JoinDesk, remote::ClientDesk},
     peers::{
         connections::{Home, PeerConnections},
         server::Server,
@@ -10,6 +10,7 @@ use crate::convention::{
 use odeon_transport::{
     join::Admit,
     quic::{Acceptor, Connection, ConnectionPurpose, Peer},
+    remote::AdmitClient,
     tls::Recovery,
 };
 use std::sync::{Arc, Weak};
@@ -20,6 +21,7 @@ pub(crate) struct Entrance {
     pub(crate) peers: Weak<PeerConnections>,
     pub(crate) server: Arc<Server>,
     pub(crate) admission: Arc<JoinDesk>,
+    pub(crate) clients: Arc<ClientDesk>,
 }
 
 impl Acceptor for Entrance {
@@ -41,5 +43,9 @@ impl Acceptor for Entrance {
 
     fn join(&self) -> Option<Arc<dyn Admit>> {
         Some(self.admission.clone())
+    }
+
+    fn clients(&self) -> Option<Arc<dyn AdmitClient>> {
+        Some(self.clients.clone())
     }
 }

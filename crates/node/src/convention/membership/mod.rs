@@ -5,5 +5,6 @@ pub(crate) mod admission;
 pub(crate) mod certificates;
 pub(crate) mod joining;
 pub(crate) mod recovered;
+pub(crate) mod remote;
 pub(crate) mod token_out;
 pub(crate) mod tokens;

@@ -1,5 +1,6 @@
 //! Handles requests from other agents, and those that this agent sends to itself.
 
+use crate::convention::membership::remote;
 use crate::convention::{
     clock::wall,
     handle::BootEnd,
@@ -201,6 +202,7 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
     match request {
         Request::Peer(request) => ConventionReply::Peer(answer_peer(shared, from, address, request).await),
         Request::Join(attempt) => ConventionReply::Joined(Box::new(admission::admit(shared, *attempt).await)),
+        Request::VerifyClient(proof) => ConventionReply::Verified(remote::verify(shared, &proof)),
         Request::WhoLeads => ConventionReply::Leader(shared.leadership.known()),
         Request::Certify(request) => certify(shared, from, &request),
         Request::Stand => stand(shared),
@@ -414,7 +416,10 @@ fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
             | ReplicaCommand::EndImport,
         ) => is_in,
         Command::CreateToken { token, .. } => {
-            is_in && (token.role != Role::Voter || proposer.is_some_and(|member| member.role == Role::Voter))
+            // An admin token can deploy, so it is worth as much as a voter's.
+            is_in
+                && (token.role != Role::Voter && !token.admin
+                    || proposer.is_some_and(|member| member.role == Role::Voter))
         }
         Command::Evict { .. } | Command::RevokeToken { .. } | Command::Forget { .. } | Command::KeepStatesIn { .. } => {
             is_in

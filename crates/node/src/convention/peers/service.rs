@@ -1,11 +1,12 @@
 //! The callbacks that the rest of the agent implements for the convention (cluster).
 
+use crate::convention::RemoteClient;
 use bytes::BytesMut;
 use odeon_protocol::{
     NodeId,
     peer::{PeerReply, PeerRequest},
 };
-use odeon_transport::{frame_io::FrameGate, quic::Undelivered};
+use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
 use std::{future::Future, pin::Pin};
 
 /// The future that a [`PeerService`] returns for a request.
@@ -35,4 +36,9 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// Called whenever an agent becomes reachable or unreachable over its data connection.
     fn reachable(&self, node: NodeId, reachable: bool);
+
+    /// Opens a link for a remote client, and returns the client's end. Returns `None` if remote clients are not served.
+    fn open_client(&self, _client: RemoteClient) -> Option<Socket> {
+        None
+    }
 }

@@ -1,0 +1,50 @@
+//! Keeps remote clients within the rights of their tokens.
+
+use crate::{
+    convention::{ConventionHandle, RemoteClient, access_of},
+    router::RouterHandle,
+};
+use odeon_protocol::{WorkerId, access::Access, control::FromAgent, limits::REMOTE_CLIENTS_MAX};
+use std::collections::BTreeMap;
+use tracing::info;
+
+/// The connected remote clients.
+#[derive(Debug, Default)]
+pub(super) struct RemoteClients(BTreeMap<WorkerId, RemoteClient>);
+
+impl RemoteClients {
+    pub(super) fn check_room(&self) -> Result<(), String> {
+        match self.0.len() < REMOTE_CLIENTS_MAX {
+            true => Ok(()),
+            false => Err(format!("this agent has reached its limit of {REMOTE_CLIENTS_MAX} remote clients")),
+        }
+    }
+
+    pub(super) fn add(&mut self, process: WorkerId, client: RemoteClient) {
+        self.0.insert(process, client);
+    }
+
+    pub(super) fn remove(&mut self, process: WorkerId) {
+        self.0.remove(&process);
+    }
+
+    pub(super) fn access(&self, process: WorkerId) -> Access {
+        self.0.get(&process).map_or(Access::Local, |client| client.access)
+    }
+
+    /// Describes a remote client for the event log.
+    pub(super) fn origin(&self, process: WorkerId) -> Option<String> {
+        self.0.get(&process).map(|client| format!("{} with token {}", client.from.ip().to_canonical(), client.token))
+    }
+
+    /// Disconnects the clients whose tokens have expired or were revoked. They keep their entries until their links have closed.
+    pub(super) fn disconnect_invalid(&self, convention: &ConventionHandle, router: &RouterHandle) {
+        for (process, client) in &self.0 {
+            if let Err(text) = convention.directory(|directory| access_of(directory, client.token)) {
+                info!(from = %client.from, "disconnecting a remote client, because {text}");
+                router.control(*process, &FromAgent::Refused { text });
+                router.detach(*process);
+            }
+        }
+    }
+}
