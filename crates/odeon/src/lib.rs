@@ -86,6 +86,8 @@ mod state;
 mod supervision;
 mod system;
 pub mod testing;
+#[cfg(feature = "axum")]
+pub mod web;
 mod worker;
 
 pub mod prelude;

@@ -9,7 +9,6 @@ pub mod actors;
 pub mod archive;
 pub mod client;
 pub mod expected;
-mod front;
 pub mod http;
 pub mod load;
 pub mod replay;
@@ -23,7 +22,7 @@ pub use replay::replay;
 
 use actors::{Cast, Question, Translator};
 use archive::Archive;
-use odeon::{Error, System};
+use odeon::System;
 
 /// Returns the poll's worker. It connects to its host's agent if an agent started it, and otherwise runs on `System::local()`.
 ///
@@ -43,7 +42,7 @@ pub fn worker() -> odeon::Worker {
 
 async fn serve(system: System) -> odeon::Result {
     let entry = system.create::<Translator>(()).await?; // created once and shared by all requests
-    front::serve(&system, system.listener("poll")?, http::routes(entry)).await.map_err(Error::other)
+    odeon::web::serve(&system, "poll", http::routes(entry)).await
 }
 
 /// The manual's page on web servers. It is compiled here because it needs axum.
