@@ -2,6 +2,7 @@
 //! A translator forwards each response, so its caller gets the reply only after the question has counted and saved it.
 
 use crate::archive::{self, Entry, Lookup, SaveDue};
+use crate::page::{AnnounceDue, Announcer};
 use crate::settings;
 use crate::tally::Tally;
 use odeon::prelude::*;
@@ -39,11 +40,12 @@ pub struct Heartbeat;
 pub struct Question {
     tally: Tally,
     entry: Entry,
+    announcer: Announcer,
 }
 #[actor("poll.question", durable = "always", state = tally, idle = "10m")] // the tally outlives its host
 impl Question {
     fn start(id: String) -> odeon::Result<Self> {
-        Ok(Self { tally: Tally::default(), entry: Entry::new(id) })
+        Ok(Self { tally: Tally::default(), entry: Entry::new(id), announcer: Announcer::default() })
     }
     async fn started(&mut self, ctx: &mut Context<Self>) -> odeon::Result {
         self.entry.begin(&mut self.tally, ctx).await
@@ -51,6 +53,10 @@ impl Question {
     fn count(&mut self, response: Response, ctx: &mut Context<Self>) {
         self.tally.add(response);
         self.entry.save_soon(ctx);
+        self.announcer.announce_soon(ctx);
+    }
+    fn announce(&self, _: AnnounceDue, ctx: &mut Context<Self>) {
+        self.announcer.announce(ctx); // to the web pages on all hosts
     }
     fn analytics(&self, _: Analytics) -> Option<Tally> {
         Some(self.tally.clone())
@@ -59,6 +65,7 @@ impl Question {
         self.entry.save(&self.tally, ctx); // with `&mut self`, Odeon would serialize the unchanged tally
     }
     async fn stopping(&mut self, ctx: &mut Context<Self>) {
+        self.announcer.announce(ctx);
         self.entry.close(&self.tally, ctx).await;
     }
 }

@@ -2,7 +2,7 @@
 //! questions.
 //!
 //! - [`actors`] is the service itself. Read it first. [`archive`] stores the results, and [`tally`] counts them.
-//! - [`http`] is the HTTP frontend. [`worker`] assembles everything into a process.
+//! - [`http`] is the HTTP frontend, and [`page`] is the web page. [`worker`] assembles everything into a process.
 //! - [`survey`], [`client`], [`mod@replay`], [`mod@load`] and [`mod@expected`] supply real input and verify the counts.
 
 pub mod actors;
@@ -11,6 +11,7 @@ pub mod client;
 pub mod expected;
 pub mod http;
 pub mod load;
+pub mod page;
 pub mod replay;
 pub mod settings;
 pub mod survey;
@@ -42,7 +43,7 @@ pub fn worker() -> odeon::Worker {
 
 async fn serve(system: System) -> odeon::Result {
     let entry = system.create::<Translator>(()).await?; // created once and shared by all requests
-    odeon::web::serve(&system, "poll", http::routes(entry)).await
+    odeon::web::serve(&system, "poll", http::routes(entry).merge(page::routes(system.clone()))).await
 }
 
 /// The manual's page on web servers. It is compiled here because it needs axum.

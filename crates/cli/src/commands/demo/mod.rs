@@ -210,8 +210,12 @@ impl Demo {
     }
 
     async fn stay(&self, root: &Path) -> CommandOutcome {
+        // The demo has split each question into many small polls, whose charts would be nearly empty.
+        self.say("loading the whole survey for the web page");
+        self.post(survey::responses(survey::ANES96.as_bytes(), 1).map_err(CommandFailure::failed)?).await?;
+        output::note("Open the poll of two hosts side by side, and vote on one of them:");
         for (host, url) in self.hosts.all.iter().zip(self.urls()) {
-            output::note(format!("{}  {url}/analytics/vote%200  agent http://{}", host.name, host.http));
+            output::note(format!("{}  {url}/  agent http://{}", host.name, host.http));
         }
         self.hosts
             .all
