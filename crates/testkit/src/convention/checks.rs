@@ -14,6 +14,7 @@
 //! | `order` | a name handles each sender's messages in order |
 //! | `ledger` | every message has exactly one outcome |
 //! | `children` | a parent is notified once of a child's exit |
+//! | `live` | a watcher is notified once and never too early, and a subscriber learns of every gap |
 //! | `saved` | durable actors meet their guarantees |
 //! | `memory` | the memory use of agents is bounded |
 //!
@@ -35,6 +36,7 @@ mod given_up;
 mod journals;
 mod leases;
 mod ledger;
+mod live;
 mod memory;
 mod order;
 mod running;
@@ -89,6 +91,7 @@ pub(super) struct Checks {
     order: OrderCheck,
     pub(super) ledger: LedgerCheck,
     pub(super) children: ChildrenCheck,
+    pub(super) live: live::LiveCheck,
     memory: Memory,
     pub(super) saved: saved::SavedCheck,
     pub(super) journals: journals::JournalsCheck,
@@ -137,6 +140,11 @@ impl Checks {
                 // Each step of a workflow can cause an ask, and a restart repeats those that are open.
                 self.memory.sent(true, now);
                 self.journals.saw(*key, event);
+            }
+            StageEvent::Live(event) => {
+                // A watch has up to two asks open.
+                (0..2).for_each(|_| self.memory.sent(true, now));
+                self.live.saw(event, process)?;
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,
             StageEvent::Answers { id, bears } => {

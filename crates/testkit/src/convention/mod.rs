@@ -24,6 +24,7 @@ mod checks;
 mod faults;
 mod journals;
 mod machine;
+mod observers;
 mod operations;
 mod paths;
 mod programs;
@@ -240,4 +241,12 @@ pub fn run_of(seed: u64, hosts: u64) -> Result<ConventionReport, ConventionBroke
 /// What does not hold.
 pub fn run(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::live)
+}
+
+/// Actors watch each other and use a topic while things break.
+///
+/// # Errors
+/// An invariant does not hold.
+pub fn live_messaging(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::live_messaging)
 }

@@ -6,6 +6,7 @@ mod deploying;
 mod disks;
 mod durable;
 mod ends;
+mod live;
 mod operators;
 mod outages;
 mod rebalancing;
@@ -123,6 +124,7 @@ impl ConventionWorld {
                 leases_lost: self.checks.leases_lost,
                 boots_over: self.checks.boots_over,
                 answered: self.checks.ledger.answered
+                    + self.checks.live.terminated
                     + self.checks.saved.answered
                     + self.checks.journals.accepted.len() as u64,
                 failed: self.checks.ledger.failed,

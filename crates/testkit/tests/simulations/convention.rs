@@ -231,6 +231,15 @@ fn workflows_take_effect_exactly_once_and_in_order() {
 }
 
 #[test]
+fn every_watcher_gets_exactly_one_terminated_and_subscribers_learn_of_every_gap() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::live_messaging, |found| found.story.len(), first);
+    println!("{} seeds: {} watches ended", reports.len(), reports.iter().map(|run| run.answered).sum::<u64>());
+    assert!(reports.iter().all(|run| run.answered > 10));
+}
+
+#[test]
 fn each_planted_fault_of_workflows_is_found() {
     for (fault, symptom) in planted::OF_WORKFLOWS.into_iter().zip(["has not committed it", "has taken effect twice"]) {
         let (seed, found) = seeds::first_to_find(fault, convention::workflows);

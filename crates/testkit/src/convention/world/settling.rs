@@ -119,7 +119,7 @@ impl ConventionWorld {
     }
 
     /// The worker processes that live.
-    fn pids(&self) -> BTreeSet<u32> {
+    pub(super) fn pids(&self) -> BTreeSet<u32> {
         self.machines.iter().flat_map(SimulatedHost::pids).collect()
     }
 }

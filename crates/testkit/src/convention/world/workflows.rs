@@ -74,7 +74,10 @@ impl ConventionWorld {
         JOURNALS.start + self.random.below(JOURNALS.end - JOURNALS.start)
     }
 
-    fn in_some_worker<F: Future<Output = ()> + Send + 'static>(&mut self, task: impl FnOnce(odeon::System) -> F) {
+    pub(super) fn in_some_worker<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        task: impl FnOnce(odeon::System) -> F,
+    ) {
         let machine = &self.machines[self.random.below(3) as usize];
         machine.within(|_| machine.programs.lock().first_mut().map(|program| program.spawn(task)));
     }
