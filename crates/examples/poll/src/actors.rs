@@ -2,38 +2,11 @@
 //! A translator forwards each response, so its caller gets the reply only after the question has counted and saved it.
 
 use crate::archive::{self, Entry, Lookup, SaveDue};
+pub use crate::messages::{Analytics, Heartbeat, Response, Routed};
 use crate::page::{AnnounceDue, Announcer};
 use crate::settings;
 use crate::tally::Tally;
 use odeon::prelude::*;
-
-/// One answer of one respondent.
-#[message]
-#[derive(Clone, Debug)]
-pub struct Response {
-    /// The poll.
-    pub question: String,
-    /// The answer that was given.
-    pub answer: String,
-    /// The respondent, as a map from demographic to value.
-    pub respondent: BTreeMap<String, String>,
-}
-/// Asks for a question's tally. The reply is `None` if the question is unknown.
-#[message(reply = Option<Tally>)]
-#[derive(Clone, Debug)]
-pub struct Analytics {
-    pub(crate) question: String,
-}
-/// Tells the cast which questions were used, and how often.
-#[message]
-#[derive(Debug)]
-pub struct Routed {
-    pub(crate) uses: Vec<(ActorRef<Question>, f64)>,
-}
-/// A timer tick.
-#[message]
-#[derive(Debug)]
-pub struct Heartbeat;
 
 /// One question of the poll.
 #[derive(Debug)]

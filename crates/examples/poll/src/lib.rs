@@ -11,6 +11,7 @@ pub mod client;
 pub mod expected;
 pub mod http;
 pub mod load;
+mod messages;
 pub mod page;
 pub mod replay;
 pub mod settings;
