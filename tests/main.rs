@@ -19,6 +19,7 @@ mod figures;
 mod harness;
 mod joining;
 mod levels;
+mod live;
 mod membership;
 mod moves;
 mod observing;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::process::{Child, Command, Stdio};
 
 /// Three hosts with the poll, the archive on the first, and the addresses of their fronts.
-fn poll_on_three(environment: &str) -> (Convention, Vec<String>) {
+pub(crate) fn poll_on_three(environment: &str) -> (Convention, Vec<String>) {
     let command = format!("/usr/bin/env {environment} {}", executable("poll").display());
     let worker = ["--worker", command.trim(), "--worker-listen", "poll=127.0.0.1:0"];
     let mut convention = Convention::one(&[&worker[..], &["--capability", "archive=true"]].concat());

@@ -7,6 +7,7 @@
 //! If `ODEON_SCREENSHOTS` names a folder, screenshots of every page are saved there.
 
 mod browser;
+mod poll;
 mod scale;
 
 use crate::harness::{Agent, Convention, executable, free_address, wait_for};

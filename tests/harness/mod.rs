@@ -322,6 +322,14 @@ impl Drop for Agent {
 #[derive(Debug)]
 pub(crate) struct Following(Child);
 
+impl Following {
+    /// Stops the process with `SIGSTOP`.
+    pub(crate) fn suspend(&self) {
+        let pid = rustix::process::Pid::from_child(&self.0);
+        rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("it is running");
+    }
+}
+
 impl Drop for Following {
     fn drop(&mut self) {
         // Already gone is as good.

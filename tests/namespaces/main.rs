@@ -23,6 +23,7 @@ mod large;
 mod memory;
 mod million;
 mod network;
+mod remote;
 mod slow;
 mod state_disks;
 mod walls;

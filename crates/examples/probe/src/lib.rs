@@ -9,6 +9,7 @@
 //! | `probe.board` | a leaderboard in two versions: the workers `probe board-v1` and `probe board-v2` |
 //! | `probe.account` | a balance in many versions, for schema changes |
 //! | `probe.payer`, `probe.alarm` | deliveries and reminders: the worker `probe workflows` |
+//! | `probe.speaker`, `probe.audience`, `probe.shard` | topics, streams and routing by key: the worker `probe live` |
 //! | `probe.desk` | gets stuck, floods other actors and fails on request: the worker `probe incidents` |
 //! | `probe.players` | sends scores to boards and tracks the outcome of each |
 //! | `probe.crasher` | exits or crashes in every possible way |
@@ -33,6 +34,7 @@ mod diary;
 mod echo;
 pub mod flawed;
 pub mod incident;
+pub mod live;
 mod namer;
 mod pace;
 mod parent;
