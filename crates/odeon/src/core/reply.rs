@@ -11,7 +11,7 @@ use crate::{
     shape::WrittenAs,
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct, Reason, frame::Codec};
+use odeon_protocol::{Address, Direct, Reason, frame::Codec, stream::STREAM_FINGERPRINT};
 use std::{
     any::{Any, TypeId},
     fmt, mem,
@@ -370,7 +370,9 @@ where
             if let Some(span) = self.facts.span() {
                 span.end(result.as_ref().err().map(ToString::to_string));
             }
-            let fingerprint = if self.codec == Codec::Json { 0 } else { fingerprint };
+            // JSON has no schema, but its readers recognize a stream by the fingerprint.
+            let has_fingerprint = self.codec != Codec::Json || fingerprint == STREAM_FINGERPRINT;
+            let fingerprint = if has_fingerprint { fingerprint } else { 0 };
             let (to, correlation, codec) = (self.to, self.correlation, self.codec);
             self.system.answer(OutgoingAnswer { to, correlation, codec, fingerprint, result });
         }
