@@ -34,7 +34,7 @@ fn a_vote_on_one_host_changes_the_chart_in_a_page_of_another() {
     assert!(viewer.text("#overall").contains("395"), "{}", viewer.text("#overall"));
     assert_eq!(viewer.count("[data-demographic=region] .bar span"), 4);
     if let Some(folder) = std::env::var_os("ODEON_SCREENSHOTS") {
-        viewer.resize(1280, 920);
+        viewer.resize(1280, 960);
         viewer.screenshot(&Path::new(&folder).join("poll.png"));
     }
     let hostile = r#"{"question": "vote", "answer": "<img src=x>", "respondent": {"__proto__": "<img src=y>"}}"#;

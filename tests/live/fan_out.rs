@@ -81,7 +81,7 @@ fn subscribers_that_stop_reading_cost_bounded_memory_and_slow_nobody() {
     let before = megabytes();
     speak(WORDS);
     let (grown, delays) = (megabytes().saturating_sub(before), check(&cluster, &audiences, 3 * (spoken + WORDS)));
-    println!("400 MB published; the agent and its worker grew by {grown} MiB; {delays}");
+    println!("200 MB published; the agent and its worker grew by {grown} MiB; {delays}");
     assert!(grown < 100, "{grown} MiB");
     let mut accounted = 0;
     while accounted < spoken + WORDS {
