@@ -148,6 +148,15 @@ mod book {
     struct Idempotency;
     #[doc = include_str!("../../../docs/life-cycle.md")]
     struct LifeCycle;
+    #[doc = include_str!("../../../docs/watching.md")]
+    struct Watching;
+    #[doc = include_str!("../../../docs/topics.md")]
+    struct Topics;
+    #[doc = include_str!("../../../docs/streams.md")]
+    struct Streams;
+    #[cfg(feature = "remote")]
+    #[doc = include_str!("../../../docs/remote.md")]
+    struct Remote;
     #[doc = include_str!("../../../docs/jobs.md")]
     struct Jobs;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]
