@@ -51,6 +51,7 @@ pub(super) use saved::Trouble;
 use super::{
     actors::key_of,
     machine::SimulatedHost,
+    observers::LiveEvent,
     savers::SaverEvent,
     stage::{StageEvent, StageTurn},
 };
@@ -142,8 +143,11 @@ impl Checks {
                 self.journals.saw(*key, event);
             }
             StageEvent::Live(event) => {
-                // A watch has up to two asks open.
-                (0..2).for_each(|_| self.memory.sent(true, now));
+                match event {
+                    LiveEvent::Watches { .. } => self.memory.watch_began(),
+                    LiveEvent::Terminated { .. } => self.memory.watch_ended(now),
+                    _ => {}
+                }
                 self.live.saw(event, process)?;
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,

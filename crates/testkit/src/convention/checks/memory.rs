@@ -1,7 +1,7 @@
 //! Checks that the memory use of agents is bounded.
 //!
-//! - **CM-1.** An agent tracks at most as many open asks as were sent within [`ASKS_LIVE`]. It buffers at most as many messages for
-//!   unresolved names as were sent within [`MESSAGES_LIVE`].
+//! - **CM-1.** An agent tracks at most as many open asks as were sent within [`ASKS_LIVE`] or belong to open watches. It buffers at most as
+//!   many messages for unresolved names as were sent within [`MESSAGES_LIVE`].
 //! - **CM-2.** Once every message has an outcome, no data about any message remains.
 
 use crate::convention::machine::{KeptMessages, SimulatedHost};
@@ -16,6 +16,9 @@ const MESSAGES_LIVE: Duration = Duration::from_secs(100);
 /// They wait among the messages, one behind those of each flow.
 const FENCES: usize = 16;
 
+/// A watch renews its ask before the previous one expires.
+const ASKS_PER_WATCH: usize = 2;
+
 /// Between two looks.
 const LOOK_NANOS: u64 = 100_000_000;
 
@@ -24,6 +27,7 @@ const LOOK_NANOS: u64 = 100_000_000;
 pub(in crate::convention) struct Memory {
     asks: VecDeque<Time>,
     messages: VecDeque<Time>,
+    watches: usize,
 }
 
 impl Memory {
@@ -35,17 +39,26 @@ impl Memory {
         }
     }
 
+    pub(in crate::convention) fn watch_began(&mut self) {
+        self.watches += 1;
+    }
+
+    pub(in crate::convention) fn watch_ended(&mut self, now: Time) {
+        self.watches = self.watches.saturating_sub(1);
+        (0..ASKS_PER_WATCH).for_each(|_| self.sent(true, now));
+    }
+
     pub(in crate::convention) fn look(&mut self, machines: &[SimulatedHost], now: Time) -> Result<(), String> {
         if !now.as_nanos().is_multiple_of(LOOK_NANOS) {
             return Ok(());
         }
         while self.asks.pop_front_if(|at| now.since(*at) > ASKS_LIVE).is_some() {}
         while self.messages.pop_front_if(|at| now.since(*at) > MESSAGES_LIVE).is_some() {}
-        let fences = self.messages.len().min(FENCES);
-        let too_much = |kept: &KeptMessages| kept.asks > self.asks.len() || kept.held > self.messages.len() + fences;
+        let watching = ASKS_PER_WATCH * self.watches;
+        let (asks, messages) = (self.asks.len() + watching, self.messages.len() + watching);
+        let too_much = |kept: &KeptMessages| kept.asks > asks || kept.held > messages + messages.min(FENCES);
         match machines.iter().map(|machine| (machine, machine.kept())).find(|(_, kept)| too_much(kept)) {
             Some((machine, kept)) => {
-                let (asks, messages) = (self.asks.len(), self.messages.len());
                 Err(format!("the agent of {} keeps {kept:?} of {asks} asks and {messages} messages", machine.name()))
             }
             None => Ok(()),
