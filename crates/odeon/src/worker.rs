@@ -404,10 +404,16 @@ async fn finished(served: &mut Option<JoinHandle<Result>>) -> Result {
 /// Stops gracefully. A service that waits for [`System::stopping`] first finishes its requests in flight. Then the actors run
 /// `stopping`, and finally the agent is notified.
 async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Result>>) {
-    if let Some(served) = served.filter(|served| !served.is_finished() && system.inner.service.receiver_count() > 0) {
+    let inner = &system.inner;
+    // A retired worker can wait longer, because its named actors have already moved.
+    let is_draining = *inner.service.borrow() == ServicePhase::Retired && inner.ends_service.load(Ordering::Relaxed);
+    let grace = if is_draining { STOP_GRACE / 2 } else { STOP_GRACE / 5 };
+    if let Some(served) =
+        served.filter(|served| !served.is_finished() && (is_draining || inner.service.receiver_count() > 0))
+    {
         link.say(&ToAgent::Leaving);
-        system.inner.service.send_replace(ServicePhase::Retired);
-        drop(timeout(STOP_GRACE / 5, served).await);
+        inner.service.send_replace(ServicePhase::Retired);
+        drop(timeout(grace, served).await);
     }
     system.stop().await;
     // Wait until the link's thread has sent the last frame.

@@ -114,6 +114,8 @@ pub(crate) struct SystemInner {
     /// A lock-free copy of `stopping`, because it is read whenever an actor starts or exits.
     is_stopping: AtomicBool,
     pub(crate) service: watch::Sender<ServicePhase>,
+    /// Whether the program has called `System::stopping`, so that its service is expected to end by itself.
+    pub(crate) ends_service: AtomicBool,
     pub(crate) returns: Returns,
     pub(crate) letters: LetterListeners,
     pub(crate) hosts: SeenHosts,
@@ -223,6 +225,7 @@ impl SystemInner {
             stopping: watch::Sender::new(false),
             is_stopping: AtomicBool::new(false),
             service: watch::Sender::new(ServicePhase::Serving),
+            ends_service: AtomicBool::new(false),
             returns: Returns::default(),
             letters: LetterListeners::default(),
             hosts: SeenHosts::default(),

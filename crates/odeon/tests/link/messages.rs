@@ -476,6 +476,30 @@ async fn a_worker_that_is_told_to_stop_stops_its_actors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_retired_worker_lets_its_service_finish_the_requests_in_flight() {
+    let agent = Agent::new();
+    let ((begun, has_begun), (retired, is_retired)) =
+        (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
+    let (answer, answered) = tokio::sync::oneshot::channel();
+    let worker = odeon::worker![Recorder].serve(|system: System| async move {
+        let recorder = system.create::<Recorder>(()).await?;
+        begun.send(()).unwrap();
+        system.stopping().await;
+        retired.send(()).unwrap();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        answer.send(recorder.ask(Double { n: 2 }).await).unwrap();
+        Ok(())
+    });
+    let running = tokio::spawn(worker.run_in(agent.socket()));
+    has_begun.await.unwrap();
+    agent.say(0, &FromAgent::Retire);
+    is_retired.await.unwrap();
+    agent.say(0, &FromAgent::Stop);
+    assert_eq!(answered.await.expect("the request is not cut off").unwrap(), 4);
+    tokio::time::timeout(LONG, running).await.unwrap().unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_process_of_one_actors_own_does_not_serve() {
     let agent = Agent::new();
     agent.dedicate();
