@@ -16,6 +16,7 @@ use std::{
     collections::BTreeSet,
     io::{BufRead, BufReader, Write},
     net::TcpStream,
+    time::Duration,
 };
 use tokio::{runtime::Runtime, time::timeout};
 
@@ -130,7 +131,7 @@ fn a_stream_crosses_hosts_and_is_cancelled_by_its_consumer() {
     let (complete, failed) = (asked("[3, false]"), asked("[2, true]"));
     assert_eq!((complete.code, &*complete.out, failed.code, &*failed.out), (0, "0\n1\n2\n", 1, "0\n1\n"), "{failed:?}");
     assert!(failed.err.contains("failed on request"), "{failed:?}");
-    for (fields, end) in [("[2, false]", "event: end"), ("[2, true]", "event: error")] {
+    for (fields, end) in [("[2, false]", "event: end\ndata: {}"), ("[2, true]", "event: error")] {
         let (status, head, body) = http_with(&cluster.http, &format!("POST /v1/ask/{target}/Numbers"), "", fields);
         assert!(status == 200 && head.contains("text/event-stream"), "{head}");
         assert!(body.contains("data: 0\n") && body.contains("data: 1\n") && body.contains(end), "{body}");
@@ -140,6 +141,29 @@ fn a_stream_crosses_hosts_and_is_cancelled_by_its_consumer() {
     cluster.run(cluster.create::<Crasher>(&system, "h2").tell(Abort)).unwrap();
     let ends_with_error = async { while numbers.next().await.expect("a lost stream does not end silently").is_ok() {} };
     cluster.run(ends_with_error);
+}
+
+#[test]
+fn an_actor_that_is_about_to_move_does_not_stall_for_new_streams() {
+    let cluster = Cluster::start(2);
+    let (system, agent) = (cluster.client(0), &cluster.convention.agents[0]);
+    let speaker = system.named::<Speaker>("moving");
+    let mut streams = vec![cluster.run(speaker.ask(Numbers(u64::MAX, false))).unwrap()];
+    let next = if agent.json(&["names"])[0]["host"] == "h1" { "h2" } else { "h1" };
+    let mut exit = system.watch(&speaker);
+    let _command = agent.follow(&["move", "probe.speaker/moving", next]);
+    // An actor that waited for the new streams would not reply for five seconds.
+    while cluster.run(async { timeout(PATIENCE / 100, &mut exit).await }).is_err() {
+        streams.push(cluster.run(speaker.ask(Numbers(u64::MAX, false)).timeout(Duration::from_secs(3))).unwrap());
+    }
+    let error = cluster.run(async {
+        loop {
+            if let Err(error) = streams[0].next().await.unwrap() {
+                break error;
+            }
+        }
+    });
+    assert!(matches!(error, odeon::Error::ActorStopped { .. }), "{error}");
 }
 
 #[test]

@@ -69,7 +69,8 @@ pub(super) fn stream_reply(shared: &HttpState, reply: &JsonReply) -> Result<Resp
             Some(Err(failure)) => {
                 (Event::default().event("error").data(HttpError::from(failure).body().to_string()), None)
             }
-            None => (Event::default().event("end"), None),
+            // Browsers ignore an event without data.
+            None => (Event::default().event("end").data("{}"), None),
         })
     });
     Ok(shared.streams.respond(shared.streams.reserve()?, events))

@@ -84,6 +84,14 @@ impl Head {
         self.identity.is_some() && self.with_extra(|extra| extra.handoff.is_some())
     }
 
+    /// Lets a move that is in progress abort the newest task, instead of waiting for it while no messages are handled.
+    pub(crate) fn exempt_newest_task(&self) {
+        self.with_extra(|extra| {
+            let newest = extra.tasks.last().map(|task| task.id());
+            extra.handoff.iter_mut().for_each(|handoff| handoff.tasks.extend(newest));
+        });
+    }
+
     /// Waits for the tasks that were spawned after the order.
     pub(crate) async fn await_new_tasks(&self) {
         let any_runs = || {

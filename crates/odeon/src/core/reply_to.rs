@@ -62,8 +62,12 @@ impl<R: 'static> ReplyTo<R> {
     }
 
     /// Fails the ask. The asker receives [`Error::Handler`] with the text of `error`.
-    pub fn fail(mut self, error: impl fmt::Display) {
-        std::mem::take(&mut self.handle).held().fail(Error::Handler(error.to_string()));
+    pub fn fail(self, error: impl fmt::Display) {
+        self.fail_with(Error::Handler(error.to_string()));
+    }
+
+    pub(crate) fn fail_with(mut self, error: Error) {
+        std::mem::take(&mut self.handle).held().fail(error);
     }
 }
 

@@ -65,7 +65,7 @@ async fn read(stream: &mut ReplyStream<u64>) -> (u64, Option<String>) {
             Ok(number) => assert_eq!(number, count),
             Err(error) => {
                 assert!(stream.next().await.is_none(), "an error ends the stream");
-                return (count, Some(error.text()));
+                return (count, Some(format!("{}: {}", error.kind(), error.text())));
             }
         }
         count += 1;
@@ -80,7 +80,7 @@ async fn a_stream_ends_without_an_error_only_if_it_is_complete() {
     for (then, error) in [
         (Then::Finish, None),
         (Then::Fail, Some("the disk is gone")),
-        (Then::Panic, Some("before the stream was complete")),
+        (Then::Panic, Some("the stream's producer panicked")),
     ] {
         for count in [0, 1, 5000] {
             let (read, failure) = read(&mut producer.ask(Numbers(count, then)).await.unwrap()).await;
@@ -103,7 +103,8 @@ async fn the_items_of_a_producer_that_stops_are_followed_by_an_error() {
     producer.stop();
     let (count, error) = read(&mut stream).await;
     assert!(
-        count == 3 && error.as_ref().is_some_and(|error| error.contains("streams.producer/a stopped")),
+        count == 3
+            && error.as_ref().is_some_and(|error| error.starts_with("actor_stopped: streams.producer/a stopped")),
         "{error:?}"
     );
     system.stop().await;

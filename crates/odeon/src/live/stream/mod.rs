@@ -15,7 +15,7 @@ use crate::{
 use futures_core::Stream;
 use odeon_protocol::stream::{BATCH_TIMEOUT, KEEP_ALIVE_INTERVAL, STREAM_FINGERPRINT};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error as _};
-use source::{KeepAlive, Next};
+use source::{INTERRUPTED, KeepAlive, Next};
 use std::{
     fmt,
     future::poll_fn,
@@ -96,6 +96,7 @@ impl<T: Schema + Send + 'static> ReplyStream<T> {
 /// Replaces the errors that would name the source, which users do not know.
 fn explain(error: Error) -> Error {
     match error {
+        Error::ActorStopped { ref text, .. } if text.ends_with(INTERRUPTED) => error,
         Error::NoSuchActor(_) | Error::ActorStopped { .. } => {
             let text = "the stream ended early, because its producer's process stopped or it was not read in time";
             Error::ActorStopped { text: text.to_owned(), may_have_run: true }

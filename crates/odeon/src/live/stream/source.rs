@@ -19,10 +19,24 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, marker::PhantomData, mem, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+/// Follows the producer's name in the error of a stream that was aborted with its actor.
+pub(super) const INTERRUPTED: &str = "stopped or moved before the stream was complete";
+
 /// The channel needs no limit of its own, because each item holds a share of the semaphore.
 enum Produced<T> {
     Item(T, OwnedSemaphorePermit),
     End(Result),
+}
+
+/// Ends the stream with an error if its producer panics. A stream without an end was aborted with its actor.
+struct StreamEnd<T>(mpsc::UnboundedSender<Produced<T>>);
+
+impl<T> Drop for StreamEnd<T> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            drop(self.0.send(Produced::End(Err(Error::other("the stream's producer panicked")))));
+        }
+    }
 }
 
 /// Sends the items of a stream. See [`Context::stream`].
@@ -67,12 +81,15 @@ impl<A: Actor> Context<A> {
         let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
         let produced = produce(StreamSender { items: sender.clone(), room: Arc::new(Semaphore::new(STREAM_BYTES)) });
         self.spawn(async move {
+            let end = StreamEnd(sender);
             tokio::select! {
                 biased;
-                () = sender.closed() => {}
-                outcome = produced => drop(sender.send(Produced::End(outcome))),
+                () = end.0.closed() => {}
+                outcome = produced => drop(end.0.send(Produced::End(outcome))),
             }
         });
+        // A stream may never end.
+        self.cell().head().exempt_newest_task();
         stream
     }
 
@@ -135,7 +152,7 @@ struct Source<T> {
     items: mpsc::UnboundedReceiver<Produced<T>>,
     producer: String,
     /// The error that follows the batch that was returned last.
-    failure: Option<String>,
+    failure: Option<Error>,
     /// Whether the consumer has been heard since the last check.
     is_wanted: bool,
 }
@@ -169,8 +186,10 @@ impl<T: Schema + Send + 'static> Source<T> {
             };
         }
         self.failure = match next {
-            Some(Produced::End(outcome)) => outcome.err().map(|error| format!("{}: {error}", self.producer)),
-            _ => Some(format!("{} stopped, moved or panicked before the stream was complete", self.producer)),
+            Some(Produced::End(outcome)) => {
+                outcome.err().map(|error| Error::Handler(format!("{}: {error}", self.producer)))
+            }
+            _ => Some(Error::ActorStopped { text: format!("{} {INTERRUPTED}", self.producer), may_have_run: true }),
         };
         (batch, self.failure.is_none())
     }
@@ -183,7 +202,7 @@ impl<T: Schema + Send + 'static> Handler<Next<T>> for Source<T> {
             ctx.stop();
             // Unlike a handler's error, this one is not prefixed with the source's label.
             let (reply, _) = ctx.defer::<(Vec<T>, bool)>();
-            reply.fail(failure);
+            reply.fail_with(failure);
             return Outcome::Deferred;
         }
         let system = ctx.system();
