@@ -3,6 +3,7 @@
 //! A publication is a frame of kind [`Kind::Publish`](crate::frame::Kind::Publish). Its receiver's name is the topic, and its sender is
 //! the publishing process. Its body is the message in postcard, whose length is in `correlation`, followed by the message as JSON or by
 //! nothing. Its `sequence` counts the publications of that process to that topic, so a subscriber detects a loss anywhere on the way.
+//! Its `to_epoch` identifies that process, because a client gets another address when it reconnects.
 
 use crate::{
     Boot, Direct,
@@ -21,8 +22,9 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
         return Ok(());
     }
     let beginning = &topic[..topic.floor_char_boundary(40)];
+    let rest = if beginning == topic { String::new() } else { format!("… ({} bytes)", topic.len()) };
     Err(format!(
-        "{beginning:?} is not a valid topic. A topic has 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        "{beginning:?}{rest} is not a valid topic. A topic has 1 to {NAME_BYTES_MAX} bytes and no control characters"
     ))
 }
 
@@ -49,23 +51,42 @@ pub struct TopicChanges {
 /// Detects the gaps in the publications of one topic.
 #[derive(Debug, Default)]
 pub struct Gaps {
-    /// For each publisher, the next expected number and when it was last heard.
-    publishers: BTreeMap<Direct, (u32, u64)>,
+    publishers: BTreeMap<u64, Publisher>,
     received: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Publisher {
+    expected: u32,
+    /// The value of `Gaps::received` at its last publication.
+    heard: u64,
+    address: Direct,
+    /// Its address before it reconnected.
+    former: Option<Direct>,
 }
 
 impl Gaps {
     /// Records a publication, and returns how many of its publisher were lost before it.
-    pub fn before(&mut self, header: &Header) -> u64 {
+    ///
+    /// Returns `None` if it was overtaken while its publisher reconnected, and was therefore already counted as lost.
+    pub fn before(&mut self, header: &Header) -> Option<u64> {
+        let known = self.publishers.get(&header.to_epoch).copied();
+        let step = known.map_or(0, |known| header.sequence.wrapping_sub(known.expected).cast_signed());
+        if step < 0 && known.is_some_and(|known| known.former == Some(header.from)) {
+            return None;
+        }
         self.received += 1;
-        let known = self.publishers.insert(header.from, (header.sequence.wrapping_add(1), self.received));
+        let former =
+            known.and_then(|known| if known.address == header.from { known.former } else { Some(known.address) });
+        let expected = header.sequence.wrapping_add(1);
+        self.publishers
+            .insert(header.to_epoch, Publisher { expected, heard: self.received, address: header.from, former });
         if self.publishers.len() > TOPIC_PUBLISHERS_MAX {
             let recent = self.received - TOPIC_PUBLISHERS_MAX as u64 / 2;
-            self.publishers.retain(|_, (_, heard)| *heard > recent);
+            self.publishers.retain(|_, publisher| publisher.heard > recent);
         }
-        let Some((expected, _)) = known.filter(|_| !header.has(flags::OPENS)) else { return 0 };
         // A step backwards means that the publisher has begun to count again, and its first publications were lost.
-        u64::try_from(header.sequence.wrapping_sub(expected).cast_signed()).unwrap_or(header.sequence.into())
+        Some(if header.has(flags::OPENS) { 0 } else { u64::try_from(step).unwrap_or(header.sequence.into()) })
     }
 }
 
@@ -75,15 +96,30 @@ mod tests {
     use crate::{Serial, frame::Kind};
 
     fn publication(publisher: u64, sequence: u32) -> Header {
-        Header { from: Direct { serial: Serial(publisher), ..Direct::NONE }, sequence, ..Header::new(Kind::Publish) }
+        Header { to_epoch: publisher, sequence, ..Header::new(Kind::Publish) }
+    }
+
+    #[test]
+    fn a_publisher_that_reconnects_keeps_its_count_and_its_order() {
+        let mut gaps = Gaps::default();
+        let via = |(address, number)| Header {
+            from: Direct { serial: Serial(address), ..Direct::NONE },
+            ..publication(1, number)
+        };
+        let received = [(1, 0), (1, 1), (2, 5), (1, 2), (2, 6), (1, 8), (2, 7)];
+        let expected = [Some(0), Some(0), Some(3), None, Some(0), Some(1), None];
+        assert_eq!(received.map(|each| gaps.before(&via(each))), expected);
     }
 
     #[test]
     fn gaps_are_counted_for_each_publisher() {
         let mut gaps = Gaps::default();
         let received = [(1, 7), (2, u32::MAX), (1, 8), (2, 2), (1, 12), (1, 3)];
-        assert_eq!(received.map(|(from, number)| gaps.before(&publication(from, number))), [0, 0, 0, 2, 3, 3]);
-        assert_eq!(gaps.before(&Header { flags: flags::OPENS, ..publication(1, 0) }), 0);
+        assert_eq!(
+            received.map(|(from, number)| gaps.before(&publication(from, number))),
+            [0, 0, 0, 2, 3, 3].map(Some)
+        );
+        assert_eq!(gaps.before(&Header { flags: flags::OPENS, ..publication(1, 0) }), Some(0));
     }
 
     #[test]
@@ -91,7 +127,7 @@ mod tests {
         let mut gaps = Gaps::default();
         for round in 0..3 * TOPIC_PUBLISHERS_MAX as u32 {
             gaps.before(&publication(u64::from(round) + 1, 0));
-            assert_eq!(gaps.before(&publication(0, 2 * round)), u64::from(round > 0));
+            assert_eq!(gaps.before(&publication(0, 2 * round)), Some(u64::from(round > 0)));
         }
         assert!(gaps.publishers.len() <= TOPIC_PUBLISHERS_MAX);
     }

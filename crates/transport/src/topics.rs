@@ -40,10 +40,10 @@ impl<S> Subscribers<S> {
         is_last && self.topics.remove(topic).is_some()
     }
 
-    /// Records a publication. Returns how many were lost before it and the subscribers, or `None` if there are none.
+    /// Records a publication. Returns how many were lost before it and the subscribers, or `None` if it is not to be delivered.
     pub fn receive(&mut self, publication: &Frame) -> Option<(u64, impl Iterator<Item = &S>)> {
         let (gaps, subscribers) = self.topics.get_mut(publication.to_name()?)?;
-        Some((gaps.before(&publication.header), subscribers.values()))
+        Some((gaps.before(&publication.header)?, subscribers.values()))
     }
 
     /// Returns the topics that have subscribers.

@@ -11,6 +11,7 @@ use crate::{
 use odeon_protocol::{
     Reason,
     frame::{Codec, Extension, Frame, Header, Kind, flags},
+    hash::fnv1a,
     limits::{PUBLICATION_BYTES_MAX, TOPICS_MAX},
     simulated::RandomState,
     topic::{bodies, check_topic},
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use std::{
     collections::HashMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -42,6 +43,8 @@ pub(crate) struct TopicHub {
     subscribers: Mutex<Subscribers<Subscriber>>,
     /// The number of the next publication to each topic. The lock also keeps the publications in that order.
     numbers: Mutex<HashMap<Arc<str>, u32, RandomState>>,
+    /// Identifies this process as a publisher, also after it has reconnected.
+    id: OnceLock<u64>,
     is_closed: AtomicBool,
     next_warning: AtomicU64,
 }
@@ -92,6 +95,8 @@ impl TopicHub {
             codec: Codec::Postcard,
             flags: if number.is_none() { flags::OPENS } else { 0 },
             from: system.me(),
+            // The time distinguishes it from a later client that gets the same address.
+            to_epoch: *self.id.get_or_init(|| fnv1a(&format!("{} {}", system.me(), clock::fine()))),
             sequence: number.unwrap_or(0),
             correlation: postcard_bytes as u64,
             type_id: M::TYPE_ID,
