@@ -1,12 +1,12 @@
 //! Clients on machines without an agent.
 
 use super::Cluster;
-use crate::harness::{Convention, Ran, executable, odeon, wait_for};
-use odeon::{System, client::Admin};
+use crate::harness::{Convention, PATIENCE, Ran, executable, odeon, wait_for, wait_within};
+use odeon::{ExitCause, System, client::Admin};
 use odeon_transport::remote::RemoteCluster;
 use probe::{
     Add, Counter, Get,
-    live::{Speak, Speaker, TOPIC, Word},
+    live::{LAST_WORDS, Speak, Speaker, TOPIC, Word},
 };
 use std::{
     collections::BTreeSet,
@@ -182,7 +182,56 @@ fn a_client_reconnects_to_another_host_until_its_token_is_revoked() {
     .unwrap();
     speaker.stop();
     assert_eq!(cluster.run(watch).actor, speaker.address());
+    let watch = system.watch(&counter);
     cluster.convention.agents[0].json(&["token", "revoke", token.split('-').nth(3).unwrap()]);
     let error = wait_for("the client to be disconnected", || cluster.run(counter.ask(Get)).err());
     assert!(error.to_string().contains("revoked"), "{error}");
+    cluster.run(system.stopping());
+    assert!(matches!(cluster.run(watch).cause, ExitCause::WatchFailed(_)));
+    cluster.run(async { while words.next().await.is_some() {} });
+}
+
+#[test]
+fn a_client_leaves_an_evicted_host_and_subscribers_learn_what_it_lost() {
+    let cluster = Cluster::start(3);
+    let (agents, token) = (&cluster.convention.agents, cluster.convention.token("client"));
+    let (remote, local) = (cluster.run(System::connect_remote(&agents[2].quic, &token)).unwrap(), cluster.client(0));
+    let mut words = cluster.run(local.topic::<Word>(TOPIC).subscribe()).unwrap();
+    let publish = |number| remote.topic(TOPIC).publish(Word { number, micros: 0, text: String::new() });
+    publish(0).unwrap();
+    cluster.run(words.next()).unwrap().unwrap();
+    agents[0].json(&["evict", "h3", "--force"]);
+    let (mut published, mut accounted) = (1, 1);
+    // The evicted agent keeps running for longer than this.
+    wait_within(PATIENCE / 2, "the client to use another host", || {
+        published += u64::from(publish(published).is_ok());
+        let reply = cluster.run(remote.named::<Counter>("any").ask(Get).timeout(PATIENCE / 20));
+        reply.ok().filter(|counted| counted.host != "h3")
+    });
+    publish(published).unwrap();
+    while accounted <= published {
+        accounted += cluster.run(words.next()).unwrap().map_or_else(|missed| missed.count, |_| 1);
+    }
+    assert_eq!(accounted, published + 1);
+    assert_eq!(remotely(&format!("{},{}", agents[2].quic, agents[0].quic), &token, &["status"]).code, 0);
+}
+
+#[test]
+fn the_last_messages_of_a_program_that_exits_arrive() {
+    const RUNS: u64 = 10;
+    let cluster = Cluster::start(1);
+    let mut words = cluster.run(cluster.client(0).topic::<Word>(TOPIC).subscribe()).unwrap();
+    let mut program = Command::new(executable("probe"));
+    program.args(["remote", &cluster.convention.agents[0].quic]).env("ODEON_TOKEN", cluster.convention.token("client"));
+    (0..RUNS).for_each(|_| assert!(program.output().unwrap().status.success()));
+    (0..RUNS * LAST_WORDS)
+        .for_each(|count| assert_eq!(cluster.run(words.next()).unwrap().unwrap().number, count % LAST_WORDS));
+}
+
+#[test]
+fn the_command_line_explains_that_its_token_has_expired() {
+    let convention = Convention::one(&[]);
+    let token = convention.agents[0].json(&["token", "create", "--role", "client", "--ttl", "3s"])["token"].take();
+    let ran = remotely(&convention.agents[0].quic, token.as_str().unwrap(), &["subscribe", TOPIC]);
+    assert!(ran.code == 6 && ran.err.contains("has expired"), "{ran:?}");
 }

@@ -202,6 +202,7 @@ impl Agent {
             router: router.clone(),
             events: events.clone(),
             ids: Arc::new(AtomicU32::new(1)),
+            is_closed: Arc::default(),
         };
         let stop = CancellationToken::new();
         let (registered, waits_for) = watch::channel(None);

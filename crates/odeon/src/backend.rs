@@ -172,6 +172,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Like [`Backend::sent`], for the part of the way that leads over a network.
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Returns `true` if the actor has outstanding messages to other processes.
     fn has_outstanding(&self, _sender: Serial) -> bool {
         false

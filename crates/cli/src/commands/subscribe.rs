@@ -23,9 +23,16 @@ pub(crate) async fn run(client: &AgentClient, topic: &str, count: Option<u64>) -
                     printed += 1;
                 }
                 Some(Err(missed)) => output::note(format!("messages missed: {missed}")),
-                None => return Err(CommandFailure::new(ExitStatus::NoAgent, "subscribe: lost the connection to the agent")),
+                None => return Err(disconnected(client)),
             },
         }
     }
     Ok(())
+}
+
+fn disconnected(client: &AgentClient) -> CommandFailure {
+    match client.admin.refusal() {
+        Some(why) => CommandFailure::new(ExitStatus::Refused, format_args!("subscribe: {why}")),
+        None => CommandFailure::new(ExitStatus::NoAgent, "subscribe: lost the connection to the agent"),
+    }
 }

@@ -10,6 +10,7 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
     match command {
         TokenCommand::Create { role, ttl, uses } => {
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+            let is_admin = role == "admin";
             let request =
                 OperatorCommand::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
             let made: NewToken = client.get(request).await?;
@@ -20,9 +21,15 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             let NewToken { token, join } = made;
             output::line(&token);
             // The hint goes to standard error, so that a script captures only the token.
-            if token.starts_with("odeon1-client-") {
+            let is_client = token.starts_with("odeon1-client-");
+            if is_client && uses.is_some() {
+                output::note(
+                    "warning: remote clients cannot use this token, because --uses counts only hosts that join",
+                );
+            } else if is_client {
+                let rights = if is_admin { "can deploy code and operate the cluster" } else { "admits clients only" };
                 output::note(format!(
-                    "this token admits clients only. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} status"
+                    "this token {rights}. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} status"
                 ));
             } else {
                 output::note(format!(

@@ -14,6 +14,9 @@ pub fn worker() -> odeon::Worker {
     odeon::worker![Speaker, Audience, Shard, Counter, Crasher]
 }
 
+/// The number of words that [`ask_remotely`] publishes just before it stops.
+pub const LAST_WORDS: u64 = 50;
+
 /// Adds one to a counter through the agent at `address`, with the token in `ODEON_TOKEN`, and prints the result.
 ///
 /// # Errors
@@ -25,6 +28,8 @@ pub fn ask_remotely(address: &str) -> odeon::Result {
         let counter = system.named::<Counter>("remote");
         counter.tell(Add { by: 1 }).await?;
         println!("{}", counter.ask(Get).await?.value);
+        (0..LAST_WORDS)
+            .try_for_each(|number| system.topic(TOPIC).publish(Word { number, micros: 0, text: "x".repeat(2000) }))?;
         system.stop().await;
         Ok(())
     })

@@ -17,7 +17,7 @@ use odeon_protocol::{
     peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use tokio::{sync::oneshot, time::Instant};
 
 /// The interface through which the cluster layer calls the rest of the agent.
@@ -60,7 +60,8 @@ impl PeerService for AgentPeerService {
     }
 
     fn open_client(&self, client: RemoteClient) -> Option<Socket> {
-        Some(self.kit.connect_as(ProcessGreeting::Remote(client)))
+        let is_open = !self.kit.is_closed.load(Ordering::Relaxed);
+        is_open.then(|| self.kit.connect_as(ProcessGreeting::Remote(client)))
     }
 }
 

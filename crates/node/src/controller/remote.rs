@@ -3,9 +3,10 @@
 use crate::{
     convention::{ConventionHandle, RemoteClient, access_of},
     router::RouterHandle,
+    workers::Kit,
 };
 use odeon_protocol::{WorkerId, access::Access, control::FromAgent, limits::REMOTE_CLIENTS_MAX};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 use tracing::info;
 
 /// The connected remote clients.
@@ -35,6 +36,12 @@ impl RemoteClients {
     /// Describes a remote client for the event log.
     pub(super) fn origin(&self, process: WorkerId) -> Option<String> {
         self.0.get(&process).map(|client| format!("{} with token {}", client.from.ip().to_canonical(), client.token))
+    }
+
+    /// Sends the clients to other hosts, because this agent may keep running for a while without being a member.
+    pub(super) fn close(&self, kit: &Kit) {
+        kit.is_closed.store(true, Ordering::Relaxed);
+        self.0.keys().for_each(|process| kit.router.detach(*process));
     }
 
     /// Disconnects the clients whose tokens have expired or were revoked. They keep their entries until their links have closed.

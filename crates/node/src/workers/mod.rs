@@ -34,7 +34,7 @@ use std::{
     os::fd::{AsFd, OwnedFd},
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -59,6 +59,8 @@ pub(crate) struct Kit {
     pub(crate) router: router::RouterHandle,
     pub(crate) events: Arc<Queue<ControllerEvent>>,
     pub(crate) ids: Arc<AtomicU32>,
+    /// Set once the agent admits no more processes, so that remote clients try another host.
+    pub(crate) is_closed: Arc<AtomicBool>,
 }
 
 impl Kit {

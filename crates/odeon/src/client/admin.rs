@@ -185,6 +185,13 @@ impl Admin {
         Ok(String::from_utf8_lossy(&self.client.ask_keyed(message, key, wait).await?).into_owned())
     }
 
+    /// Returns why the agent has disconnected this client, if its token is no longer valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.client.refusal()
+    }
+
     /// Subscribes to the messages of a topic as JSON.
     #[doc(hidden)]
     pub async fn subscribe_json(&self, topic: &str) -> Result<JsonSubscription, Failure> {

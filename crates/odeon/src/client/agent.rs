@@ -1,6 +1,6 @@
 //! Where a client finds its agent.
 
-use crate::{error::Result, link::thread::AgentDial};
+use crate::{backend::BoxFuture, error::Result, link::thread::AgentDial};
 use std::path::PathBuf;
 
 /// See the module documentation.
@@ -14,6 +14,15 @@ pub(super) enum AgentLocation {
 }
 
 impl AgentLocation {
+    pub(super) fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        match self {
+            Self::Socket(_) => None,
+            #[cfg(feature = "remote")]
+            Self::Remote(cluster) => Some(Box::pin(cluster.clone().flushed())),
+        }
+    }
+
+    /// Fails with `Error::Unreachable` unless the token is refused.
     pub(super) async fn dial(&self) -> Result<AgentDial> {
         match self {
             Self::Socket(path) => Ok(AgentDial::Path(path.clone())),

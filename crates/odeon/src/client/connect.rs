@@ -50,7 +50,7 @@ impl System {
     /// or `--role admin`, and its role determines the client's rights.
     ///
     /// If its host fails, the client reconnects to another one, and references, watches and subscriptions remain valid. Until then,
-    /// operations fail with [`Error::Unreachable`](crate::Error::Unreachable).
+    /// operations fail with [`Error::Unreachable`](crate::Error::Unreachable). The system stops when its token expires or is revoked.
     ///
     /// # Errors
     ///
@@ -91,9 +91,9 @@ async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result
     let (link, welcome) = (&greeted.link, &greeted.admitted.welcome);
     let system = match reconnects_to {
         Some(agent) => {
-            let rejoining = Rejoining::new(link.clone());
+            let rejoining = Rejoining::new(link.clone(), agent);
             let system = system_of(rejoining.clone(), welcome, None)?;
-            system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner), agent));
+            system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner)));
             system
         }
         None => system_of(Arc::new(LinkBackend(link.clone())), welcome, None)?,

@@ -46,15 +46,16 @@ const HOSTS_KNOWN: Duration = Duration::from_secs(10);
 /// A connection to the agent that replaces its link after a disconnect.
 pub(super) struct Rejoining {
     now: RwLock<Arc<Link>>,
+    agent: AgentLocation,
     /// The program's subscriptions, which are renewed on each new link.
     letters: AtomicBool,
     hosts: AtomicBool,
 }
 
 impl Rejoining {
-    pub(super) fn new(link: Arc<Link>) -> Arc<Self> {
+    pub(super) fn new(link: Arc<Link>, agent: AgentLocation) -> Arc<Self> {
         link.expect_another();
-        Arc::new(Self { now: RwLock::new(link), letters: AtomicBool::new(false), hosts: AtomicBool::new(false) })
+        Arc::new(Self { now: RwLock::new(link), agent, letters: AtomicBool::new(false), hosts: AtomicBool::new(false) })
     }
 
     fn backend(&self) -> LinkBackend {
@@ -62,12 +63,12 @@ impl Rejoining {
     }
 
     /// Reconnects whenever the link is lost, until the system stops or is dropped.
-    pub(super) async fn keep(self: Arc<Self>, system: Weak<SystemInner>, agent: AgentLocation) {
+    pub(super) async fn keep(self: Arc<Self>, system: Weak<SystemInner>) {
         loop {
             let mut state = self.now.read().watch();
             // An error means that the link is gone as well.
             let _ = state.wait_for(|state| matches!(state, LinkState::Lost(_))).await;
-            let Some(greeted) = again(&system, &agent).await else { return };
+            let Some(greeted) = again(&system, &self.agent).await else { return };
             let Some(system) = system.upgrade() else { return };
             let host = greeted.admitted.welcome.host.clone();
             self.go_on(&system, greeted);
@@ -100,12 +101,20 @@ impl Rejoining {
     }
 }
 
-/// Retries the handshake until an agent responds. Returns `None` if the system stops first.
+/// Retries the handshake until an agent responds. Returns `None` if the system stops first. A refused token stops it.
 async fn again(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
     let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
     let (mut pause, mut said) = (PAUSE, false);
     while runs() {
-        match async { greet(agent.dial().await?, hello(Role::Client)).await }.await {
+        let dialled = agent.dial().await;
+        if let Err(error) = &dialled
+            && !matches!(error, Error::Unreachable { .. })
+        {
+            tracing::error!(%error, "stopping the system, because it cannot reconnect");
+            system.upgrade()?.stop().await;
+            return None;
+        }
+        match async { greet(dialled?, hello(Role::Client)).await }.await {
             Ok(greeted) => return Some(greeted),
             Err(error) if !said => {
                 tracing::warn!(%error, "the agent is unreachable; retrying")
@@ -159,6 +168,10 @@ impl Backend for Rejoining {
         fn started(&self, cell: &Arc<dyn AnyCell>);
         fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>>;
         fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+    }
+
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        self.agent.flushed()
     }
 
     fn listen(&self, listen: bool) {

@@ -467,6 +467,9 @@ impl SystemInner {
             // A program may end right after this.
             within(STOP_GRACE / 10, sent, &self.tokio).await;
         }
+        if let Some(flushed) = self.backend().flushed() {
+            within(STOP_GRACE / 2, flushed, &self.tokio).await;
+        }
         self.end_rest();
     }
 

@@ -55,6 +55,8 @@ struct Requests {
     waiting: HashMap<u64, oneshot::Sender<Result<Response, Failure>>>,
     /// Why the connection was lost.
     lost: Option<String>,
+    /// Why the agent has disconnected this client, if its token is no longer valid.
+    refusal: Option<String>,
 }
 
 /// A connection to an agent. Dropping it closes the connection.
@@ -82,7 +84,10 @@ impl JsonClient {
         let reader = tokio::spawn(async move {
             let end = read_frames(reader, Inlet::new(reading.clone(), FrameGate::default()), |batch| {
                 let frames = batch.into_iter().filter_map(|bytes| Frame::read(bytes.freeze()).ok());
-                let frames = frames.inspect(|frame| subscribed.receive(frame));
+                let frames = frames.inspect(|frame| {
+                    subscribed.receive(frame);
+                    refusal_in(frame).into_iter().for_each(|text| answered.lock().refusal = Some(text));
+                });
                 for (number, response) in frames.filter_map(|frame| response(&frame)) {
                     let caller = answered.lock().waiting.remove(&number);
                     // The caller may have stopped waiting.
@@ -92,7 +97,9 @@ impl JsonClient {
             let lost = why_lost(&end.await);
             reading.close();
             subscribed.close();
-            *answered.lock() = Requests { lost: Some(lost), ..Requests::default() };
+            let mut requests = answered.lock();
+            requests.lost = requests.refusal.clone().or(Some(lost));
+            requests.waiting.clear();
         });
         let serial = Serial(Serial::first_of(welcome.block).0.max(1));
         let me = Direct { node: welcome.node, boot: welcome.boot, serial };
@@ -224,6 +231,12 @@ impl JsonClient {
         })
     }
 
+    /// Returns why the agent has disconnected this client, if its token has expired or was revoked.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.requests.lock().refusal.clone()
+    }
+
     fn gone(&self) -> Failure {
         let lost = self.requests.lock().lost.clone();
         Failure::not_run(Reason::Unreachable, lost.unwrap_or_else(|| "the connection to the agent was lost".to_owned()))
@@ -300,6 +313,13 @@ fn response(frame: &Frame) -> Option<(u64, Result<Response, Failure>)> {
             Some((request, Ok(Response::Control(Box::new(message)))))
         }
         Kind::Tell | Kind::Ask | Kind::Signal | Kind::Void | Kind::Chunk | Kind::Credit | Kind::Publish => None,
+    }
+}
+
+fn refusal_in(frame: &Frame) -> Option<String> {
+    match (frame.header.kind == Kind::Control).then(|| control::decode(frame.body_slice()))? {
+        Ok(FromAgent::Refused { text }) => Some(text),
+        _ => None,
     }
 }
 

@@ -22,7 +22,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::lookup_host,
     runtime::Builder,
-    sync::oneshot,
+    sync::{oneshot, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -51,6 +51,8 @@ pub struct RemoteCluster {
     given: Arc<[String]>,
     learned: Arc<Mutex<Vec<String>>>,
     token: JoinToken,
+    /// Each connection's thread holds a receiver.
+    connections: watch::Sender<()>,
 }
 
 /// A connection whose client was admitted.
@@ -67,7 +69,14 @@ impl RemoteCluster {
     /// # Errors
     /// Fails if either is malformed, or if the token is one for hosts.
     pub fn new(addresses: &str, token: &str) -> Result<Self, RemoteError> {
-        let token: JoinToken = token.parse().map_err(|error: TokenError| RemoteError::Invalid(error.to_string()))?;
+        let token: JoinToken = token.parse().map_err(|error| {
+            RemoteError::Invalid(match error {
+                TokenError::Prefix => {
+                    "this is not a token. Create one with `odeon token create --role client`".to_owned()
+                }
+                other => other.to_string(),
+            })
+        })?;
         if token.role != Role::Client {
             return Err(RemoteError::Refused(format!(
                 "a {} token only lets a host join. Create one with `odeon token create --role client` or `--role admin`",
@@ -82,7 +91,7 @@ impl RemoteCluster {
                 "{wrong:?} is not an address. Use HOST:PORT, as in 10.0.0.1:7400"
             )));
         }
-        Ok(Self { given, learned: Arc::default(), token })
+        Ok(Self { given, learned: Arc::default(), token, connections: watch::Sender::new(()) })
     }
 
     /// Opens a link to the first host that admits the client.
@@ -110,10 +119,18 @@ impl RemoteCluster {
             Err(error) => return drop(connected.send(Err(error))),
         };
         *self.learned.lock() = hosts;
+        let open = self.connections.subscribe();
         let (ours, theirs) = Socket::memory();
         drop(connected.send(Ok(theirs)));
         relay(connection, stream, ours).await;
+        drop(open);
         endpoint.wait_idle().await;
+    }
+
+    /// Waits until the links have closed and their last frames have reached the agent. Unlike a Unix socket, a QUIC stream loses its
+    /// buffered bytes when the process exits.
+    pub async fn flushed(self) {
+        self.connections.closed().await;
     }
 
     async fn dial_any(&self) -> Result<Dialled, RemoteError> {

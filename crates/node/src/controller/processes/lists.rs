@@ -84,6 +84,7 @@ impl Controller {
     pub(in crate::controller) fn stop_workers(&mut self) {
         self.stopping = true;
         self.publish_facts();
+        self.remote_clients.close(&self.parts.kit);
         info!("stopping {} worker{}", self.units.len(), if self.units.len() == 1 { "" } else { "s" });
         for unit in self.units.keys().copied().collect::<Vec<_>>() {
             self.order(unit, UnitOrder::Stop);

@@ -83,6 +83,11 @@ async fn admit(shared: &ConventionCore, proof: ClientProof, from: SocketAddr) ->
         }
         sleep(LOOKUP_INTERVAL).await;
     }
+    // A client gives up when its token is refused, so an agent whose view may be incomplete does not call a token unknown.
+    if shared.leadership.leader().is_none() && shared.copies.read(|directory| directory.token(token).is_none()) {
+        let text = format!("it does not know token {token}, and cannot reach the leader");
+        return Err(ClientRefusal { text, is_of_token: false });
+    }
     let access = shared.copies.read(|directory| access_of(directory, token)).map_err(of_token)?;
     if !is_proven(shared, proof).await? {
         return Err(of_token("its secret is wrong".to_owned()));
