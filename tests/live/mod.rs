@@ -184,7 +184,8 @@ fn all_hosts_route_a_key_to_the_same_member_also_after_a_host_has_failed() {
         let hosts = cluster.run(members[0].ask_all(WhichHost)).ok()?.into_iter().collect::<Result<Vec<_>, _>>().ok()?;
         (one == other && BTreeSet::from_iter(&one).len() == hosts.len()).then_some(hosts)
     };
-    wait_for("six members", || routes(&cluster).filter(|hosts| hosts.len() == 6));
+    let hosts = wait_for("six members", || routes(&cluster).filter(|hosts| hosts.len() == 6));
+    assert!(BTreeSet::from_iter(&hosts).len() > 1, "the members are spread: {hosts:?}");
     cluster.convention.agents[2].kill();
     wait_for("the members of the other hosts", || routes(&cluster).filter(|hosts| !hosts.contains(&"h3".to_owned())));
 }

@@ -214,7 +214,10 @@ impl Controller {
     }
 
     fn place_member(&mut self, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
-        let wish = Wish { own: Some(self.me()), ..Wish::new(spec, not) };
+        // A troupe of constant size cannot grow onto other hosts later, so it is spread from the start.
+        let is_constant =
+            self.troupes.kept.get(&spec.parent.serial).is_some_and(|kept| kept.max > 1 && kept.idle >= kept.max);
+        let wish = Wish { own: Some(self.me()).filter(|_| !is_constant), ..Wish::new(spec, not) };
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {
