@@ -17,7 +17,8 @@ use room::{Event, Join, Line, Room, Say};
 use tokio::time::{interval, timeout};
 
 const NAME_BYTES_MAX: usize = 32;
-const LINE_BYTES_MAX: usize = 2000;
+/// It is larger than a line, so that the room can explain its limit.
+const FRAME_BYTES_MAX: usize = 64 << 10;
 /// It is longer than the failover of a lost host's rooms takes.
 const WAIT: Duration = Duration::from_secs(15);
 /// A connection that has not answered a ping within this time is closed, so that a vanished browser leaves the room.
@@ -45,11 +46,16 @@ async fn connect(
         let text = format!("a room or a name has at most {NAME_BYTES_MAX} bytes of letters, digits, `-` and `_`");
         return (StatusCode::UNPROCESSABLE_ENTITY, text).into_response();
     }
-    upgrade.max_message_size(LINE_BYTES_MAX).on_upgrade(move |mut socket| async move {
-        if let Err(error) = session(&system, &room, name, &mut socket).await {
+    upgrade.max_message_size(FRAME_BYTES_MAX).on_upgrade(move |mut socket| async move {
+        let outcome = tokio::select! {
+            outcome = session(&system, &room, name, &mut socket) => outcome,
+            () = system.stopping() => Ok(()),
+        };
+        if let Err(error) = outcome {
             tracing::debug!(%error, "closing a connection");
             drop(send(&mut socket, &Event::Failed(error.to_string())).await);
         }
+        drop(write(&mut socket, ws::Message::Close(None)).await);
     })
 }
 

@@ -4,6 +4,7 @@ use odeon::{Address, Reachable, Terminated, Topic, Unreachable, prelude::*};
 use std::collections::{BTreeSet, VecDeque};
 
 const HISTORY_LINES: usize = 50;
+const LINE_BYTES_MAX: usize = 2000;
 const MEMBERS_MAX: usize = 2000;
 
 #[data]
@@ -75,6 +76,9 @@ impl Room {
     }
 
     fn say(&mut self, Say(line): Say, ctx: &mut Context<Self>) -> odeon::Result {
+        if line.from.len() + line.text.len() > LINE_BYTES_MAX {
+            return Err(Error::other(format!("a line has at most {LINE_BYTES_MAX} bytes")));
+        }
         if let Some(to) = line.text.strip_prefix('@').and_then(|rest| rest.split(' ').next()) {
             if !self.members.values().any(|member| member.name == to) {
                 return Err(Error::other(format!("{to} is not in this room")));
