@@ -1,12 +1,12 @@
 //! Clients on machines without an agent.
 
 use super::Cluster;
-use crate::harness::{Convention, PATIENCE, Ran, executable, odeon, wait_for, wait_within};
+use crate::harness::{Convention, PATIENCE, Ran, executable, odeon, wait_for};
 use odeon::{ExitCause, System, client::Admin};
 use odeon_transport::remote::RemoteCluster;
 use probe::{
     Add, Counter, Get,
-    live::{LAST_WORDS, Speak, Speaker, TOPIC, Word},
+    live::{Audience, Gather, LAST_WORDS, Speak, Speaker, TOPIC, Word},
 };
 use std::{
     collections::BTreeSet,
@@ -65,7 +65,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("admin", "state list"),
     ("admin", "state show none"),
     ("admin", "state export FOLDER/states.jsonl"),
-    ("admin", "state import EMPTY --partial"),
+    ("admin", "state import EXPORT --partial"),
     ("admin", "state adopt none"),
     ("local", "leave"),
     ("local", "run /bin/true"),
@@ -108,7 +108,6 @@ fn each_role_has_exactly_its_documented_rights() {
     let (cluster, folder) = (Cluster::start(1), tempfile::tempdir().unwrap());
     let (address, folder) = (&cluster.convention.agents[0].quic, folder.path().to_str().unwrap());
     std::fs::write(format!("{folder}/apply.toml"), "[none]\npath = \"apply.toml\"").unwrap();
-    std::fs::write(format!("{folder}/empty.jsonl"), "").unwrap();
     for (role, may_run) in
         [("voter", &[][..]), ("member", &[]), ("client", &["client"]), ("admin", &["client", "admin"])]
     {
@@ -116,7 +115,7 @@ fn each_role_has_exactly_its_documented_rights() {
         for (needs, words) in COMMANDS {
             let words = words
                 .replace("APPLY", "FOLDER/apply.toml")
-                .replace("EMPTY", "FOLDER/empty.jsonl")
+                .replace("EXPORT", concat!(env!("CARGO_MANIFEST_DIR"), "/data/2/export.jsonl"))
                 .replace("FOLDER", folder);
             let ran = remotely(address, &token, &Vec::from_iter(words.split(' ')));
             let refusals = ["is not permitted", "only lets a host join", "works only on the agent's own host"];
@@ -198,12 +197,15 @@ fn a_client_leaves_an_evicted_host_and_subscribers_learn_what_it_lost() {
     let (remote, local) = (cluster.run(System::connect_remote(&agents[2].quic, &token)).unwrap(), cluster.client(0));
     let mut words = cluster.run(local.topic::<Word>(TOPIC).subscribe()).unwrap();
     let publish = |number| remote.topic(TOPIC).publish(Word { number, micros: 0, text: String::new() });
+    // An actor that never finishes its handler keeps the evicted agent running for several seconds.
+    cluster.run(cluster.create::<Audience>(&local, "h3").ask(Gather { listeners: 1, are_stuck: true })).unwrap();
     publish(0).unwrap();
     cluster.run(words.next()).unwrap().unwrap();
     agents[0].json(&["evict", "h3", "--force"]);
+    wait_for("the evicted agent to stop its worker", || agents[2].log().contains("stopping 1 worker").then_some(()));
+    assert_eq!(remotely(&format!("{},{}", agents[2].quic, agents[0].quic), &token, &["status"]).code, 0);
     let (mut published, mut accounted) = (1, 1);
-    // The evicted agent keeps running for longer than this.
-    wait_within(PATIENCE / 2, "the client to use another host", || {
+    wait_for("the client to use another host", || {
         published += u64::from(publish(published).is_ok());
         let reply = cluster.run(remote.named::<Counter>("any").ask(Get).timeout(PATIENCE / 20));
         reply.ok().filter(|counted| counted.host != "h3")
@@ -213,7 +215,6 @@ fn a_client_leaves_an_evicted_host_and_subscribers_learn_what_it_lost() {
         accounted += cluster.run(words.next()).unwrap().map_or_else(|missed| missed.count, |_| 1);
     }
     assert_eq!(accounted, published + 1);
-    assert_eq!(remotely(&format!("{},{}", agents[2].quic, agents[0].quic), &token, &["status"]).code, 0);
 }
 
 #[test]
