@@ -31,10 +31,7 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     thread::available_parallelism,
 };
 use tokio::sync::watch;
@@ -197,13 +194,7 @@ impl Agent {
             Arc::new(Backlog::new(convention.clone(), thread.runtime().clone())),
             (events.clone(), metrics.clone()),
         );
-        let kit = Kit {
-            spawner: machine.spawner,
-            router: router.clone(),
-            events: events.clone(),
-            ids: Arc::new(AtomicU32::new(1)),
-            is_closed: Arc::default(),
-        };
+        let kit = Kit::new(machine.spawner, router.clone(), events.clone());
         let stop = CancellationToken::new();
         let (registered, waits_for) = watch::channel(None);
         let (log_level, log_levels) = watch::channel(None);

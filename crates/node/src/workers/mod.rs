@@ -64,6 +64,10 @@ pub(crate) struct Kit {
 }
 
 impl Kit {
+    pub(crate) fn new(spawner: Spawner, router: router::RouterHandle, events: Arc<Queue<ControllerEvent>>) -> Self {
+        Self { spawner, router, events, ids: Arc::new(AtomicU32::new(1)), is_closed: Arc::default() }
+    }
+
     /// Returns a process id that has not been used before.
     pub(crate) fn next_id(&self) -> WorkerId {
         WorkerId(self.ids.fetch_add(1, Ordering::Relaxed))

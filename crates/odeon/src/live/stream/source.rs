@@ -22,26 +22,26 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 /// Follows the producer's name in the error of a stream that was aborted with its actor.
 pub(super) const INTERRUPTED: &str = "stopped or moved before the stream was complete";
 
-/// The channel needs no limit of its own, because each item holds a share of the semaphore.
+/// The channel always has room, because each item holds a share of the semaphore and only one end counts.
 enum Produced<T> {
     Item(T, OwnedSemaphorePermit),
     End(Result),
 }
 
 /// Ends the stream with an error if its producer panics. A stream without an end was aborted with its actor.
-struct StreamEnd<T>(mpsc::UnboundedSender<Produced<T>>);
+struct StreamEnd<T>(mpsc::Sender<Produced<T>>);
 
 impl<T> Drop for StreamEnd<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            drop(self.0.send(Produced::End(Err(Error::other("the stream's producer panicked")))));
+            drop(self.0.try_send(Produced::End(Err(Error::other("the stream's producer panicked")))));
         }
     }
 }
 
 /// Sends the items of a stream. See [`Context::stream`].
 pub struct StreamSender<T> {
-    items: mpsc::UnboundedSender<Produced<T>>,
+    items: mpsc::Sender<Produced<T>>,
     room: Arc<Semaphore>,
 }
 
@@ -56,7 +56,7 @@ impl<T: Schema + Send + 'static> StreamSender<T> {
         let bytes = crate::core::current::looking(|| serialize_with_flavor(&item, Size::default())).unwrap_or(0);
         let share = bytes.clamp(STREAM_BYTES / STREAM_ITEMS, STREAM_BYTES) as u32;
         let permit = self.room.clone().acquire_many_owned(share).await.map_err(|_| cancelled())?;
-        self.items.send(Produced::Item(item, permit)).map_err(|_| cancelled())
+        self.items.try_send(Produced::Item(item, permit)).map_err(|_| cancelled())
     }
 }
 
@@ -76,7 +76,7 @@ impl<A: Actor> Context<A> {
         T: Schema + Send + 'static,
         F: Future<Output = Result> + Send + 'static,
     {
-        let (head, (sender, items)) = (self.cell().head(), mpsc::unbounded_channel());
+        let (head, (sender, items)) = (self.cell().head(), mpsc::channel(STREAM_ITEMS + 1));
         let source = Source { items, producer: head.label(), failure: None, is_wanted: false };
         let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
         let produced = produce(StreamSender { items: sender.clone(), room: Arc::new(Semaphore::new(STREAM_BYTES)) });
@@ -85,7 +85,7 @@ impl<A: Actor> Context<A> {
             tokio::select! {
                 biased;
                 () = end.0.closed() => {}
-                outcome = produced => drop(end.0.send(Produced::End(outcome))),
+                outcome = produced => drop(end.0.try_send(Produced::End(outcome))),
             }
         });
         // A stream may never end.
@@ -149,7 +149,7 @@ impl Message for KeepAlive {
 struct Check;
 
 struct Source<T> {
-    items: mpsc::UnboundedReceiver<Produced<T>>,
+    items: mpsc::Receiver<Produced<T>>,
     producer: String,
     /// The error that follows the batch that was returned last.
     failure: Option<Error>,
