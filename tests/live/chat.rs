@@ -97,6 +97,7 @@ impl Chat {
         chat
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a browser pauses before it reconnects")]
     fn visit(&mut self, visitor: Visitor) {
         let (addresses, page, is_over) = (self.addresses.clone(), visitor.page.clone(), self.is_over.clone());
         let (name, room, mut host, roams) = (visitor.name.clone(), visitor.room, visitor.host, visitor.roams);
@@ -113,6 +114,7 @@ impl Chat {
     }
 
     /// Guests join and then drop their connections without a word.
+    #[expect(clippy::disallowed_methods, reason = "a guest stays for a while")]
     fn churn(&mut self, host: usize) {
         let (address, is_over) = (self.addresses[host].clone(), self.is_over.clone());
         let (is_churning, guests) = (self.is_churning.clone(), self.guests.clone());
@@ -170,7 +172,6 @@ impl Drop for Chat {
 
 #[test]
 #[ignore = "it takes minutes, and `.ci/long live` runs it"]
-#[expect(clippy::print_stdout, reason = "it reports its measurements")]
 fn chat_survives_ten_deployments_and_a_killed_host() {
     let mut chat = Chat::start();
     let after_deployments: Vec<_> = (2..12).map(|version| chat.disturb(None, |chat| chat.deploy(version))).collect();

@@ -38,7 +38,6 @@ fn check(cluster: &Cluster, audiences: &[ActorRef<Audience>], words: u64) -> Str
 
 #[test]
 #[ignore = "a measurement for `.ci/long live`"]
-#[expect(clippy::print_stdout, reason = "it reports its measurements")]
 fn two_thousand_subscribers_get_a_hundred_messages_a_second() {
     for has_stuck_subscriber in [false, true] {
         let cluster = Cluster::start(3);
@@ -53,7 +52,6 @@ fn two_thousand_subscribers_get_a_hundred_messages_a_second() {
 
 #[test]
 #[ignore = "a measurement for `.ci/long live`"]
-#[expect(clippy::print_stdout, reason = "it reports its measurements")]
 fn subscribers_that_stop_reading_cost_bounded_memory_and_slow_nobody() {
     const WORDS: u64 = 20_000;
     let cluster = Cluster::start(3);
