@@ -1,4 +1,4 @@
-//! A stream of flights, collated by aircraft. An event passes from [`reader`] or [`kafka`] through [`schedule`] to [`aircraft`] and [`fleet`].
+//! A stream of flights, collated by aircraft. An event passes from [`reader`] or [`kafka`] through [`schedule`] to [`aircraft`] and `fleet`.
 
 mod aircraft;
 mod file;
