@@ -115,8 +115,13 @@ async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
     let stuck = until(|| {
         busy = BusyActors::default();
         assert_eq!(busy.scan(inner, began), [], "nothing is stuck when it is first seen");
-        Some(busy.scan(inner, began + HANDLER_STUCK))
-            .filter(|stuck| stuck.len() == 2 && stuck[0].running.waiting_for.is_some())
+        // No real time passes between the scans, so an actor that is still starting also looks stuck. The mailbox count is
+        // complete only while no runner has the actor.
+        Some(busy.scan(inner, began + HANDLER_STUCK)).filter(|stuck| {
+            stuck.iter().map(|stuck| &stuck.running.message).eq(["odeon.AskToHang", "odeon.Hang"])
+                && stuck[0].running.waiting_for.is_some()
+                && !stuck[0].running.blocks_thread
+        })
     })
     .await;
     assert_eq!(stuck[0].running.waiting_for, Some(format!("odeon.Hang to {}", back.address())));
