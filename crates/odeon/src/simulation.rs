@@ -6,7 +6,11 @@
 use crate::{
     core::timers::Timers,
     error::Result,
-    link::{Link, LinkState, backend::LinkBackend, handshake::handshake},
+    link::{
+        Link, LinkState,
+        backend::LinkBackend,
+        handshake::{Introduction, handshake},
+    },
     system::{System, SystemConfig, SystemInner, end_all, own_serial},
     worker::Worker,
 };
@@ -57,7 +61,7 @@ impl SimulatedWorker {
     pub async fn join(socket: &mut Socket, worker: Worker, tokio: tokio::runtime::Handle) -> Result<Self> {
         // Use a fixed name and pid, so that a run does not depend on the executable.
         let hello = Hello { name: "simulated".into(), pid: 1, ..worker.hello() };
-        let welcome = handshake(socket, hello, None).await?.welcome;
+        let welcome = handshake(socket, Introduction { hello, program: worker.program }, None).await?.welcome;
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
         process.link.exchange_shapes(true);

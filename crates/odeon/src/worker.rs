@@ -11,7 +11,7 @@ use crate::{
     link::{
         Link, LinkState,
         backend::LinkBackend,
-        handshake::hello,
+        handshake::{Introduction, hello},
         thread::{AgentDial, greet},
     },
     log,
@@ -21,6 +21,7 @@ use odeon_protocol::{
     Reason,
     control::{Hello, Role, ToAgent, Value},
     limits::STOP_GRACE,
+    program::{PROCESSES_VARIABLE, ProcessCount, ProgramInfo},
 };
 use odeon_transport::socket::Socket;
 use std::{
@@ -32,7 +33,7 @@ use std::{
     pin::Pin,
     sync::{Arc, atomic::Ordering},
     thread,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -79,6 +80,9 @@ pub struct Worker {
     states_if_alone: Option<PathBuf>,
     serve: Option<ServeFn>,
     restless: Option<bool>,
+    /// The worker's name, if it is not that of the executable.
+    name: Option<String>,
+    pub(crate) program: ProgramInfo,
 }
 
 impl fmt::Debug for Worker {
@@ -131,6 +135,33 @@ impl Worker {
     /// Persists the states of durable actors in `folder` when running standalone. This takes precedence over `ODEON_DATA`.
     pub fn keep_states_if_alone(mut self, folder: impl Into<PathBuf>) -> Self {
         self.states_if_alone = Some(folder.into());
+        self
+    }
+
+    /// Asks the agent to run `count` processes of this worker, from 1 to 256. The default is 1, because one process uses every core.
+    ///
+    /// The agent spreads named actors and troupe members over the processes. Each process runs the [`serve`](Worker::serve) function,
+    /// and they share the listening sockets. The environment variable `ODEON_PROCESSES`, a number or `cores`, overrides this setting.
+    /// A standalone program always has one process.
+    pub fn processes(mut self, count: usize) -> Self {
+        self.program.processes = ProcessCount::Fixed(count);
+        self
+    }
+
+    /// Asks the agent to run one process of this worker for each core of its host. See [`Worker::processes`].
+    pub fn process_per_core(mut self) -> Self {
+        self.program.processes = ProcessCount::PerCore;
+        self
+    }
+
+    /// Sets the worker's name and the time at which its code last changed, if the executable is only an interpreter.
+    ///
+    /// All processes of the same code must give the same time, because only the newest build on a host gets new actors.
+    #[doc(hidden)]
+    pub fn program(mut self, name: String, built: SystemTime) -> Self {
+        let nanos = built.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+        self.name = Some(name);
+        self.program.built = Some(i64::try_from(nanos).unwrap_or(i64::MAX));
         self
     }
 
@@ -266,7 +297,11 @@ impl Worker {
 
     async fn attached(mut self, dial: AgentDial) -> Result<(System, Arc<Link>, Option<JoinHandle<Result>>)> {
         self.types().try_for_each(ActorType::check)?;
-        let greeted = greet(dial, self.hello()).await?;
+        let program = ProgramInfo { processes: self.process_count()?, ..self.program };
+        let greeted = greet(dial, Introduction { hello: self.hello(), program }).await?;
+        if program.processes != ProcessCount::default() && !greeted.admitted.runs_siblings {
+            tracing::warn!("this host's agent runs only one process of a worker. Install a newer Odeon release");
+        }
         if let (Some(kind), false) = (self.types().find(|kind| kind.durable().is_some()), greeted.admitted.keeps_states)
         {
             let text = format!(
@@ -296,6 +331,15 @@ impl Worker {
         Ok((system, link, served))
     }
 
+    /// Returns the number of processes that the environment or else the program asks for.
+    fn process_count(&self) -> Result<ProcessCount> {
+        let count = match std::env::var_os(PROCESSES_VARIABLE).filter(|value| !value.is_empty()) {
+            Some(value) => value.to_string_lossy().parse(),
+            None => self.program.processes.checked(),
+        };
+        count.map_err(Error::other)
+    }
+
     /// Returns the registered actor types.
     pub(crate) fn types(&self) -> impl Iterator<Item = &'static ActorType> {
         self.kinds.iter().copied()
@@ -303,11 +347,13 @@ impl Worker {
 
     /// Returns the handshake message that describes this worker to an agent.
     pub(crate) fn hello(&self) -> Hello {
+        let plain = hello(Role::Worker);
         Hello {
+            name: self.name.clone().unwrap_or(plain.name),
             types: self.kinds.iter().map(|kind| kind.info()).collect(),
             listeners: self.listeners.clone(),
             capabilities: self.capabilities.clone(),
-            ..hello(Role::Worker)
+            ..plain
         }
     }
 

@@ -11,6 +11,7 @@
 //! | [`reason`] | the reasons for returned messages and actor exits |
 //! | [`capability`] | the text form of a capability's value |
 //! | [`control`] | messages between a worker or client and its agent |
+//! | [`program`] | the number of a worker's processes, and the age of its code |
 //! | [`counts`] | a process's message counters, by outcome |
 //! | [`dead_letter`] | reports of returned or lost messages |
 //! | [`directory`] | the data that the voters replicate: members, names and tokens |
@@ -54,6 +55,7 @@ pub mod operator;
 pub mod peer;
 #[doc(hidden)]
 pub mod planted;
+pub mod program;
 pub mod reason;
 pub mod replica;
 pub mod ring;

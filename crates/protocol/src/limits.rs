@@ -162,6 +162,8 @@ pub const HISTORY_BUILDS_MAX: usize = 5;
 
 /// The maximum number of workers per agent.
 pub const WORKERS_MAX: usize = 1024;
+/// The maximum number of processes of one worker on one host. Each counts towards [`WORKERS_MAX`].
+pub const PROCESSES_MAX: usize = 256;
 /// The maximum number of clients per agent.
 pub const CLIENTS_MAX: usize = 1024;
 /// The maximum number of HTTP connections per agent. The effective limit is lower if the agent's limit on open files is low.

@@ -4,13 +4,38 @@ use crate::error::{Error, Result};
 use odeon_protocol::{
     PROTOCOL_VERSION, Reason,
     control::{self, FromAgent, Hello, Role, ToAgent, Welcome},
-    frame::{Frame, Header, flags},
+    frame::{Extension, Frame, Header, flags},
     limits::HELLO_WAIT,
+    program::ProgramInfo,
 };
 pub(crate) use odeon_transport::json_client::control_frame;
 use odeon_transport::{shared::MemoryOffer, socket::Socket};
 use std::os::fd::{AsFd, OwnedFd};
 use tokio::time::timeout;
+
+/// The contents of a process's first frame.
+#[derive(Debug)]
+pub(crate) struct Introduction {
+    pub(crate) hello: Hello,
+    pub(crate) program: ProgramInfo,
+}
+
+impl From<Hello> for Introduction {
+    fn from(hello: Hello) -> Self {
+        Self { hello, program: ProgramInfo::default() }
+    }
+}
+
+impl Introduction {
+    fn into_frame(self, shares_memory: bool) -> Frame {
+        let plain = control_frame(&ToAgent::Hello(self.hello));
+        let shares = if shares_memory { flags::SHARES_MEMORY } else { 0 };
+        let flags = flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS | shares;
+        let program = (self.program != ProgramInfo::default()).then(|| control::encode(&self.program));
+        let extension = program.as_deref().map(Extension::Program);
+        Frame::new(Header { flags, ..plain.header }, extension.as_slice(), plain.body_slice())
+    }
+}
 
 /// The information that a process receives when it is admitted.
 #[derive(Debug)]
@@ -32,6 +57,8 @@ pub(crate) struct Admitted {
     pub(crate) has_topics: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
+    /// Whether the agent can run several processes of one worker.
+    pub(crate) runs_siblings: bool,
 }
 
 /// Returns a `Hello` without types or listeners.
@@ -56,14 +83,13 @@ pub(crate) fn offer_memory(socket: &Socket) -> Option<MemoryOffer> {
 }
 
 /// Sends the `Hello` and waits for the agent's response.
-pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<MemoryOffer>) -> Result<Admitted> {
+pub(crate) async fn handshake(
+    socket: &mut Socket,
+    hello: impl Into<Introduction>,
+    offer: Option<MemoryOffer>,
+) -> Result<Admitted> {
+    let hello = hello.into().into_frame(offer.is_some());
     let exchange = async {
-        let hello = control_frame(&ToAgent::Hello(hello));
-        let shares = if offer.is_some() { flags::SHARES_MEMORY } else { 0 };
-        let hello = hello.with_header(Header {
-            flags: flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS | shares,
-            ..hello.header
-        });
         let passed: Vec<_> = offer.iter().map(AsFd::as_fd).collect();
         socket.send_first(hello.bytes(), &passed).await?;
         socket.receive_first().await
@@ -105,6 +131,7 @@ pub(crate) async fn handshake(socket: &mut Socket, hello: Hello, offer: Option<M
                 has_workflows,
                 has_topics,
                 is_staged,
+                runs_siblings: ProgramInfo::is_supported(&frame),
             })
         }
         FromAgent::Welcome(welcome) => Err(wrong(format!(

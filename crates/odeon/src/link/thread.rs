@@ -2,7 +2,7 @@
 
 use super::{
     Link,
-    handshake::{Admitted, handshake, offer_memory},
+    handshake::{Admitted, Introduction, handshake, offer_memory},
     reading::{self, BorrowedReader},
     receiving::LAZY,
 };
@@ -12,7 +12,7 @@ use crate::{
 };
 use odeon_protocol::{
     Direct, Reason,
-    control::{Hello, Role, ToAgent},
+    control::{Role, ToAgent},
 };
 use odeon_transport::{
     frame_io::{read_frames, write_frames},
@@ -76,7 +76,8 @@ impl Greeted {
 /// Performs the handshake on a new thread, which then serves the link until either side closes it.
 ///
 /// If the agent is in this process, the thread of its router is used instead.
-pub(crate) async fn greet(dial: AgentDial, hello: Hello) -> Result<Greeted> {
+pub(crate) async fn greet(dial: AgentDial, hello: impl Into<Introduction>) -> Result<Greeted> {
+    let hello = hello.into();
     let (sender, greeted) = oneshot::channel();
     if let AgentDial::Given(socket) = &dial
         && let Some(runtime) = socket.runtime().cloned()
@@ -101,12 +102,12 @@ pub(crate) async fn greet(dial: AgentDial, hello: Hello) -> Result<Greeted> {
     }
 }
 
-async fn keep(dial: AgentDial, hello: Hello, sender: oneshot::Sender<Result<Greeted>>) {
-    let is_worker = hello.role == Role::Worker;
+async fn keep(dial: AgentDial, introduction: Introduction, sender: oneshot::Sender<Result<Greeted>>) {
+    let is_worker = introduction.hello.role == Role::Worker;
     let greeting = async {
         let mut socket = dial.connect().await?;
         let offer = offer_memory(&socket);
-        let admitted = handshake(&mut socket, hello, offer).await?;
+        let admitted = handshake(&mut socket, introduction, offer).await?;
         Ok((socket, admitted))
     };
     let (socket, admitted) = match greeting.await {

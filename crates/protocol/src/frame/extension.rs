@@ -36,6 +36,8 @@ pub enum Extension<'a> {
     Strict,
     /// The ask belongs to a sampled trace, and this span has caused it.
     Trace(TraceContext),
+    /// In the handshake: see [`program`](crate::program).
+    Program(&'a [u8]),
 }
 
 const CRITICAL: u8 = 0x80;
@@ -49,6 +51,7 @@ const TAG_TROUPE: u8 = 7;
 const TAG_CHAIN: u8 = 8;
 const TAG_STRICT: u8 = 9;
 const TAG_TRACE: u8 = 10;
+const TAG_PROGRAM: u8 = 11;
 
 impl<'a> Extension<'a> {
     #[inline]
@@ -78,6 +81,7 @@ impl<'a> Extension<'a> {
                 let mut at = sized(bytes, 24)?;
                 Self::Trace(TraceContext { trace: [at.get_u64_le(), at.get_u64_le()], span: at.get_u64_le() })
             }
+            TAG_PROGRAM => Self::Program(short(bytes)?),
             unknown if unknown & CRITICAL != 0 => return Err(FrameError::Critical { tag: unknown }),
             _ => return Ok(None),
         }))
@@ -100,6 +104,7 @@ impl<'a> Extension<'a> {
             Self::Trace(TraceContext { trace: [high, low], span }) => {
                 put(TAG_TRACE, &[[*high, *low, *span].map(u64::to_le_bytes).as_flattened()])
             }
+            Self::Program(bytes) => put(TAG_PROGRAM, &[&bytes[..bytes.len().min(EXTENSION_TEXT_BYTES_MAX)]]),
             Self::Strict => put(TAG_STRICT, &[]),
             Self::Chain(chain) => put(TAG_CHAIN, &[&chain[..chain.len().min(EXTENSION_TEXT_BYTES_MAX)]]),
         }
