@@ -344,12 +344,6 @@ impl Envelope {
         self.table.message == TypeId::of::<M>()
     }
 
-    /// Borrows the message if it is of that type.
-    pub(crate) fn message<M: Message>(&self) -> Option<&M> {
-        // SAFETY: V-1: the tables of this message type point to an `M` in the payload, which is borrowed as long as `self`.
-        self.is::<M>().then(|| unsafe { &*(self.table.value)(&raw const self.payload).cast::<M>() })
-    }
-
     /// Returns the message if it is of that type. This drops an ask's reply handle, so take the handle first.
     pub(crate) fn into_message<M: Message>(self) -> std::result::Result<M, Self> {
         if !self.is::<M>() {

@@ -5,6 +5,7 @@ use crate::{
     core::{
         AnyCell, Envelope, HandlerEntry, ReplyHandle,
         cell::{CellState, Head},
+        envelope::{AskPath, TellPath},
     },
     error::Error,
     live::runtime_actor::INBOX_TYPE,
@@ -115,12 +116,16 @@ fn reply(mut handle: ReplyHandle, reply: WatchReply) {
 /// Handles a [`WatchRequest`]. Returns it if it belongs to the next instance of the actor's name.
 pub(crate) fn accept(cell: &Arc<dyn AnyCell>, mut envelope: Envelope) -> Result<(), Envelope> {
     let head = cell.head();
-    let is_direct = envelope.message::<WatchRequest>().is_some_and(|request| request.is_direct);
-    if !is_direct && head.inbox.lock().is_closed() {
-        return Err(envelope);
+    let (handle, origin) = (envelope.handle().map(mem::take), mem::take(&mut envelope.origin));
+    let Ok(request) = envelope.into_message::<WatchRequest>() else { return Ok(()) };
+    if !request.is_direct && head.inbox.lock().is_closed() {
+        return Err(match handle {
+            Some(handle) => AskPath::to_any().envelope(request, handle, origin),
+            None => TellPath::to_any().envelope(request, origin),
+        });
     }
-    let handle = envelope.handle().map(mem::take).unwrap_or_default();
-    let Ok(WatchRequest { question, local, .. }) = envelope.into_message() else { return Ok(()) };
+    drop(origin);
+    let (WatchRequest { question, is_direct, local }, handle) = (request, handle.unwrap_or_default());
     match (head.with_extra(|extra| extra.troupe).filter(|_| !is_direct), question, local) {
         (Some(troupe), ..) => reply(handle, WatchReply::Troupe(troupe)),
         (None, Question::Locate, _) => reply(handle, WatchReply::Located(head.place())),
