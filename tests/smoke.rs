@@ -7,6 +7,7 @@ mod durable;
 mod harness;
 mod kept_data;
 mod one_host;
+mod processes;
 mod reference;
 mod three_hosts;
 mod tidy;

@@ -8,6 +8,7 @@
 //! | [`directory`] | the state machine behind the voters' log: members, global names and tokens |
 //! | [`names`] | how a host acquires, holds and releases global names |
 //! | [`rollout`] | what a deployment will change, and how each host switches to it |
+//! | [`siblings`] | the processes of one worker on one host |
 //! | [`evacuation`] | how actors leave a host or a worker: moves, drain and shutdown |
 //! | [`reassignment`] | pacing the restart of actors whose host was lost |
 //! | [`rebalance`] | spreading actors onto a host that has too few |
@@ -52,6 +53,8 @@ pub mod rebalance;
 pub mod requirement;
 #[cfg(feature = "agent")]
 pub mod rollout;
+#[cfg(feature = "agent")]
+pub mod siblings;
 #[cfg(feature = "agent")]
 pub mod states;
 #[cfg(all(test, feature = "agent"))]

@@ -7,6 +7,7 @@ use odeon_protocol::{
     control::{Hello, Welcome},
     frame::Frame,
     peer::{PeerReply, PeerRequest},
+    program::ProgramInfo,
 };
 use std::{fmt, os::fd::OwnedFd, sync::Arc};
 use tokio::sync::oneshot;
@@ -103,6 +104,7 @@ pub(crate) enum ProcessGreeting {
 #[derive(Debug)]
 pub(crate) struct ProcessHello {
     pub(crate) hello: Hello,
+    pub(crate) program: ProgramInfo,
     /// Whether its build supports durable actors, schemas and moves.
     pub(crate) keeps_states: bool,
     /// Whether its actors can decline a move.

@@ -30,6 +30,11 @@ fn a_rollout_under_faults() {
 }
 
 #[test]
+fn a_rollout_with_siblings_under_faults() {
+    assert!(first_seed(convention::deployments_with_siblings).answered > 0);
+}
+
+#[test]
 fn state_replicas_under_faults() {
     assert!(first_seed(states::run).saves > 0);
 }

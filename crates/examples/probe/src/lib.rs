@@ -42,6 +42,7 @@ mod players;
 mod relay;
 mod saved;
 mod sequence;
+pub mod siblings;
 pub mod sleeper;
 mod steward;
 pub mod updater;

@@ -12,6 +12,7 @@ fn main() -> odeon::Result {
         Some("incidents") => probe::incident::worker().run(),
         Some("live") => probe::live::worker().run(),
         Some("remote") => probe::live::ask_remotely(&std::env::args().nth(2).unwrap_or_default()),
+        Some("siblings") => probe::siblings::run(),
         Some("sleepers") => probe::sleeper::worker().run(),
         Some("workflows") => probe::workflow::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("updater") => odeon::worker![probe::updater::Updater].run(),

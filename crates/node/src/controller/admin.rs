@@ -251,7 +251,7 @@ impl Controller {
             );
             return Err(refusal(Reason::Unsupported, text));
         }
-        if self.order(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
+        if self.order_siblings(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
     }
 
     fn stop_actor(&mut self, target: &str, ending: Ending, reply: AdminReply) {

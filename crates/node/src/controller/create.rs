@@ -9,7 +9,7 @@ use odeon_cluster::{
     rollout::RolloutEvent,
 };
 use odeon_protocol::{
-    Address, NodeId, Reason, Serial, WorkerId,
+    Address, Direct, NodeId, Reason, Serial, WorkerId,
     address::check_name,
     control::{FromAgent, Placed, Policy, Refusal, Spec, Start},
     limits::ARGS_BYTES_MAX,
@@ -145,6 +145,7 @@ impl Controller {
         let type_name = spec.type_name.clone();
         self.with_worker(
             &type_name,
+            spec.parent.some().filter(|parent| parent.serial.is_troupe()),
             policy.own_process,
             Box::new(move |controller, worker| {
                 reply(worker.and_then(|worker| {
@@ -226,8 +227,8 @@ impl Controller {
 /// Workers for actors.
 impl Controller {
     /// Calls `then` with a worker that runs the type. Starts a dedicated process if `own_process` is set.
-    pub(super) fn with_worker(&mut self, type_name: &str, own_process: bool, then: WithWorker) {
-        let Some(worker) = self.pick_worker(type_name) else {
+    pub(super) fn with_worker(&mut self, type_name: &str, troupe: Option<Direct>, own_process: bool, then: WithWorker) {
+        let Some(worker) = self.pick_worker(type_name, troupe) else {
             let text = format!("no worker on host {} runs the type {type_name}", self.parts.config.name);
             return then(self, Err(refusal(Reason::NoSuchType, text)));
         };
@@ -243,16 +244,17 @@ impl Controller {
         self.dedicated.0.insert(unit, then);
     }
 
-    /// The worker with the fewest actors of those that run the type.
-    fn pick_worker(&self, type_name: &str) -> Option<WorkerId> {
+    /// Of the workers that run the type, returns the one with the fewest members of `troupe`, and then with the fewest actors.
+    fn pick_worker(&self, type_name: &str, troupe: Option<Direct>) -> Option<WorkerId> {
         let able =
             self.types.workers(type_name).filter(|id| self.workers.get(id).is_some_and(|worker| worker.takes_actors()));
-        able.min_by_key(|id| self.workers.get(id).map_or(u64::MAX, |worker| worker.actors))
+        let members = |id| troupe.map(|troupe| self.records.members_on(troupe, id));
+        able.min_by_key(|id| (members(*id), self.workers.get(id).map_or(u64::MAX, |worker| worker.actors)))
     }
 
     /// Whether a worker could run the type now.
     pub(super) fn runs_type(&self, type_name: &str) -> bool {
-        self.pick_worker(type_name).is_some()
+        self.pick_worker(type_name, None).is_some()
     }
 
     /// Returns whether a worker that runs the type is expected to start or restart soon.

@@ -141,7 +141,7 @@ impl Controller {
                 actors: worker.map_or(0, |worker| worker.actors),
                 restarts: unit.starts.saturating_sub(1),
                 types: unit.types.clone(),
-                listeners: self.listeners.of(*id).into_iter().collect(),
+                listeners: self.listeners.of(unit.first).into_iter().collect(),
                 why: unit.why.clone().or_else(|| unit.outdated.clone()),
                 own_process: unit.dedicated,
                 messages: worker.map(|worker| worker.said.to_json()),

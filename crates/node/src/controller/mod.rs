@@ -71,6 +71,7 @@ use odeon_cluster::{
     evacuation::Evacuation,
     names::NameEvent,
     placement::RecentPlacements,
+    siblings::Siblings,
     tiers::Deactivated,
 };
 use odeon_protocol::{
@@ -140,6 +141,8 @@ pub(crate) struct Controller {
     /// This host's effective capabilities.
     can: Map,
     units: BTreeMap<u32, processes::WorkerUnit>,
+    /// The units of each worker, by the id of the first one.
+    siblings: BTreeMap<u32, Siblings>,
     workers: BTreeMap<WorkerId, processes::WorkerProcess>,
     clients: BTreeMap<WorkerId, processes::ClientProcess>,
     remote_clients: remote::RemoteClients,
@@ -274,6 +277,7 @@ impl Controller {
             can: own.at_first(),
             own,
             units: BTreeMap::new(),
+            siblings: BTreeMap::new(),
             workers: BTreeMap::new(),
             clients: BTreeMap::new(),
             remote_clients: remote::RemoteClients::default(),

@@ -202,7 +202,7 @@ impl Controller {
             Ok(worker) => controller.claim_for(bid, worker),
             Err(why) => controller.on_name(NameEvent::NoWorker { bid, why }),
         };
-        self.with_worker(&type_name, own_process, Box::new(then));
+        self.with_worker(&type_name, None, own_process, Box::new(then));
     }
 
     fn claim_for(&mut self, bid: Bid, worker: WorkerId) {

@@ -215,7 +215,7 @@ impl Controller {
         let order = if restart { UnitOrder::Restart } else { UnitOrder::Stop };
         match self.unit_numbered(worker.0) {
             Some(unit) => {
-                self.order(unit, order);
+                self.order_siblings(unit, order);
                 PeerReply::Done
             }
             None => {

@@ -2,10 +2,11 @@
 //!
 //! - **RC-1.** `by_name` holds exactly the serials of the records with that name. A name has two serials only briefly, while one instance
 //!   is stopping and the next has already started.
-//! - **RC-2.** `of_workers` counts the records of each worker. It has no entry for a worker without records.
+//! - **RC-2.** `of_workers` counts the records of each worker, and `members` those of each troupe in each worker. Neither has an
+//!   entry of zero.
 
 use super::ActorRecord;
-use odeon_protocol::{Serial, WorkerId, fast_hash::FastHash, simulated::RandomState};
+use odeon_protocol::{Direct, Serial, WorkerId, fast_hash::FastHash, simulated::RandomState};
 use std::{
     collections::{BTreeMap, HashMap, btree_map},
     sync::Arc,
@@ -18,6 +19,16 @@ pub(super) struct Records {
     by_serial: HashMap<Serial, Box<ActorRecord>, FastHash>,
     by_name: HashMap<Arc<str>, Vec<Serial>, RandomState>,
     of_workers: BTreeMap<WorkerId, u64>,
+    members: BTreeMap<(Direct, WorkerId), u64>,
+}
+
+fn count_down<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K) {
+    if let btree_map::Entry::Occupied(mut count) = counts.entry(key) {
+        *count.get_mut() -= 1;
+        if *count.get() == 0 {
+            count.remove();
+        }
+    }
 }
 
 impl Records {
@@ -27,6 +38,9 @@ impl Records {
             self.by_name.entry(name.clone()).or_default().push(serial);
         }
         *self.of_workers.entry(record.worker).or_default() += 1;
+        if let Some(troupe) = record.troupe() {
+            *self.members.entry((troupe, record.worker)).or_default() += 1;
+        }
         self.by_serial.insert(serial, Box::new(record));
     }
 
@@ -40,11 +54,9 @@ impl Records {
                 self.by_name.remove(name);
             }
         }
-        if let btree_map::Entry::Occupied(mut of_worker) = self.of_workers.entry(record.worker) {
-            *of_worker.get_mut() -= 1;
-            if *of_worker.get() == 0 {
-                of_worker.remove();
-            }
+        count_down(&mut self.of_workers, record.worker);
+        if let Some(troupe) = record.troupe() {
+            count_down(&mut self.members, (troupe, record.worker));
         }
         Some(record)
     }
@@ -60,7 +72,7 @@ impl Records {
         self.by_serial.get(serial).map(|record| &**record)
     }
 
-    /// The caller must not change the record's name or worker.
+    /// The caller must not change the record's name, parent or worker.
     pub(super) fn get_mut(&mut self, serial: &Serial) -> Option<&mut ActorRecord> {
         self.by_serial.get_mut(serial).map(|record| &mut **record)
     }
@@ -77,6 +89,11 @@ impl Records {
     /// Returns the number of records of a worker.
     pub(super) fn on_worker(&self, worker: WorkerId) -> u64 {
         self.of_workers.get(&worker).copied().unwrap_or(0)
+    }
+
+    /// Returns the number of a troupe's members in a worker.
+    pub(super) fn members_on(&self, troupe: Direct, worker: WorkerId) -> u64 {
+        self.members.get(&(troupe, worker)).copied().unwrap_or(0)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Serial, &ActorRecord)> {

@@ -1,6 +1,7 @@
 //! The workers' listening sockets. The agent binds them, passes them to workers, and keeps them open across worker restarts.
 //!
-//! A connection that arrives while a worker restarts waits in the kernel's queue for the next one.
+//! A connection that arrives while a worker restarts waits in the kernel's queue for the next one. The processes of one worker
+//! share their sockets under the id of their first unit.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,7 @@ struct Bound {
 #[derive(Debug, Default)]
 pub(crate) struct DeployedListeners {
     /// The units of its other versions, whose sockets it shares.
-    pub(crate) siblings: Vec<u32>,
+    pub(crate) other_versions: Vec<u32>,
     /// Addresses by name, in place of the declared ones.
     pub(crate) addresses: BTreeMap<String, String>,
 }
@@ -88,7 +89,7 @@ impl Listeners {
             if bound.units.contains(&unit) {
                 return copy(&bound.socket, name);
             }
-            if !bound.units.iter().all(|other| deployed.siblings.contains(other)) {
+            if !bound.units.iter().all(|other| deployed.other_versions.contains(other)) {
                 let address = bound.address;
                 return Err(format!(
                     "listener {name:?}: another worker already uses this name (on {address}). Rename one of the two \

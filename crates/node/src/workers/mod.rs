@@ -24,6 +24,7 @@ use odeon_protocol::{
     deployment::WorkerVersion,
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::{HELLO_WAIT, STOP_GRACE},
+    program::ProgramInfo,
 };
 use odeon_transport::{shared::SharedMemory, socket::Socket, unix};
 use output::Tail;
@@ -51,6 +52,11 @@ const START_WAIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A process that is suspended for this long is killed and restarted.
 const STOPPED_FOR: Duration = Duration::from_secs(10);
+
+/// The error of a process that closes its socket without a `Hello`.
+const CLOSED_EARLY: &str = "it closed its socket before the handshake";
+/// The time for such a process to print its error and exit.
+const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Everything a unit's task needs of the agent.
 #[derive(Clone)]
@@ -109,6 +115,9 @@ impl From<WorkerCommand> for WorkerLaunch {
 
 /// Identifies a worker's build by the modification time and inode number of its executable. A greater value is a newer build.
 pub(crate) type Build = (i64, u64);
+
+/// The build of every deployed worker. Its rollout decides which version is the newest, and a repeated upload replaces its file.
+pub(crate) const DEPLOYED_BUILD: Build = (i64::MAX, 0);
 
 /// An order for a unit's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,11 +252,15 @@ impl UnitTask {
             let _ = done.send(admitted);
         });
         let started = Instant::now();
+        let terminated = |cause| format!("it terminated before the handshake: {cause}. Run it manually to see why");
         tokio::select! {
-            result = &mut result => result.map_err(|_| "the agent is stopping".to_owned())?,
-            cause = process.wait() => {
-                Err(format!("it terminated before the handshake: {cause}. Run it manually to see why"))
-            }
+            result = &mut result => match result.map_err(|_| "the agent is stopping".to_owned())? {
+                Err(why) if why == CLOSED_EARLY => {
+                    Err(time::timeout(EXIT_WAIT, process.wait()).await.map_or(why, terminated))
+                }
+                result => result,
+            },
+            cause = process.wait() => Err(terminated(cause)),
             () = time::sleep_until(started + START_WAIT) => {
                 let seconds = START_WAIT.as_secs();
                 Err(format!("it did not complete the handshake within {seconds} s. Check that it is an Odeon worker"))
@@ -401,8 +414,10 @@ fn share_memory(socket: &mut Socket, offered: &OwnedFd, process: &str) -> Option
 
 /// Reads a process's `Hello` and the shared memory that it offers.
 async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), String> {
-    let (bytes, mut descriptors) =
-        socket.receive_first().await.map_err(|error| format!("failed to read its handshake: {error}"))?;
+    let (bytes, mut descriptors) = socket.receive_first().await.map_err(|error| match error.kind() {
+        std::io::ErrorKind::UnexpectedEof => CLOSED_EARLY.to_owned(),
+        _ => format!("failed to read its handshake: {error}"),
+    })?;
     let frame = Frame::read(bytes.freeze()).map_err(|error| error.to_string())?;
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
@@ -410,7 +425,8 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), S
             let [keeps_states, may_decline, reports_activity, has_workflows] =
                 [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY, flags::WORKFLOWS]
                     .map(|flag| frame.header.has(flag));
-            Ok((ProcessHello { hello, keeps_states, may_decline, reports_activity, has_workflows }, memory))
+            let program = ProgramInfo::of_frame(&frame).map_err(|error| error.to_string())?;
+            Ok((ProcessHello { hello, program, keeps_states, may_decline, reports_activity, has_workflows }, memory))
         }
         Ok(ToAgent::Hello(hello)) => Err(format!(
             "it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \
@@ -431,7 +447,6 @@ async fn refuse(socket: &mut Socket, why: &str) {
 }
 
 fn control_frame(message: &FromAgent) -> Frame {
-    const NONE: &[Extension<'_>] = &[];
     Frame::new(
         Header {
             class: Class::Urgent,
@@ -443,7 +458,7 @@ fn control_frame(message: &FromAgent) -> Frame {
                 | flags::TOPICS,
             ..Header::new(Kind::Control)
         },
-        NONE,
+        &[Extension::Program(&[])],
         &encode(message),
     )
 }

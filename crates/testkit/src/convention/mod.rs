@@ -216,7 +216,15 @@ pub fn rebalancing(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// # Errors
 /// What does not hold.
 pub fn deployments(seed: u64) -> Result<ConventionReport, ConventionBroken> {
-    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::deployments)
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(|world| world.deployments(false))
+}
+
+/// Does the same as [`deployments`] with two or three processes for each version, of which at most one is killed alone.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn deployments_with_siblings(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(|world| world.deployments(true))
 }
 
 /// Durable actors are asked while an operator adds, removes and replaces hosts and disks, recovers, backs up and restores.

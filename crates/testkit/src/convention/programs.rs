@@ -75,10 +75,12 @@ struct ProgramPipe {
 }
 
 /// Starts processes among these. One with arguments is deployed, and has the durable actors; else the agent's own one has them.
+/// The arguments are the number of the version, and optionally that of its processes.
 pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
     let programs = programs.clone();
     SpawnSimulated(Arc::new(move |command| {
-        let mut worker = odeon::Worker::new();
+        let processes = command.args.get(1).map_or(1, |count| count.parse().expect("a number of processes"));
+        let mut worker = odeon::Worker::new().processes(processes);
         if command.args.is_empty() {
             worker = worker.register::<Bearer>().register::<Member>().register::<User>().register::<Child>();
         }

@@ -266,6 +266,15 @@ fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
 }
 
 #[test]
+fn a_rollout_with_siblings_ends_with_all_processes_of_one_version() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports =
+        seeds::run_all(&seeds::asked(), convention::deployments_with_siblings, |found| found.story.len(), first);
+    assert!(reports.iter().all(|run| run.answered > 5));
+}
+
+#[test]
 fn a_fence_that_passes_answers_is_found() {
     let (seed, found) = seeds::first_to_find(planted::Fault::FenceBeforeSave, convention::deployments);
     println!("FenceBeforeSave: found by seed {seed}: {}", found.what);

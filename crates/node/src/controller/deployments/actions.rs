@@ -64,21 +64,24 @@ impl Controller {
                     .start_unit(WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()) }, false);
                 self.deployments.handle(name, RolloutEvent::Launched(id, version));
             }
-            RolloutAction::Offer(id) | RolloutAction::Retire(id) => {
-                let Some(unit) = self.units.get_mut(&id) else { return };
-                unit.service = if action == RolloutAction::Offer(id) { Service::Offered } else { Service::Retired };
-                let Some(worker) = unit.worker else { return };
-                if unit.service == Service::Retired {
-                    self.types.remove(worker);
-                    return self.parts.router.control(worker, &FromAgent::Retire);
+            RolloutAction::Offer(id) => {
+                let Some(WorkerUnit { launch, .. }) = self.units.get(&id) else { return };
+                let version = launch.version.as_ref().map(|version| version.number);
+                info!(deployment = name, version, "version activated");
+                self.units
+                    .values_mut()
+                    .filter(|unit| unit.first == id)
+                    .for_each(|unit| unit.service = Service::Offered);
+                self.activate_siblings(id);
+            }
+            RolloutAction::Retire(id) => {
+                for unit in self.units.values_mut().filter(|unit| unit.first == id) {
+                    unit.service = Service::Retired;
+                    if let Some(worker) = unit.worker {
+                        self.types.remove(worker);
+                        self.parts.router.control(worker, &FromAgent::Retire);
+                    }
                 }
-                info!(
-                    deployment = name,
-                    version = unit.launch.version.as_ref().map(|version| version.number),
-                    "version activated"
-                );
-                self.parts.router.control(worker, &FromAgent::Serve);
-                self.offer_types(worker);
             }
             RolloutAction::Stop(id) | RolloutAction::Kill(id) => {
                 let order = if action == RolloutAction::Stop(id) { UnitOrder::Stop } else { UnitOrder::Kill };
@@ -197,8 +200,8 @@ impl Controller {
         if let Some(own) = new.types.iter().find(|own| self.types.workers(own).any(is_embedded)) {
             return Err(format!("the type {own} is provided by a worker inside the agent, which cannot be replaced"));
         }
-        let workers: Vec<_> =
-            old.iter().filter(|unit| unit.worker != new.worker).filter_map(|unit| unit.worker).collect();
+        let replaced = old.iter().filter(|unit| unit.first != id).flat_map(|unit| self.siblings_of(unit.first));
+        let workers: Vec<_> = replaced.filter_map(|unit| self.units.get(&unit)?.worker).collect();
         let is_anonymous = |record: &ActorRecord| {
             record.name.is_none() && record.troupe().is_none() && workers.contains(&record.worker)
         };

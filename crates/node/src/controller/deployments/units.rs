@@ -20,18 +20,18 @@ pub(in crate::controller) enum Service {
     Retired,
 }
 
-/// Returns the units that run a unit's version: the unit itself and the dedicated processes of its actors.
+/// Returns the units that run a unit's version: the unit itself, its siblings and the dedicated processes of its actors.
 pub(super) fn family_of(units: &BTreeMap<u32, WorkerUnit>, id: u32) -> Vec<(u32, Option<WorkerId>)> {
-    let Some(WorkerUnit { launch, .. }) = units.get(&id) else { return Vec::new() };
+    let Some(WorkerUnit { launch, .. }) = units.values().find(|unit| unit.first == id) else { return Vec::new() };
     let is_same = |unit: &WorkerUnit| (&unit.launch.name, &unit.launch.version) == (&launch.name, &launch.version);
     units
         .iter()
-        .filter(|(other, unit)| **other == id || unit.dedicated && is_same(unit))
+        .filter(|(_, unit)| unit.first == id || unit.dedicated && is_same(unit))
         .map(|(id, unit)| (*id, unit.worker))
         .collect()
 }
 
-/// Returns the offered units from `--worker` that have one of these types.
+/// Returns the first units of the offered workers from `--worker` that have one of these types.
 pub(super) fn configured_with<'a>(
     units: &'a BTreeMap<u32, WorkerUnit>,
     types: &'a [String],
@@ -39,7 +39,7 @@ pub(super) fn configured_with<'a>(
     let overlaps = |unit: &WorkerUnit| {
         unit.is_offered() && unit.launch.version.is_none() && unit.types.iter().any(|own| types.contains(own))
     };
-    units.iter().filter(move |(_, unit)| overlaps(unit)).map(|(id, unit)| (*id, unit))
+    units.iter().filter(move |(id, unit)| unit.first == **id && overlaps(unit)).map(|(id, unit)| (*id, unit))
 }
 
 impl Controller {
@@ -84,12 +84,12 @@ impl Controller {
             return Ok(DeployedListeners::default());
         };
         let shares_a_type = |unit: &WorkerUnit| hello.types.iter().any(|info| unit.types.contains(&info.name));
-        let is_sibling = |unit: &WorkerUnit| match (&launch.version, &unit.launch.version) {
+        let is_version = |unit: &WorkerUnit| match (&launch.version, &unit.launch.version) {
             (Some(_), Some(_)) => unit.launch.name == launch.name,
             (Some(_), None) => shares_a_type(unit),
             (None, _) => unit.service != Service::Offered && shares_a_type(unit),
         };
-        let siblings = self.units.iter().filter(|(_, unit)| is_sibling(unit)).map(|(id, _)| *id).collect();
+        let other_versions = self.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
         if let WorkerLaunch { name, version: Some(version), .. } = launch {
             if !keeps_states {
                 return Err(
@@ -97,13 +97,13 @@ impl Controller {
                 );
             }
             hello.name = name;
-            return Ok(DeployedListeners { siblings, addresses: version.settings.listen.clone() });
+            return Ok(DeployedListeners { other_versions, addresses: version.settings.listen.clone() });
         }
         let deployments = self.parts.convention.directory(|directory| directory.deployments().clone());
         let owner_of = |info: &TypeInfo| deployments.iter().find(|(_, record)| record.types.contains_key(&info.name));
         let Some((own, (owner, record))) = hello.types.iter().find_map(|info| Some((&info.name, owner_of(info)?)))
         else {
-            return Ok(DeployedListeners { siblings, ..DeployedListeners::default() });
+            return Ok(DeployedListeners { other_versions, ..DeployedListeners::default() });
         };
         if self.parts.config.workers.contains(&launch.command)
             && hello.types.iter().all(|info| record.types.contains_key(&info.name))
@@ -113,7 +113,7 @@ impl Controller {
                 "the deployment has replaced the worker {}. Remove its --worker setting",
                 launch.command.path.display()
             );
-            self.order(id, UnitOrder::Stop);
+            self.order_siblings(id, UnitOrder::Stop);
         }
         Err(format!("its type {own} belongs to the deployment {owner}. Use `odeon deploy {owner}`"))
     }

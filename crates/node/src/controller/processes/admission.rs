@@ -6,17 +6,15 @@ use crate::{
     convention::now,
     event::{HelloAnswer, ProcessGreeting, ProcessHello},
     observe::events::event,
-    workers::Build,
+    workers::{Build, DEPLOYED_BUILD},
 };
-use odeon_cluster::{
-    names::NameEvent,
-    rollout::{ProcessState, RolloutEvent},
-};
+use odeon_cluster::{names::NameEvent, rollout::ProcessState};
 use odeon_protocol::{
     Serial, WorkerId,
     api::EventKind,
     control::{FromAgent, Role, Value, Welcome},
     limits::{BLOCKS_MAX, CLIENTS_MAX, WORKERS_MAX},
+    program::ProgramInfo,
 };
 use tracing::{info, warn};
 
@@ -25,7 +23,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { mut hello, keeps_states, may_decline, reports_activity, has_workflows }: ProcessHello,
+        ProcessHello { mut hello, program, keeps_states, may_decline, reports_activity, has_workflows }: ProcessHello,
     ) -> Result<HelloAnswer, String> {
         if self.stopping {
             return Err("the agent is stopping".to_owned());
@@ -36,9 +34,8 @@ impl Controller {
         match (hello.role, greeting) {
             (Role::Worker, ProcessGreeting::Worker { unit, .. }) => {
                 // Refuse a process that has already exited, because its exit would not be reported again.
-                if self.units.get(&unit).is_none_or(|unit| unit.worker != Some(id)) {
-                    return Err("its process has exited".to_owned());
-                }
+                let state = self.units.get(&unit).filter(|unit| unit.worker == Some(id));
+                let first = state.ok_or("its process has exited")?.first;
                 if self.workers.len() >= WORKERS_MAX {
                     return Err(format!("this agent has reached its limit of {WORKERS_MAX} workers"));
                 }
@@ -46,12 +43,13 @@ impl Controller {
                 dedicated = self.units.get(&unit).is_some_and(|unit| unit.dedicated);
                 if !dedicated {
                     let deployed = self.admit_deployed(unit, &mut hello, keeps_states)?;
-                    is_staged = self.units.get(&unit).is_some_and(|unit| !unit.is_offered());
-                    descriptors = self.listeners.take(unit, &hello.listeners, &deployed)?;
+                    descriptors = self.listeners.take(first, &hello.listeners, &deployed)?;
+                    is_staged = self.admit_program(unit, program)?;
                     listeners = hello.listeners.iter().map(|(name, _)| name.clone()).collect();
                 }
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
-                let worker = WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block);
+                let worker =
+                    WorkerProcess { is_staged, ..WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block) };
                 self.workers
                     .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
             }
@@ -86,6 +84,19 @@ impl Controller {
         Ok(HelloAnswer { welcome: Box::new(welcome), name: hello.name, descriptors, is_staged })
     }
 
+    /// Applies what a unit's process declares about its program. Returns whether the process has to wait before it serves.
+    fn admit_program(&mut self, id: u32, program: ProgramInfo) -> Result<bool, String> {
+        let processes = program.processes.checked()?.on_host(self.parts.cores as usize);
+        self.resize_siblings(id, processes)?;
+        let unit = self.units.get_mut(&id).ok_or("its process has exited")?;
+        unit.build = match (&unit.launch.version, program.built) {
+            (Some(_), _) => DEPLOYED_BUILD,
+            (None, Some(built)) => (built, 0),
+            (None, None) => unit.build,
+        };
+        Ok(processes > 1 || !unit.is_offered())
+    }
+
     fn admit_client(&mut self, id: WorkerId, hello: &odeon_protocol::control::Hello) -> Result<(), String> {
         if self.clients.len() >= CLIENTS_MAX {
             return Err(format!("this agent has reached its limit of {CLIENTS_MAX} clients. Close some of them"));
@@ -108,7 +119,7 @@ impl Controller {
         let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
         self.tell_clock(id);
         self.tell_lease(id, *self.parts.convention.lease().borrow());
-        self.deployments.broadcast(&RolloutEvent::Process(unit, ProcessState::Running));
+        self.process_changed(unit, ProcessState::Running);
         if let Some(unit) = self.units.get_mut(&unit) {
             (unit.state, unit.why) = (UnitState::Running, None);
             unit.crashes.started(now());
@@ -118,8 +129,9 @@ impl Controller {
             self.capabilities_changed();
             return self.dedicated_ready(unit, id);
         }
-        if self.units.get(&unit).is_none_or(|unit| unit.is_offered()) {
-            self.offer_types(id);
+        match self.units.get(&unit) {
+            Some(unit) => self.activate_siblings(unit.first),
+            None => self.offer_types(&[id]),
         }
         self.reconcile_deployments();
     }
@@ -135,11 +147,12 @@ impl Controller {
         }
     }
 
-    /// Makes the worker available for new actors of its types.
-    pub(in crate::controller) fn offer_types(&mut self, id: WorkerId) {
-        let Some(worker) = self.workers.get(&id) else { return };
-        let build = self.units.get(&worker.unit).map_or_else(Build::default, |unit| unit.build);
-        self.types.add((id, build), &worker.types);
+    /// Makes these processes available for new actors of their types.
+    pub(super) fn offer_types(&mut self, processes: &[WorkerId]) {
+        for (id, worker) in processes.iter().filter_map(|id| Some((*id, self.workers.get(id)?))) {
+            let build = self.units.get(&worker.unit).map_or_else(Build::default, |unit| unit.build);
+            self.types.add((id, build), &worker.types);
+        }
         self.say_outdated();
         self.capabilities_changed();
         self.report_registered();
@@ -161,7 +174,7 @@ impl Controller {
 
     pub(in crate::controller) fn on_listening(&self, process: WorkerId) {
         if let Some(worker) = self.workers.get(&process) {
-            let listeners = self.listeners.of(worker.unit);
+            let listeners = self.listeners.of(self.units.get(&worker.unit).map_or(worker.unit, |unit| unit.first));
             info!(worker = worker.name, ?listeners, "worker is serving");
         }
     }

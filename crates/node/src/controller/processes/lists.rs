@@ -24,7 +24,7 @@ impl Controller {
                 types: worker
                     .map(|worker| worker.types.iter().map(|info| info.name.clone()).collect())
                     .unwrap_or_default(),
-                listeners: self.listeners.of(*id),
+                listeners: self.listeners.of(unit.first),
                 starts: unit.starts,
             }
         });

@@ -4,6 +4,7 @@ mod admission;
 mod counts;
 mod lists;
 mod loss;
+mod siblings;
 mod units;
 
 use super::deployments::Service;
@@ -32,6 +33,8 @@ const LINK_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct WorkerUnit {
     pub(super) launch: WorkerLaunch,
+    /// The first unit of its worker, which is this one unless it was started as a sibling.
+    pub(super) first: u32,
     pub(super) service: Service,
     /// Its types in detail, once a review has asked for them.
     pub(super) schema: Option<Arc<WorkerSchema>>,
@@ -112,6 +115,8 @@ pub(super) struct WorkerProcess {
     /// The last serial of the current block.
     last: Serial,
     admitted: bool,
+    /// Whether it waits for the order to serve.
+    is_staged: bool,
     /// Whether its build supports durable actors, schemas and moves.
     pub(super) keeps_states: bool,
     /// Whether its actors can decline a move.
@@ -169,6 +174,7 @@ impl WorkerProcess {
             next: Serial(0),
             last: Serial(0),
             admitted: false,
+            is_staged: false,
             keeps_states: false,
             may_decline: false,
             reports_activity: false,

@@ -4,45 +4,53 @@ use super::{UnitState, WorkerUnit};
 use crate::{
     controller::{Controller, deployments::Service},
     convention::now,
-    workers::{self, Build, UnitOrder, WorkerLaunch},
+    workers::{self, Build, Kit, UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::{
     names::NameEvent,
     rollout::{CrashLog, ProcessState, RolloutEvent},
+    siblings::Siblings,
 };
 use odeon_protocol::WorkerId;
+
+impl WorkerUnit {
+    /// Starts the task of a new unit, and returns the unit with its id.
+    pub(super) fn start(kit: &Kit, launch: WorkerLaunch, dedicated: bool) -> (u32, Self) {
+        // Units and processes share one sequence of ids, so that the id of one is never mistaken for the id of the other.
+        let id = kit.next_id().0;
+        let unit = Self {
+            first: id,
+            service: if launch.version.is_some() && !dedicated { Service::Staged } else { Service::Offered },
+            orders: workers::start(kit, id, launch.clone()),
+            launch,
+            schema: None,
+            crashes: CrashLog::default(),
+            worker: None,
+            pid: 0,
+            starts: 0,
+            build: Build::default(),
+            state: UnitState::Starting,
+            why: None,
+            outdated: None,
+            types: Vec::new(),
+            dedicated,
+        };
+        (id, unit)
+    }
+}
 
 impl Controller {
     /// Starts a worker executable. A `dedicated` unit runs one actor, and any other unit runs all actors of its types.
     pub(in crate::controller) fn start_unit(&mut self, launch: impl Into<WorkerLaunch>, dedicated: bool) -> u32 {
-        let launch = launch.into();
-        // Units and processes share one sequence of ids, so that the id of one is never mistaken for the id of the other.
-        let unit = self.parts.kit.next_id().0;
-        let orders = workers::start(&self.parts.kit, unit, launch.clone());
-        self.units.insert(
-            unit,
-            WorkerUnit {
-                service: if launch.version.is_some() && !dedicated { Service::Staged } else { Service::Offered },
-                launch,
-                schema: None,
-                crashes: CrashLog::default(),
-                orders,
-                worker: None,
-                pid: 0,
-                starts: 0,
-                build: Build::default(),
-                state: UnitState::Starting,
-                why: None,
-                outdated: None,
-                types: Vec::new(),
-                dedicated,
-            },
-        );
-        unit
+        let (id, unit) = WorkerUnit::start(&self.parts.kit, launch.into(), dedicated);
+        self.units.insert(id, unit);
+        self.siblings.insert(id, Siblings::new(id));
+        id
     }
 
-    pub(in crate::controller) fn on_unit_started(&mut self, unit: u32, (worker, pid): (WorkerId, u32), build: Build) {
-        if let Some(unit) = self.units.get_mut(&unit) {
+    pub(in crate::controller) fn on_unit_started(&mut self, id: u32, (worker, pid): (WorkerId, u32), build: Build) {
+        if let Some(unit) = self.units.get_mut(&id) {
+            self.siblings.entry(unit.first).and_modify(|siblings| siblings.launched(id));
             (unit.worker, unit.pid, unit.state) = (Some(worker), pid, UnitState::Starting);
             unit.build = build;
             unit.starts += 1;
@@ -51,12 +59,12 @@ impl Controller {
     }
 
     pub(in crate::controller) fn on_unit_waits(&mut self, unit: u32, why: Option<String>) {
+        self.process_changed(unit, why.clone().map_or(ProcessState::Starting, ProcessState::Crashed));
         let Some(state) = self.units.get_mut(&unit) else { return };
         if why.is_some() {
             state.crashes.crashed(now());
         }
-        self.deployments
-            .broadcast(&RolloutEvent::Process(unit, why.clone().map_or(ProcessState::Starting, ProcessState::Crashed)));
+        let first = state.first;
         let did_not_start = state.state != UnitState::Running && why.is_some();
         (state.state, state.worker, state.why) = (UnitState::Waiting, None, why);
         if did_not_start {
@@ -69,6 +77,8 @@ impl Controller {
             self.order(unit, UnitOrder::Stop);
             self.dedicated_failed(unit, &why);
         }
+        // Its siblings may have been waiting for it.
+        self.activate_siblings(first);
         self.report_registered();
         if did_not_start {
             self.on_name(NameEvent::WorkersChanged);
@@ -76,9 +86,13 @@ impl Controller {
     }
 
     pub(in crate::controller) fn on_unit_ended(&mut self, unit: u32) {
-        self.listeners.release(unit);
-        self.units.remove(&unit);
-        self.deployments.broadcast(&RolloutEvent::Ended(unit));
+        if let Some(WorkerUnit { first, .. }) = self.units.remove(&unit)
+            && self.siblings.get_mut(&first).is_some_and(|siblings| siblings.remove(unit))
+        {
+            self.siblings.remove(&first);
+            self.listeners.release(first);
+            self.deployments.broadcast(&RolloutEvent::Ended(first));
+        }
         self.reconcile_deployments();
         self.dedicated_failed(unit, "it was stopped");
         self.report_registered();
@@ -88,19 +102,24 @@ impl Controller {
     /// Sends an order to a unit. Returns `false` if the unit does not exist.
     pub(in crate::controller) fn order(&mut self, unit: u32, order: UnitOrder) -> bool {
         let Some(state) = self.units.get_mut(&unit) else { return false };
-        // A stopping agent admits no processes, so a restarted worker would be restarted over and over.
-        let order = if self.stopping && order == UnitOrder::Restart { UnitOrder::Stop } else { order };
-        match order {
-            UnitOrder::Stop => state.state = UnitState::Stopping,
-            UnitOrder::Restart => {
-                state.state = UnitState::Waiting;
-                self.deployments.broadcast(&RolloutEvent::Process(unit, ProcessState::Starting));
-            }
-            UnitOrder::Kill => {}
-        }
+        // A stopping agent admits no processes, so a restarted worker would be restarted over and over. An earlier order to stop
+        // is final too.
+        let is_leaving = self.stopping || self.siblings.get(&state.first).is_some_and(|all| all.is_leaving(unit));
+        let order = if is_leaving && order == UnitOrder::Restart { UnitOrder::Stop } else { order };
         let worker = state.worker.filter(|_| order != UnitOrder::Kill);
         // If the queue is full, the unit already has enough orders.
         let _ = state.orders.try_send(order);
+        match order {
+            UnitOrder::Stop => {
+                state.state = UnitState::Stopping;
+                self.siblings.entry(state.first).and_modify(|siblings| siblings.leaves(unit));
+            }
+            UnitOrder::Restart => {
+                state.state = UnitState::Waiting;
+                self.process_changed(unit, ProcessState::Starting);
+            }
+            UnitOrder::Kill => {}
+        }
         if let Some(worker) = worker {
             self.on_leaving(worker);
         }

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 const NAME: &str = "savers";
 
 impl ConventionWorld {
-    pub(in crate::convention) fn deployments(&mut self) -> Result<(), String> {
+    pub(in crate::convention) fn deployments(&mut self, has_siblings: bool) -> Result<(), String> {
         self.quiet = true;
         self.machines.iter_mut().for_each(|machine| machine.deploys = true);
         self.form()?;
@@ -21,13 +21,13 @@ impl ConventionWorld {
         let (last, sync) = (2 + u64::from(self.random.chance(25)), Duration::from_millis(1 + self.random.below(20)));
         self.machines.iter().for_each(|machine| machine.states.set_sync(sync));
         for version in 1..last {
-            self.deploy(version);
+            self.deploy(version, has_siblings);
             self.put_until(if version == 1 { 0 } else { 40 }, |world| world.is_rolled_out(version))?;
             if let Some(error) = &self.record(0).error {
                 return Err(format!("nothing is broken, and version {version} fails: {error}"));
             }
         }
-        self.deploy(last);
+        self.deploy(last, has_siblings);
         let (host, phase) = (self.random.below(3) as usize, self.random.below(4));
         self.put_until(5, |world| world.phase(host, last) >= Some(phase))?;
         let longest = self.random.one(&[30, 100, 600]).unwrap_or(1);
@@ -40,15 +40,16 @@ impl ConventionWorld {
         self.until_savers_answer()
     }
 
-    fn deploy(&mut self, version: u64) {
+    fn deploy(&mut self, version: u64, has_siblings: bool) {
+        let processes = has_siblings.then(|| 2 + self.random.below(2));
+        let args = Some([version].into_iter().chain(processes).map(|number| number.to_string()).collect());
         self.tell(format!("version {version} is deployed"));
         let machine = &self.machines[self.random.below(3) as usize];
         let Some(agent) = machine.process.as_ref().map(|process| process.agent.clone()) else { return };
         let bytes = hex(&[&b"\x7fELF"[..], &[0; 60], &version.to_le_bytes()].concat());
         let deployed = async move {
             let taken = agent.operate(OperatorCommand::Upload { upload: None, bytes }).await?;
-            let (upload, args) =
-                (taken["upload"].as_u64().map(|upload| upload as u32), Some(vec![version.to_string()]));
+            let upload = taken["upload"].as_u64().map(|upload| upload as u32);
             agent
                 .operate(OperatorCommand::Deploy(
                     DeployRequest { name: NAME.into(), upload, args, ..DeployRequest::default() }.into(),
@@ -71,12 +72,11 @@ impl ConventionWorld {
             self.kill(*host);
             return self.start(*host, false);
         }
-        self.machines[host]
-            .programs
-            .lock()
-            .iter_mut()
-            .filter(|program| program.args == [(version + victim - 3).to_string()])
-            .for_each(|program| program.kill());
+        let (mut programs, version) = (self.machines[host].programs.lock(), (version + victim - 3).to_string());
+        let mut siblings: Vec<_> =
+            programs.iter_mut().filter(|program| program.args.first() == Some(&version)).collect();
+        let chosen = if siblings.len() > 1 { self.random.below(siblings.len() as u64) as usize } else { 0 };
+        siblings.get_mut(chosen).into_iter().for_each(|program| program.kill());
         Ok(())
     }
 
@@ -131,13 +131,17 @@ impl ConventionWorld {
         })
     }
 
-    /// That rollout is over, and every host runs the current version and no other.
+    /// That rollout is over, and every host runs all processes of the current version and no other.
     fn is_rolled_out(&self, attempt: u64) -> bool {
         (0..3).all(|host| {
             let record = self.record(host);
             record.attempts == attempt
                 && record.rollout.is_none()
-                && record.current.as_ref().is_some_and(|current| current.settings.args == self.versions(host))
+                && record.current.as_ref().is_some_and(|current| {
+                    let args = &current.settings.args;
+                    let processes = args.get(1).and_then(|count| count.parse().ok()).unwrap_or(1);
+                    vec![args.clone(); processes].concat() == self.versions(host)
+                })
         })
     }
 }
