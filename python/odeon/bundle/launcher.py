@@ -1,0 +1,103 @@
+"""The `__main__.py` of every bundle. It unpacks the bundle and runs its script.
+
+Unpacking is necessary because Python cannot import extension modules from an archive. Three locks coordinate the
+processes of a worker with each other, and with the agent that removes unused folders:
+
+- The parent folder is locked in shared mode during startup. The agent locks it exclusively while it chooses folders.
+- The file `complete` in the folder is locked exclusively, so that only one process unpacks the bundle.
+- The unpacked folder is locked in shared mode until the process exits.
+"""
+
+import atexit
+import fcntl
+import os
+import shutil
+import site
+import sys
+import tempfile
+import types
+import zipfile
+from pathlib import Path
+
+
+def lock(path: Path, mode: int) -> int:
+    descriptor = os.open(path, os.O_RDONLY)
+    fcntl.flock(descriptor, mode)
+    return descriptor
+
+
+def boot_id() -> bytes:
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_bytes()
+    except OSError:
+        return b"unknown"
+
+
+def extract(bundle: Path, folder: Path) -> None:
+    with zipfile.ZipFile(bundle) as archive:
+        for entry in archive.infolist():
+            Path(archive.extract(entry, folder)).chmod((entry.external_attr >> 16) & 0o755)
+
+
+def unpack_once(bundle: Path, folder: Path) -> None:
+    folder.parent.mkdir(mode=0o700, exist_ok=True)
+    locks = [lock(folder.parent, fcntl.LOCK_SH)]
+    folder.mkdir(exist_ok=True)
+    lock(folder, fcntl.LOCK_SH)
+    marker = folder / "complete"
+    marker.touch()
+    locks.append(lock(marker, fcntl.LOCK_EX))
+    # The files are not synced to disk, so they are trusted only until the machine restarts.
+    if marker.read_bytes() != boot_id():
+        remove_contents(folder)
+        try:
+            extract(bundle, folder)
+        except OSError:
+            # The agent needs the disk space.
+            remove_contents(folder)
+            raise
+        marker.write_bytes(boot_id())
+    for descriptor in locks:
+        os.close(descriptor)
+
+
+def remove_contents(folder: Path) -> None:
+    for part in ("app", "site"):
+        shutil.rmtree(folder / part, ignore_errors=True)
+
+
+def unpack_temporarily(bundle: Path) -> Path:
+    folder, owner = Path(tempfile.mkdtemp(prefix="odeon-bundle-")), os.getpid()
+    atexit.register(lambda: shutil.rmtree(folder, ignore_errors=True) if os.getpid() == owner else None)
+    extract(bundle, folder)
+    return folder
+
+
+def run(folder: Path) -> None:
+    """Runs the script as `python SCRIPT` would. The bundled packages take precedence over those of the host."""
+    script = folder / "app" / (folder / "script").read_text(encoding="utf-8")
+    sys.argv[0], sys.path[0] = str(script), str(script.parent)
+    hosts_packages = [index for index, path in enumerate(sys.path) if path in site.getsitepackages()]
+    sys.path.insert(min(hosts_packages, default=len(sys.path)), str(folder / "site"))
+    site.addsitedir(str(folder / "site"))
+    # `runpy` would restore the previous `__main__` before other threads and exit handlers have finished.
+    module = sys.modules["__main__"] = types.ModuleType("__main__")
+    module.__file__ = str(script)
+    exec(compile(script.read_bytes(), script, "exec"), vars(module))
+
+
+def main() -> None:
+    bundle = Path(__file__).parent
+    try:
+        if given := os.environ.pop("ODEON_UNPACK_DIR", None):
+            folder = Path(given).absolute()
+            unpack_once(bundle, folder)
+        else:
+            folder = unpack_temporarily(bundle)
+    except (OSError, zipfile.BadZipFile) as error:
+        sys.exit(f"cannot unpack the bundle: {error}")
+    run(folder)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,202 @@
+"""Builds and runs bundles. The `odeon` package in them is only the bundler, and no test uses a package index."""
+
+import fcntl
+import hashlib
+import os
+import shutil
+import subprocess
+import sys
+import zipfile
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+RUN = "# odeon.run()\n"
+TIMEOUT = 120
+
+
+def write(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+@dataclass
+class Workspace:
+    root: Path
+    app: Path
+    output: Path
+
+    def attempt(self, source: str, *options: str) -> subprocess.CompletedProcess[str]:
+        index = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.root)}
+        command = [sys.executable, "-P", "-m", "odeon.bundle", source, str(self.output), *options]
+        env = os.environ | index | {"PYTHONPATH": str(self.root / "lib")}
+        return subprocess.run(command, cwd=self.app, env=env, capture_output=True, text=True, timeout=TIMEOUT)
+
+    def build(self, source: str, *options: str) -> bytes:
+        built = self.attempt(source, *options)
+        assert built.returncode == 0, built.stderr
+        return self.output.read_bytes()
+
+    def names(self, prefix: str) -> set[str]:
+        with zipfile.ZipFile(self.output) as archive:
+            return {name.removeprefix(prefix) for name in archive.namelist() if name.startswith(prefix)}
+
+    def start(self, *arguments: str, **env: str) -> subprocess.Popen[str]:
+        command = [sys.executable, "-I", str(self.output), *arguments]
+        return subprocess.Popen(command, env=os.environ | env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def run(self, *arguments: str, **env: str) -> str:
+        return self.start(*arguments, **env).communicate("", TIMEOUT)[0].strip()
+
+    def publish(self, name: str, metadata: str = "") -> str:
+        """Offers a wheel to pip, and returns its hash."""
+        path, info = self.root / f"{name}-1-py3-none-any.whl", f"{name}-1.dist-info"
+        with zipfile.ZipFile(path, "w") as wheel:
+            wheel.writestr(f"{name}.py", "BUNDLED = True\n")
+            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n{metadata}")
+            wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+            wheel.writestr(f"{info}/entry_points.txt", f"[console_scripts]\n{name} = {name}:main\n")
+            wheel.writestr(f"{info}/RECORD", "")
+        return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+@pytest.fixture
+def space(tmp_path: Path) -> Workspace:
+    shutil.copytree(Path(__file__).parents[1] / "odeon" / "bundle", tmp_path / "lib" / "odeon" / "bundle")
+    metadata = 'Name: odeon-actors\nVersion: 7\nProvides-Extra: asgi\nRequires-Dist: server; extra == "asgi"\n'
+    write(tmp_path / "lib", {"odeon/__init__.py": "BUNDLED = True\n", "odeon_actors-7.dist-info/METADATA": metadata})
+    (tmp_path / "my app").mkdir()
+    return Workspace(tmp_path, tmp_path / "my app", tmp_path / "my app" / "app.bundle")
+
+
+def test_the_script_runs_as_main_under_its_own_name(space: Workspace) -> None:
+    script = """
+import atexit, pathlib, sys, typing, odeon, helper
+class Inner: pass
+class Outer: inner: "Inner"
+def report():
+    file = pathlib.Path(sys.modules["__main__"].__file__)
+    print(__name__, file.name, sys.argv[1:], typing.get_type_hints(Outer)["inner"].__name__, odeon.BUNDLED)
+atexit.register(report)
+"""
+    write(space.app, {"poll.py": script, "helper.py": ""})
+    assert space.build("poll.py").startswith(f"#odeon-bundle 1 python3.{sys.version_info.minor} ".encode())
+    assert space.run("--fast", TMPDIR=str(space.root)) == "__main__ poll.py ['--fast'] Inner True"
+    assert not list(space.root.glob("odeon-bundle-*"))
+
+
+def test_a_script_brings_only_the_modules_and_packages_that_it_imports(space: Workspace) -> None:
+    wanted = {"app.py": "import secrets, one", "one.py": "def f():\n from shop.cart import x", "two.py": "import one"}
+    wanted |= {"shop/cart.py": "import two", "shop/page.html": "", "shop/template.py": "{% not python %}"}
+    write(space.app, wanted | {"other.py": "", "notes.txt": "", "secrets/key": "", "shop/.env": ""})
+    space.build("app.py")
+    assert space.names("app/") == set(wanted)
+
+
+def test_a_folder_is_packed_reproducibly_without_private_files(space: Workspace) -> None:
+    wanted = {"app.py": RUN, "data/page.html": "", "pyproject.toml": "tool.odeon.exclude = ['*.log', 'data/raw/']"}
+    private = [".env", ".git/HEAD", "env/pyvenv.cfg", "__pycache__/a.pyc", "data/a.log", "data/raw/a"]
+    write(space.app, wanted | dict.fromkeys(private, ""))
+    first = space.build(".")
+    assert space.names("app/") == set(wanted)
+    os.utime(space.app / "app.py", (1, 1))
+    assert space.build(".") == first
+    write(space.app, {"data/page.html": "new"})
+    assert space.build(".") != first
+
+
+def test_a_folder_can_name_its_script_and_keeps_executables(space: Workspace) -> None:
+    script = "import os, sys; os.execv(sys.path[0] + '/tool', ['tool'])"
+    write(space.app, {"pyproject.toml": "tool.odeon.script = './src/a.py'", "src/a.py": script})
+    write(space.app, {"src/tool": "#!/bin/sh\necho ran"})
+    (space.app / "src" / "tool").chmod(0o700)
+    space.build(".")
+    assert space.run(TMPDIR=str(space.root)) == "ran"
+
+
+def test_dependencies_are_bundled_reproducibly_and_odeon_is_not_fetched(space: Workspace) -> None:
+    space.publish("server")
+    # The host has a package of this name too.
+    space.publish("pytest", "Requires-Dist: odeon-actors[asgi]>=7\n")
+    write(space.app, {"app.py": "import pytest, server; print(pytest.BUNDLED)"})
+    write(space.app, {"pyproject.toml": "project.dependencies = ['pytest']"})
+    assert space.build("app.py") == space.build("app.py")
+    assert space.run() == "True"
+    assert not space.names("site/bin/")
+    space.build("app.py", "--no-dependencies")
+    assert {name.partition("/")[0] for name in space.names("site/")} == {"odeon", "odeon_actors-7.dist-info"}
+
+
+def test_a_locked_requirements_file_keeps_the_extras_of_odeon(space: Workspace) -> None:
+    locked = f"""
+Odeon_Actors[asgi]==1 ; python_version >= "3" \\
+    --hash=sha256:{"0" * 64}
+    # via nothing
+server==1 --hash=sha256:{space.publish("server")}
+"""
+    write(space.app, {"app.py": "", "requirements.txt": "-r locks/all.txt # all", "locks/all.txt": locked})
+    space.build("app.py")
+    assert "server.py" in space.names("site/")
+
+
+def test_odeon_is_recognized_in_urls_and_paths(space: Workspace) -> None:
+    space.publish("server")
+    lines = ["odeon-actors[asgi] @ git+file:///none", "-e git+file:///none#egg=odeon_actors&subdirectory=python"]
+    lines += ["dist/odeon_actors-1-cp311-abi3-linux_x86_64.whl", "-c limits.txt"]
+    write(space.app, {"app.py": "", "requirements.txt": "\n".join(lines), "limits.txt": "server<2"})
+    space.build("app.py")
+    assert "server.py" in space.names("site/")
+
+
+def test_processes_share_one_locked_folder_until_the_machine_restarts(space: Workspace) -> None:
+    write(space.app, {"app.py": "import os, sys; print(os.stat(__file__).st_mtime_ns, flush=True); sys.stdin.read()"})
+    space.build("app.py")
+    folder = space.root / "unpacked" / "hash"
+    processes = [space.start(ODEON_UNPACK_DIR=str(folder)) for _ in range(3)]
+    assert len({int(process.stdout.readline()) for process in processes if process.stdout}) == 1
+    descriptor = os.open(folder, os.O_RDONLY)
+    for process in processes:
+        with pytest.raises(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        process.communicate("", TIMEOUT)
+    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    os.close(descriptor)
+    write(folder, {"complete": "an earlier boot", "app/app.py": ""})
+    assert space.run(ODEON_UNPACK_DIR=str(folder)).isdigit()
+
+
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"app.py": ""}, "no script that calls odeon.run"),
+        ({"b.py": RUN}, "several scripts that call odeon.run (app.py, b.py)"),
+        ({"pyproject.toml": "["}, "pyproject.toml: "),
+        ({"pyproject.toml": "tool.odeon.script = '../a.py'"}, "is not one of the Python files"),
+        ({"pyproject.toml": "tool.odeon.exclude = 'data'"}, "`exclude` must be a list"),
+        ({"pyproject.toml": "tool.odeon.exlcude = []"}, "has no key `exlcude`"),
+        ({"pyproject.toml": "project.dynamic = ['dependencies']"}, "Export them"),
+        ({"requirements.txt": "odeon>=0"}, "Write `odeon-actors`"),
+        ({"requirements.txt": "-r requirements.txt"}, "includes itself"),
+        ({"requirements.txt": "-r none.txt"}, "none.txt"),
+        ({"requirements.txt": "unpublished"}, "cannot be installed"),
+        ({"app.bundle": "precious"}, "is not a bundle"),
+    ],
+)
+def test_bad_input_is_explained(space: Workspace, files: dict[str, str], message: str) -> None:
+    write(space.app, {"app.py": RUN} | files)
+    refused = space.attempt(".")
+    assert refused.returncode == 2
+    assert message in refused.stderr
+    assert space.output.exists() == ("app.bundle" in files)
+
+
+def test_a_missing_script_a_cycle_of_links_and_a_huge_file_are_refused(space: Workspace) -> None:
+    assert "neither a Python script nor a folder" in space.attempt("app.py").stderr
+    write(space.app, {"app.py": RUN, "model": ""})
+    os.truncate(space.app / "model", 2 << 30)
+    assert "app/model is larger than 1024 MiB" in space.attempt(".").stderr
+    assert not space.output.exists()
+    (space.app / "up").symlink_to("..")
+    assert "links to a folder that contains it" in space.attempt(".").stderr
