@@ -8,6 +8,7 @@
 mod bad_input;
 mod boards;
 mod builds;
+mod bundles;
 mod capabilities;
 mod clocks;
 mod counters;

@@ -82,7 +82,7 @@ pub(crate) struct Ran {
 }
 
 impl Ran {
-    fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         Self {
             code: output.status.code().unwrap_or(-1),
             out: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -208,7 +208,9 @@ impl Agent {
         if !args.contains(&"--http") {
             command.args(["--http", "off"]);
         }
+        // The capabilities must not depend on the interpreters of this machine. `--python` overrides the variable.
         let child = command
+            .env("ODEON_PYTHON", "off")
             .env_remove("ODEON_AGENT")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

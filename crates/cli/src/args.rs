@@ -141,7 +141,7 @@ pub(crate) enum Command {
     ///
     /// To run a worker on all hosts and to upgrade it safely, use `odeon deploy`.
     Run {
-        /// The worker's executable.
+        /// The worker's executable or Python script.
         path: PathBuf,
         /// The worker's arguments.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -395,12 +395,12 @@ pub(crate) enum TokenCommand {
 /// `odeon workers …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkersCommand {
-    /// Stop a worker gracefully and do not start it again.
+    /// Stop all processes of a worker gracefully and do not start them again.
     Stop {
         /// The worker's id, such as `w1`. `odeon workers` shows it.
         id: String,
     },
-    /// Stop a worker gracefully and start it again.
+    /// Stop all processes of a worker gracefully and start them again.
     Restart {
         /// The worker's id, such as `w1`. `odeon workers` shows it.
         id: String,
@@ -452,7 +452,7 @@ pub(crate) struct DevArgs {
     /// A capability of all hosts, or of one host, as in `h1:archive=true`.
     #[arg(long, value_name = "[HOST:]K=V")]
     pub(crate) capability: Vec<String>,
-    /// The workers' executables. Omit them if you want to use `odeon deploy`.
+    /// The workers' executables or Python scripts. Omit them if you want to use `odeon deploy`.
     pub(crate) paths: Vec<String>,
     /// Kill this host of the `odeon dev` that is running in another terminal, to simulate a crash.
     #[arg(long, value_name = "HOST", conflicts_with_all = ["hosts", "capability", "paths", "restart"])]

@@ -10,6 +10,7 @@ mod local_hosts;
 mod logs;
 mod orphans;
 mod output;
+mod python;
 mod signals;
 mod systemd;
 
@@ -121,7 +122,10 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::State(StateCommand::Adopt { store }) if store.contains([':', '=', '/']) => {
             state::adopt_database(&store, json).await
         }
-        Command::Deploy(args) => deploy::deploy(&system(&global).await?, *args, json).await,
+        Command::Deploy(args) => {
+            let program = args.name_and_path().map_err(CommandFailure::usage)?;
+            deploy::deploy(&system(&global).await?, program, *args, json).await
+        }
         Command::Rollback { name, to, rollout } => {
             deploy::rollback(&system(&global).await?, name, to, &rollout, json).await
         }

@@ -1,7 +1,7 @@
 //! The lifecycle of an agent, from startup to shutdown.
 
 use crate::{
-    builds::BuildStore,
+    builds::{BuildStore, Interpreters},
     clients,
     config::{AgentConfig, ConfigError},
     controller::{AgentPeerService, Controller, Parts, refusal},
@@ -158,12 +158,20 @@ impl Agent {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(config: AgentConfig) -> Result<Self, StartError> {
+        Self::start_with_interpreters(config, Interpreters::default()).await
+    }
+
+    /// Does the same as [`Agent::start`] for a host that can run deployed Python programs.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_with_interpreters(config: AgentConfig, interpreters: Interpreters) -> Result<Self, StartError> {
         config.validate()?;
         let thread = router::Thread::start()?;
         let convention = join(&thread, &config).await?;
         let spawner = Spawner::start(config.data.clone())?;
         let cores = available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
-        Self::assemble(config, thread, convention, AgentMachine { spawner, cores, has_files: true }).await
+        Self::assemble(config, thread, convention, AgentMachine { spawner, cores, interpreters, has_files: true }).await
     }
 
     /// Starts a simulated agent, which runs entirely on the current runtime.
@@ -177,7 +185,8 @@ impl Agent {
         spawn: workers::SpawnSimulated,
     ) -> Result<Self, StartError> {
         let convention = convention::start_simulated(&config, simulated).await?;
-        let machine = AgentMachine { spawner: Spawner::Simulated(spawn), cores: 2, has_files: false };
+        let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());
+        let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false };
         Self::assemble(config, router::Thread::current(), convention, machine).await
     }
 
@@ -213,6 +222,7 @@ impl Agent {
             kit: kit.clone(),
             metrics: metrics.clone(),
             cores: machine.cores,
+            interpreters: Arc::new(machine.interpreters),
             stop: stop.clone(),
             registered,
             log_level,
@@ -374,6 +384,7 @@ impl Drop for Agent {
 struct AgentMachine {
     spawner: Spawner,
     cores: u32,
+    interpreters: Interpreters,
     /// Whether the machine has real files and sockets. It is `false` in a simulation.
     has_files: bool,
 }

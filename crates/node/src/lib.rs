@@ -50,6 +50,7 @@ mod workers;
 mod workflows;
 
 pub use agent::{Agent, AgentEnd, StartError};
+pub use builds::Interpreters;
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use observe::{OtlpEndpoint, RecentLog};
 pub use odeon_cluster::{capability, requirement};

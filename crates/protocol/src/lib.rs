@@ -21,6 +21,7 @@
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
 //! | [`deployment`], [`rollout`] | builds and versions, and the terms, plans and history of rollouts |
+//! | [`bundle`] | the first line of a deployed Python program |
 //! | [`ring`] | a set of a flow's sequence numbers |
 //! | [`limits`] | all limits of the runtime |
 //! | [`operator`] | operator requests to an agent |
@@ -33,6 +34,7 @@ pub mod access;
 pub mod activity;
 pub mod address;
 pub mod api;
+pub mod bundle;
 pub mod capability;
 pub mod control;
 pub mod counts;

@@ -58,6 +58,9 @@ pub(crate) struct AgentArgs {
     /// A worker to run, with its arguments, or `off`. `odeon deploy` is the safer way to run one.
     #[arg(long, value_name = "'PATH [ARGS]'", env = "ODEON_WORKER")]
     pub(crate) worker: Vec<String>,
+    /// A Python interpreter for workers, or `off` [default: those of the virtualenv and in PATH].
+    #[arg(long, value_name = "PATH", value_delimiter = ',', env = "ODEON_PYTHON")]
+    pub(crate) python: Vec<String>,
     /// A listening socket that the agent binds and its workers inherit.
     #[arg(long, value_name = "NAME=ADDR", value_delimiter = ',', env = "ODEON_WORKER_LISTEN")]
     pub(crate) worker_listen: Vec<String>,

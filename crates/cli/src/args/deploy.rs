@@ -7,10 +7,13 @@ use std::{path::PathBuf, time::Duration};
 /// `odeon deploy`. Settings that are not given stay as they were.
 #[derive(Debug, Args)]
 pub(crate) struct DeployArgs {
-    /// The deployment's name.
+    /// The deployment's name. A Python script may be given alone, and is then deployed under the name of its file.
     pub(crate) name: String,
-    /// The worker's executable, or `-` for standard input.
-    pub(crate) path: PathBuf,
+    /// The worker's executable, a Python script or folder, or `-` for standard input.
+    pub(crate) path: Option<PathBuf>,
+    /// Do not pack the dependencies of a Python program. They must be installed on every host.
+    #[arg(long)]
+    pub(crate) no_dependencies: bool,
     /// Run it only on hosts that meet this requirement, such as `gpu >= 1 && zone == "eu-1"`.
     #[arg(long, value_name = "EXPR")]
     pub(crate) requires: Option<String>,
@@ -28,6 +31,20 @@ pub(crate) struct DeployArgs {
     /// The worker's arguments.
     #[arg(last = true)]
     pub(crate) args: Option<Vec<String>>,
+}
+
+impl DeployArgs {
+    /// Returns the deployment's name and the path of its program.
+    pub(crate) fn name_and_path(&self) -> Result<(String, PathBuf), &'static str> {
+        match (&self.path, self.name.rsplit('/').next().and_then(|file| file.strip_suffix(".py"))) {
+            (Some(path), _) if path.as_os_str() == "-" => Ok((self.name.clone(), "/dev/stdin".into())),
+            (Some(path), _) => Ok((self.name.clone(), path.clone())),
+            (None, Some(stem)) => Ok((stem.to_owned(), self.name.clone().into())),
+            (None, None) => {
+                Err("deploy: an argument is missing. Use `odeon deploy NAME PATH` or `odeon deploy SCRIPT.py`")
+            }
+        }
+    }
 }
 
 /// How a version gets to the hosts.

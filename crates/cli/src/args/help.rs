@@ -58,6 +58,7 @@ const EXAMPLES: &[&str] = &[
     "deploy shop target/release/shop --canary h2 --trial 1m",
     "deploy shop target/release/shop --env REGION=eu -- --verbose",
     "deploy shop target/release/shop --remote 10.0.0.1:7400 # with an admin token in ODEON_TOKEN",
+    "deploy shop.py # a Python script and its dependencies, under the name shop",
     "deployments shop --history",
     "rollback shop",
     "rollback shop --to 7",

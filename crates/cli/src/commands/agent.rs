@@ -11,7 +11,7 @@ use crate::{
     orphans, signals,
     systemd::Systemd,
 };
-use odeon_node::{Agent, AgentConfig, AgentEnd, RecentLog, StartError, convention};
+use odeon_node::{Agent, AgentConfig, AgentEnd, Interpreters, RecentLog, StartError, convention};
 use odeon_protocol::operator::OperatorCommand;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
@@ -45,6 +45,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     let mut habits = settings::habits(&args)?;
     let recent_log = start_log(&habits);
     log_panics();
+    let pythons = habits.python.all().await.map_err(|why| CommandFailure::usage(format!("agent: --python: {why}")))?;
     tokio::spawn(orphans::reap());
     open_more_files();
     let mut input_ended = pin!(end_of_input(args.stop_on_eof)?);
@@ -56,7 +57,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     let mut systemd = Systemd::default();
     loop {
         let embedded = embed.as_deref().map(worker::built_in).transpose()?;
-        let mut start = pin!(start(config.clone(), pause));
+        let mut start = pin!(start(config.clone(), pythons.clone(), pause));
         let started = loop {
             tokio::select! {
                 started = &mut start => break started?,
@@ -119,8 +120,12 @@ fn start_log(habits: &settings::Habits) -> RecentLog {
 }
 
 /// Starts an agent. After a failure that should be retried, sleeps for `pause` and returns `None`.
-async fn start(config: AgentConfig, pause: Option<Duration>) -> Result<Option<Agent>, CommandFailure> {
-    match (Agent::start(config).await, pause) {
+async fn start(
+    config: AgentConfig,
+    pythons: Interpreters,
+    pause: Option<Duration>,
+) -> Result<Option<Agent>, CommandFailure> {
+    match (Agent::start_with_interpreters(config, pythons).await, pause) {
         (Err(error), Some(pause)) if pause <= PAUSE_MAX && failure(&error).code == ExitStatus::Failed => {
             tracing::error!(%error, "failed to start the agent; retrying in {pause:?}");
             sleep(pause).await;

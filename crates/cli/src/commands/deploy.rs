@@ -10,6 +10,7 @@ use crate::{
     },
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
+    python::Deployable,
 };
 use odeon::{Deploy, Deployed, Reason, System};
 use odeon_protocol::operator::OperatorCommand;
@@ -23,9 +24,15 @@ use std::{
 
 const CANARY_TRIAL: Duration = Duration::from_secs(10);
 
-pub(crate) async fn deploy(system: &System, args: DeployArgs, as_json: bool) -> CommandOutcome {
-    let mut deploy =
-        system.deploy(args.name, if args.path == Path::new("-") { "/dev/stdin".into() } else { args.path });
+pub(crate) async fn deploy(
+    system: &System,
+    (name, path): (String, PathBuf),
+    args: DeployArgs,
+    as_json: bool,
+) -> CommandOutcome {
+    let build = Deployable::prepare(path, args.no_dependencies).await;
+    let build = build.map_err(|why| CommandFailure::failed(format!("deploy: {why}")))?;
+    let mut deploy = system.deploy(name, build.path());
     deploy = args.requires.into_iter().fold(deploy, Deploy::requires);
     deploy = args.args.into_iter().fold(deploy, Deploy::args);
     deploy = args.env.into_iter().fold(deploy, Deploy::env);
@@ -142,14 +149,19 @@ struct DeclaredWorker {
     env: BTreeMap<String, toml::Value>,
     listen: BTreeMap<String, String>,
     memory: Option<String>,
+    no_dependencies: bool,
 }
 
 impl DeclaredWorker {
-    fn to_deploy(&self, system: &System, name: &str, file: &Path) -> Result<Deploy, String> {
+    async fn prepare(&self, file: &Path) -> Result<Deployable, String> {
         let path = file.parent().unwrap_or(file).join(at_home(self.path.clone()));
-        if !path.is_file() {
-            return Err(format!("{path:?} is not a file. Set `path` to the worker's executable"));
+        if !(path.is_file() || path.is_dir()) || self.path.as_os_str().is_empty() {
+            return Err(format!("{path:?} is not a file. Set `path` to the worker's executable or Python program"));
         }
+        Deployable::prepare(path, self.no_dependencies).await
+    }
+
+    fn to_deploy(&self, system: &System, name: &str, path: PathBuf) -> Result<Deploy, String> {
         let is_exact = |value: &&toml::Value| value.is_str() || value.is_integer() || value.is_bool();
         if let Some(value) = self.args.iter().chain(self.env.values()).find(|value| !is_exact(value)) {
             return Err(format!(
@@ -177,8 +189,12 @@ pub(crate) async fn apply(system: &System, file: &Path, how: &RolloutArgs, as_js
     if declared.is_empty() {
         return Err(wrong("the file declares no deployment. Add a `[NAME]` table with `path = \"…\"`".to_owned()));
     }
+    let mut builds = BTreeMap::new();
+    for (name, worker) in &declared {
+        builds.insert(name, worker.prepare(file).await.map_err(|why| wrong(format!("[{name}]: {why}")))?);
+    }
     let to_deploy = |(name, worker): (&String, &DeclaredWorker)| {
-        worker.to_deploy(system, name, file).map_err(|why| wrong(format!("[{name}]: {why}")))
+        worker.to_deploy(system, name, builds[name].path()).map_err(|why| wrong(format!("[{name}]: {why}")))
     };
     let deploys = declared.iter().map(to_deploy).collect::<Result<Vec<_>, _>>()?;
     // The first table is checked by its own rollout.

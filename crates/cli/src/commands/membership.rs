@@ -4,8 +4,9 @@ use crate::{
     client::AgentClient,
     commands::lists::print_done,
     failure::{CommandFailure, CommandOutcome},
-    output,
+    output, python,
 };
+use odeon_node::WorkerCommand;
 use odeon_protocol::api::Health;
 use odeon_protocol::operator::OperatorCommand;
 use std::path::Path;
@@ -35,7 +36,10 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
     let absolute = std::path::absolute(path).map_err(|error| {
         CommandFailure::usage(format!("run: {}: {error}. Specify the path of an executable", path.display()))
     })?;
-    let request = OperatorCommand::Run { path: absolute, args: args.to_vec() };
+    let command = WorkerCommand { path: absolute, args: args.to_vec() };
+    let command = python::worker_command(command, &python::Search::from_environment())
+        .map_err(|why| CommandFailure::usage(format!("run: {why}")))?;
+    let request = OperatorCommand::Run { path: command.path, args: command.args };
     let done = client.admin(request).await?;
     print_done(&done, as_json, &format!("worker {} runs {}", output::cell(&done["id"]), path.display()));
     Ok(())

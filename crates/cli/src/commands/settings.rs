@@ -3,7 +3,7 @@
 use crate::{
     args::{AgentArgs, duration},
     failure::CommandFailure,
-    from_environment,
+    from_environment, python,
 };
 use odeon::client::state_directory;
 use odeon_node::{
@@ -41,6 +41,7 @@ struct File {
     http_token_file: Option<PathBuf>,
     capability: CapabilitySettings,
     worker: Texts,
+    python: Texts,
     #[serde(alias = "worker-listen")]
     worker_listen: Texts,
     state: Option<String>,
@@ -194,14 +195,16 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     let worker_listen = or_else(args.worker_listen, file.worker_listen.0);
     config.worker_listen = pairs("--worker-listen", "NAME=ADDR", &worker_listen)?.into_iter().collect();
     config.worker_host = args.worker_host;
-    config.workers = or_else(args.worker, file.worker.0)
-        .iter()
-        .filter(|worker| *worker != "off")
-        .map(|text| {
-            WorkerCommand::parse(text).map_err(|error| CommandFailure::usage(format!("agent: --worker: {error}")))
-        })
-        .collect::<Result<_, _>>()?;
+    let search = python::Search::new(or_else(args.python, file.python.0));
+    config.workers = workers(&or_else(args.worker, file.worker.0), &search)?;
     Ok(config)
+}
+
+fn workers(texts: &[String], search: &python::Search) -> Result<Vec<WorkerCommand>, CommandFailure> {
+    let read =
+        |text: &String| python::worker_command(WorkerCommand::parse(text).map_err(|error| error.to_string())?, search);
+    let commands: Result<_, _> = texts.iter().filter(|worker| *worker != "off").map(read).collect();
+    commands.map_err(|why| CommandFailure::usage(format!("agent: --worker: {why}")))
 }
 
 fn read_tracing(config: &mut AgentConfig, endpoint: Option<String>, share: Option<f64>) -> Result<(), CommandFailure> {
@@ -249,6 +252,7 @@ pub(crate) struct Habits {
     pub(crate) log: Option<String>,
     pub(crate) log_format: odeon::log::Format,
     pub(crate) leave_on_stop: bool,
+    pub(crate) python: python::Search,
 }
 
 /// Reads the [`Habits`] from the flags and the configuration file.
@@ -265,7 +269,8 @@ pub(crate) fn habits(args: &AgentArgs) -> Result<Habits, CommandFailure> {
         }
     };
     let leave_on_stop = args.leave_on_stop.or(file.leave_on_stop).unwrap_or(false);
-    Ok(Habits { log: args.log.clone().or(file.log), log_format, leave_on_stop })
+    let python = python::Search::new(or_else(args.python.clone(), file.python.0));
+    Ok(Habits { log: args.log.clone().or(file.log), log_format, leave_on_stop, python })
 }
 
 /// Converts lossily. A token that is not valid UTF-8 is then rejected as an invalid token.

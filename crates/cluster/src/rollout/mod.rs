@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `request` | turns `odeon deploy` and `odeon rollback` into a command for the directory |
+//! | `interpreter` | restricts a bundle to the hosts that have its interpreter |
 //! | `duty` | what the directory asks of one host |
 //! | `host` | the state machine that starts, checks, switches and retires the versions on one host |
 //! | `health` | which failures count against a new version |
@@ -11,6 +12,7 @@
 mod duty;
 mod health;
 mod host;
+mod interpreter;
 mod layout;
 mod plan;
 mod removed;
@@ -25,6 +27,7 @@ pub(crate) use duty::has_switched;
 pub use duty::{DeployDuty, RolloutDuty};
 pub use health::{CrashLog, Failure};
 pub use host::{BuildState, Census, Evacuate, HostRollout, HostStatus, ProcessState, RolloutAction, RolloutEvent};
+pub use interpreter::BuildHosts;
 pub use plan::{Direction, Plan, Question};
 pub use removed::RemovedTypes;
 pub use request::{Announcement, Request, Response, Target, respond};

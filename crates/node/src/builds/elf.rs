@@ -20,14 +20,14 @@ pub(super) fn machine(file: &File, bytes: u64) -> Result<Option<&'static str>, S
     if head.starts_with(b"#!") {
         return Err(
             "the file is a script, and the programs that it starts would not be copied to other hosts. Deploy the \
-             worker's executable"
+             worker's executable, or give `odeon deploy` the path of a .py file"
                 .to_owned(),
         );
     }
     if !head.starts_with(b"\x7fELF") {
-        return Err(
-            "the file is not a Linux executable. Deploy the output of `cargo build --release` on Linux".to_owned()
-        );
+        return Err("the file is not a Linux executable. Deploy the output of `cargo build --release` on Linux, or \
+             give `odeon deploy` the path of a .py file"
+            .to_owned());
     }
     let number =
         |at: usize, length: usize| head[at..at + length].iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte));

@@ -1,12 +1,13 @@
 //! Fetches the builds that this host needs, and removes unused builds.
 
-use super::BuildStore;
+use super::{BuildStore, Interpreters};
 use crate::{convention::ConventionHandle, task::boxed};
 use odeon_cluster::{Directory, rollout::BuildState};
 use odeon_protocol::deployment::BuildId;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -21,7 +22,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 enum Fetch {
     /// Holds the number of bytes fetched so far.
     Running(Arc<AtomicU64>),
-    Finished(BuildState),
+    /// Holds the interpreter, if the build is a bundle.
+    Ready(Option<PathBuf>),
+    Unusable(String),
 }
 
 /// See the module documentation. Clones share everything.
@@ -29,6 +32,7 @@ enum Fetch {
 pub(crate) struct Fetches {
     store: BuildStore,
     convention: ConventionHandle,
+    interpreters: Arc<Interpreters>,
     builds: Arc<Mutex<BTreeMap<BuildId, Fetch>>>,
     /// Called when a fetch has finished.
     notify: Arc<dyn Fn() + Send + Sync>,
@@ -38,9 +42,10 @@ impl Fetches {
     pub(crate) fn new(
         store: BuildStore,
         convention: ConventionHandle,
+        interpreters: Arc<Interpreters>,
         notify: impl Fn() + Send + Sync + 'static,
     ) -> Self {
-        Self { store, convention, builds: Arc::default(), notify: Arc::new(notify) }
+        Self { store, convention, interpreters, builds: Arc::default(), notify: Arc::new(notify) }
     }
 
     /// Returns the state of a build, and begins to fetch it if it is unknown.
@@ -53,7 +58,16 @@ impl Fetches {
         });
         match fetch {
             Fetch::Running(bytes) => BuildState::Fetching(bytes.load(Ordering::Relaxed)),
-            Fetch::Finished(state) => state.clone(),
+            Fetch::Ready(_) => BuildState::Ready,
+            Fetch::Unusable(why) => BuildState::Unusable(why.clone()),
+        }
+    }
+
+    /// Returns the interpreter of a build that is ready, if it is a bundle.
+    pub(crate) fn interpreter(&self, build: BuildId) -> Option<PathBuf> {
+        match self.builds.lock().get(&build)? {
+            Fetch::Ready(interpreter) => interpreter.clone(),
+            Fetch::Running(_) | Fetch::Unusable(_) => None,
         }
     }
 
@@ -63,23 +77,15 @@ impl Fetches {
     }
 
     async fn fetch(self, build: BuildId, bytes: Arc<AtomicU64>) {
-        let (fetched, own) = (self.store.fetch(&self.convention, build, &bytes).await, std::env::consts::ARCH);
-        let state = match &fetched {
-            Ok(Some(machine)) if *machine != own => BuildState::Unusable(format!(
-                "the file is built for {machine}, but this host is {own}. Build it for {own}"
-            )),
-            Ok(_) => BuildState::Ready,
-            Err(why) => BuildState::Unusable(why.clone()),
-        };
-        self.builds.lock().insert(build, Fetch::Finished(state));
+        let fetched = self.store.fetch(&self.convention, build, &bytes).await;
+        let checked = fetched.clone().and_then(|platform| platform.check(&self.interpreters));
+        self.builds.lock().insert(build, checked.map_or_else(Fetch::Unusable, Fetch::Ready));
         (self.notify)();
         if fetched.is_err() {
             let builds = self.builds;
             drop(self.convention);
             sleep(RETRY_DELAY).await;
-            builds
-                .lock()
-                .retain(|other, fetch| *other != build || !matches!(fetch, Fetch::Finished(BuildState::Unusable(_))));
+            builds.lock().retain(|other, fetch| *other != build || !matches!(fetch, Fetch::Unusable(_)));
         }
     }
 
@@ -89,6 +95,7 @@ impl Fetches {
             sleep(SWEEP_INTERVAL).await;
             let kept = |directory: &Directory| [directory.needed_builds(), directory.recent_builds()].concat();
             self.store.sweep(self.convention.directory(kept)).await;
+            self.store.sweep_unpacked(self.convention.directory(Directory::needed_builds)).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Stores the executables of deployments as `builds/HASH` in the data directory. A build is uploaded by an operator or fetched from any
+//! Stores the executables and bundles of deployments as `builds/HASH` in the data directory. A build is uploaded by an operator or fetched from any
 //! host that has it.
 //!
 //! - **B-1.** A file gets its final name only after it is completely on disk. It is run only after its hash has been verified since the
@@ -6,9 +6,12 @@
 
 mod elf;
 mod fetches;
+mod platform;
+mod unpacked;
 
 pub(crate) use elf::interpreter;
 pub(crate) use fetches::Fetches;
+pub use platform::Interpreters;
 
 use crate::convention::{ConventionHandle, clock::random};
 use odeon_cluster::Liveness;
@@ -19,6 +22,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     state::{StateBytes, hex},
 };
+use platform::Platform;
 use std::{
     fs::{self, File},
     io::{self, Read, Seek, SeekFrom, Write},
@@ -32,6 +36,8 @@ use std::{
 const CHUNK_WAIT: Duration = Duration::from_secs(5);
 /// How long an unused file is kept, because it may be an upload or about to be deployed.
 const KEPT_FOR: Duration = Duration::from_secs(120);
+/// The folder of the data directory that holds the unpacked bundles.
+const UNPACKED: &str = "unpacked";
 
 /// See the module documentation. Each error is one line with the cause and any advice.
 #[derive(Clone)]
@@ -48,6 +54,11 @@ impl BuildStore {
 
     pub(crate) fn path(&self, build: BuildId) -> PathBuf {
         self.folder.join(hex(&build.hash))
+    }
+
+    /// Returns the folder into which a bundle unpacks itself.
+    pub(crate) fn unpacked(&self, build: BuildId) -> PathBuf {
+        self.folder.with_file_name(UNPACKED).join(hex(&build.hash))
     }
 
     fn part(&self, upload: u32) -> PathBuf {
@@ -89,15 +100,15 @@ impl BuildStore {
         .await
     }
 
-    /// Stores a complete upload under its hash, if it is an executable.
-    pub(crate) async fn keep(&self, upload: u32) -> Result<BuildId, String> {
+    /// Stores a complete upload under its hash, if it is an executable or a bundle.
+    pub(crate) async fn keep(&self, upload: u32) -> Result<(BuildId, Platform), String> {
         self.on_disk(move |store| {
             let part = store.part(upload);
-            let (build, _) = examine(&part).inspect_err(|_| drop(fs::remove_file(&part)))?;
+            let (build, platform) = examine(&part).inspect_err(|_| drop(fs::remove_file(&part)))?;
             let sync = |path: &Path| if store.is_simulated { Ok(()) } else { File::open(path)?.sync_all() };
             sync(&part)?;
             fs::rename(part, store.path(build))?;
-            sync(&store.folder).map(|()| build)
+            sync(&store.folder).map(|()| (build, platform))
         })
         .await
     }
@@ -112,22 +123,22 @@ impl BuildStore {
         read.await.ok()
     }
 
-    /// Ensures that the complete build is on this host, and counts the bytes in `fetched`. Returns its CPU architecture, if that is known.
+    /// Ensures that the complete build is on this host, and counts the bytes in `fetched`. Returns what it needs from a host.
     pub(crate) async fn fetch(
         &self,
         convention: &ConventionHandle,
         build: BuildId,
         fetched: &AtomicU64,
-    ) -> Result<Option<&'static str>, String> {
+    ) -> Result<Platform, String> {
         let mut hosts = convention.hosts();
         hosts.retain(|host| host.node != convention.me() && host.liveness != Liveness::Down);
         // Shuffle, so that hosts do not all fetch from the same source.
         hosts.sort_by_cached_key(|_| random());
         loop {
-            if let Ok((found, machine)) = self.on_disk(move |store| examine(&store.path(build))).await
+            if let Ok((found, platform)) = self.on_disk(move |store| examine(&store.path(build))).await
                 && found == build
             {
-                return Ok(machine);
+                return Ok(platform);
             }
             let host =
                 hosts.pop().ok_or_else(|| format!("no reachable host has build {build}. Deploy its file again"))?;
@@ -160,6 +171,13 @@ impl BuildStore {
         }
     }
 
+    /// Removes the unpacked bundles that are neither in `needed` nor running.
+    pub(crate) async fn sweep_unpacked(&self, needed: Vec<BuildId>) {
+        let needed: Vec<_> = needed.into_iter().map(|build| self.unpacked(build)).collect();
+        // The folder may not exist, or a bundle may be starting.
+        drop(self.on_disk(move |store| unpacked::sweep(&store.folder.with_file_name(UNPACKED), &needed)).await);
+    }
+
     /// Removes the old files that are not in `needed`.
     pub(crate) async fn sweep(&self, needed: Vec<BuildId>) {
         let swept = self.on_disk(move |store| {
@@ -176,9 +194,9 @@ impl BuildStore {
     }
 }
 
-fn examine(path: &Path) -> io::Result<(BuildId, Option<&'static str>)> {
+fn examine(path: &Path) -> io::Result<(BuildId, Platform)> {
     let file = File::open(path)?;
     let bytes = file.metadata()?.len();
-    let machine = elf::machine(&file, bytes).map_err(io::Error::other)?;
-    Ok((BuildId { hash: blake3::Hasher::new().update_reader(file)?.finalize().into(), bytes }, machine))
+    let platform = Platform::of(&file, bytes).map_err(io::Error::other)?;
+    Ok((BuildId { hash: blake3::Hasher::new().update_reader(file)?.finalize().into(), bytes }, platform))
 }

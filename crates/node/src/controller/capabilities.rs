@@ -1,4 +1,4 @@
-//! This host's capabilities. They are declared by workers, configured, or set at runtime.
+//! This host's capabilities. They are found interpreters, or are declared by workers, configured, or set at runtime.
 //!
 //! - **K-1.** For each key, a value set at runtime overrides the configured value, which overrides the value that workers declare.
 //! - **K-2.** The latest change wins: a new configuration discards the runtime values of the keys that it changes.
@@ -67,10 +67,11 @@ impl Own {
     }
 
     /// Where the value of a key comes from.
-    fn source(&self, key: &str) -> &'static str {
+    fn source(&self, key: &str, found: &Map) -> &'static str {
         match (self.set.contains_key(key), self.configured.contains_key(key)) {
             (true, _) => "set",
             (false, true) => "configured",
+            (false, false) if found.contains_key(key) => "found",
             (false, false) => "worker",
         }
     }
@@ -82,12 +83,12 @@ impl Controller {
         &self.can
     }
 
-    /// Returns the capabilities that this host's workers declare.
+    /// Returns the capabilities that this host's workers declare, and those of its interpreters.
     fn said(&self) -> Map {
         let is_staged =
             |id| self.units.get(&id).is_some_and(|unit| unit.service == super::deployments::Service::Staged);
         let admitted = self.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
-        admitted.flat_map(|worker| worker.capabilities.clone()).collect()
+        admitted.flat_map(|worker| worker.capabilities.clone()).chain(self.parts.interpreters.capabilities()).collect()
     }
 
     /// Recomputes and publishes the capabilities, and stops the actors whose requirements are no longer met.
@@ -133,8 +134,8 @@ impl Controller {
 
     /// `odeon capability list`
     pub(super) fn capability_list(&self) -> serde_json::Value {
-        let entry =
-            |(key, value): (&String, &Value)| json!({ "key": key, "value": fact(value), "from": self.own.source(key) });
+        let found = self.parts.interpreters.capabilities();
+        let entry = |(key, value): (&String, &Value)| json!({ "key": key, "value": fact(value), "from": self.own.source(key, &found) });
         self.can.iter().map(entry).collect()
     }
 }
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!(own.over(&said), Ok(map(&["gpu=2", "zone=b", "probe"])));
         let own = own.changed(&said, changes(&["gpu=3"], &["probe", "zone"])).unwrap();
         assert_eq!(own.over(&said), Ok(map(&["gpu=3"])));
-        assert_eq!(["gpu", "zone", "x"].map(|key| own.source(key)), ["set", "set", "worker"]);
+        assert_eq!(["gpu", "zone", "x"].map(|key| own.source(key, &Map::new())), ["set", "set", "worker"]);
     }
 
     #[test]

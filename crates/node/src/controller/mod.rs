@@ -122,6 +122,7 @@ pub(crate) struct Parts {
     pub(crate) tracer: Tracer,
     /// The number of CPU cores of this machine.
     pub(crate) cores: u32,
+    pub(crate) interpreters: Arc<crate::Interpreters>,
     /// Cancelled to stop the agent.
     pub(crate) stop: CancellationToken,
     /// `None` once every configured worker is registered. Until then, what the agent is waiting for.
@@ -314,7 +315,7 @@ impl Controller {
         }
         controller.report_registered();
         // Publish now, because workers may register later or never.
-        controller.publish_facts();
+        controller.capabilities_changed();
         controller
     }
 

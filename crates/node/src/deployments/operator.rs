@@ -8,13 +8,13 @@ use crate::{
 use odeon_cluster::{
     HostView,
     directory::{Command, Denied, Directory, Role},
-    rollout::{Announcement, Request, Response, Target, respond},
+    rollout::{Announcement, BuildHosts, Request, Response, Target, respond},
 };
 use odeon_protocol::{
     Reason,
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
-    level::ROLLOUTS_LEVEL,
+    level::{BUNDLES_LEVEL, ROLLOUTS_LEVEL},
     rollout::{RolloutStep, RolloutTerms},
     state::unhex,
 };
@@ -70,15 +70,31 @@ impl Operator {
         Ok(json!({ "removed": name }))
     }
 
+    /// Stores the uploaded build, and adds its interpreter to the requirement. Returns any warning for the plan too.
+    async fn target(
+        &self,
+        options: &mut DeployRequest,
+        version: Option<u64>,
+    ) -> Result<(Target, Option<String>), Refusal> {
+        let Some(upload) = options.upload else { return Ok((version.map_or(Target::Previous, Target::Version), None)) };
+        let (build, platform) = self.builds.keep(upload).await.map_err(|why| refusal(Reason::StartFailed, why))?;
+        if platform.python.is_some() {
+            // Earlier agents refuse to store a bundle, and any host with a voter token has to.
+            let voters = self.convention.voters().into_iter().collect();
+            self.convention.directory(|directory| directory.all_understand(BUNDLES_LEVEL, &voters))?;
+        }
+        let current =
+            self.convention.directory(|directory| directory.deployments().get(&options.name)?.current.clone());
+        let requires = options.requires.take().unwrap_or_else(|| current.unwrap_or_default().settings.requires.clone());
+        let BuildHosts { requires, warning } = BuildHosts::of(platform.python, &requires, &self.hosts)?;
+        options.requires = Some(requires);
+        Ok((Target::Build(build), warning))
+    }
+
     /// Deploys the uploaded build. Without one it rolls back, to `version` if that is given.
-    pub(crate) async fn deploy(self, options: DeployRequest, version: Option<u64>) -> Result<Value, Refusal> {
+    pub(crate) async fn deploy(self, mut options: DeployRequest, version: Option<u64>) -> Result<Value, Refusal> {
         self.check_role()?;
-        let target = match options.upload {
-            Some(upload) => {
-                Target::Build(self.builds.keep(upload).await.map_err(|why| refusal(Reason::StartFailed, why))?)
-            }
-            None => version.map_or(Target::Previous, Target::Version),
-        };
+        let (target, warning) = self.target(&mut options, version).await?;
         let user =
             options.user.as_deref().map(|user| format!("{}@", &user[..user.floor_char_boundary(USER_BYTES_MAX)]));
         let by = format!("{}{}", user.unwrap_or_default().replace(char::is_control, " "), self.convention.name());
@@ -130,7 +146,8 @@ impl Operator {
                 }
                 Response::Unchanged(announcement) => (None, announcement),
                 Response::Running(attempt, announcement) => (Some(attempt), announcement),
-                Response::Begin(attempt, rollout, terms, announcement) => {
+                Response::Begin(attempt, rollout, terms, mut announcement) => {
+                    announcement.warnings.extend(warning);
                     self.begin(name, attempt, rollout, terms).await?;
                     return Ok(self.reply(name, Some(attempt), &announcement, false));
                 }

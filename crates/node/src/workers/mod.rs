@@ -5,23 +5,23 @@
 
 mod backoff;
 mod causes;
+mod launch;
 pub(crate) mod listeners;
 pub(crate) mod output;
 mod process;
 mod spawner;
 
 use crate::{
-    config::WorkerCommand,
     event::{ControllerEvent, HelloAnswer, ProcessGreeting, ProcessHello},
     queue::Queue,
     router,
     task::boxed,
 };
 use backoff::Backoff;
+pub(crate) use launch::{BundleLaunch, WorkerLaunch};
 use odeon_protocol::{
     ExitCause, PROTOCOL_VERSION, WorkerId,
     control::{FromAgent, ToAgent, decode, encode},
-    deployment::WorkerVersion,
     frame::{Class, Extension, Frame, Header, Kind, flags},
     limits::{HELLO_WAIT, STOP_GRACE},
     program::ProgramInfo,
@@ -44,9 +44,6 @@ use tokio::{
     time::{self, Instant},
 };
 use tracing::{info, warn};
-
-/// The time from a process's launch to its `Hello`. Debug builds on a busy machine can be slow.
-const START_WAIT: Duration = Duration::from_secs(20);
 
 /// The interval for checking whether a signal has suspended a process.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,22 +91,6 @@ impl Kit {
             }
         });
         theirs
-    }
-}
-
-/// How a unit's processes are started.
-#[derive(Clone, Debug)]
-pub(crate) struct WorkerLaunch {
-    /// Its name in the log.
-    pub(crate) name: String,
-    pub(crate) command: WorkerCommand,
-    /// The version, if the unit belongs to a deployment. `name` is then the deployment's name.
-    pub(crate) version: Option<Arc<WorkerVersion>>,
-}
-
-impl From<WorkerCommand> for WorkerLaunch {
-    fn from(command: WorkerCommand) -> Self {
-        Self { name: command.name(), command, version: None }
     }
 }
 
@@ -165,7 +146,7 @@ impl UnitTask {
             (self.after, self.admitted) = (None, None);
             let why = self.run_once().await.err();
             if let Some(why) = &why {
-                warn!(worker = self.launch.name, "worker {}: {why}", self.launch.command.path.display());
+                warn!(worker = self.launch.name, "worker {}: {why}", self.launch.program().display());
             }
             let for_good = matches!(self.after, Some(UnitOrder::Stop));
             let ran = self.admitted.map_or(Duration::ZERO, |admitted| admitted.elapsed());
@@ -201,7 +182,10 @@ impl UnitTask {
         let id = self.kit.next_id();
         let tail = Tail::default();
         let started = self.kit.spawner.start_process(&self.launch, &tail).await;
-        let mut process = started.map_err(|error| causes::of_spawn(&self.launch.command.path, &error))?;
+        let mut process = started.map_err(|error| match self.launch.interpreter() {
+            Some(python) => format!("its interpreter {} cannot be started: {error}", python.display()),
+            None => causes::of_spawn(&self.launch.command.path, &error),
+        })?;
         let pid = process.pid();
         let build = process.build();
         self.kit.events.push(ControllerEvent::UnitStarted { unit: self.unit, worker: id, pid, build });
@@ -261,8 +245,8 @@ impl UnitTask {
                 result => result,
             },
             cause = process.wait() => Err(terminated(cause)),
-            () = time::sleep_until(started + START_WAIT) => {
-                let seconds = START_WAIT.as_secs();
+            () = time::sleep_until(started + self.launch.start_wait()) => {
+                let seconds = self.launch.start_wait().as_secs();
                 Err(format!("it did not complete the handshake within {seconds} s. Check that it is an Odeon worker"))
             }
             () = ordered_to_end(&mut self.orders, &mut self.after) => Err("it was stopped during startup".to_owned()),
@@ -353,7 +337,8 @@ pub(crate) async fn greet(
     mut socket: Socket,
 ) -> Result<(), String> {
     let wait = match greeting {
-        ProcessGreeting::Worker { .. } => START_WAIT,
+        // The unit has its own deadline.
+        ProcessGreeting::Worker { .. } => launch::START_WAIT_MAX,
         _ => HELLO_WAIT,
     };
     let hello = match time::timeout(wait, hello(&mut socket)).await {

@@ -60,11 +60,13 @@ pub(super) async fn follow(output: OwnedFd, name: String, tail: Tail) -> io::Res
     .await
 }
 
-/// Backtrace lines are not kept, because they would push the panic message out of the last lines.
+/// Backtrace lines are not kept, because they would push the panic message out of the last lines. The same applies to
+/// the lines with which Python underlines code.
 fn is_of_backtrace(line: &str) -> bool {
     let first = line.split_whitespace().next().unwrap_or_default();
     let is_frame = first == "at" || first.strip_suffix(':').is_some_and(|number| number.parse::<u32>().is_ok());
-    line.starts_with("  ") && is_frame
+    let is_underline = line.chars().all(|character| " ^~".contains(character));
+    line.starts_with("  ") && (is_frame || is_underline)
         || line == "stack backtrace:"
         || first == "note:" && line.contains("RUST_BACKTRACE")
 }

@@ -23,7 +23,7 @@ use std::{
         unix::{net::UnixStream, process::CommandExt},
     },
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     sync::mpsc,
     thread,
 };
@@ -121,17 +121,16 @@ fn spawn(launch: &WorkerLaunch, data: &Path) -> io::Result<SpawnedProcess> {
     let (socket, theirs) = UnixStream::pair()?;
     let (output, writer) = io::pipe()?;
     let parent = getpid();
-    let mut command = Command::new(&launch.command.path);
+    let mut command = launch.to_command();
     // This comes first, so that a deployment can set credentials of its own.
     for variable in POSTGRES_CREDENTIALS {
         command.env_remove(variable);
     }
     if let Some(version) = &launch.version {
-        command.arg0(&launch.name).envs(&version.settings.env);
+        command.envs(&version.settings.env);
     }
     let memory = launch.version.as_ref().map(|version| version.settings.memory).filter(|bytes| *bytes > 0);
     command
-        .args(&launch.command.args)
         .env("ODEON_WORKER_FD", "3")
         .env("ODEON_DATA", data)
         .env_remove("ODEON_TOKEN")

@@ -28,7 +28,8 @@ use std::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl System {
-    /// Returns a builder that deploys the executable at `path` under the given name.
+    /// Returns a builder that deploys the executable at `path` under the given name. The file may also be a Python program
+    /// that `python -m odeon.bundle` has packed.
     ///
     /// The hosts that meet the requirements switch from the previous version one at a time. Named actors continue in the new version
     /// with their saved states. Settings that you do not specify keep their previous values.

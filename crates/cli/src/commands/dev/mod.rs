@@ -42,7 +42,7 @@ pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
 fn absolute(worker: &str) -> Result<String, CommandFailure> {
     let (path, args) = worker.split_once(' ').unwrap_or((worker, ""));
     let found = std::fs::metadata(path).and_then(|_| std::path::absolute(path)).map_err(|error| {
-        CommandFailure::usage(format!("dev: {path}: {error}. Give the path of a worker's executable"))
+        CommandFailure::usage(format!("dev: {path}: {error}. Give the path of a worker's executable or script"))
     })?;
     Ok(format!("{} {args}", one_word(&found.display().to_string())).trim_end().to_owned())
 }

@@ -15,7 +15,7 @@ use crate::{
         ask_hosts,
         review::{Review, Reviewed},
     },
-    workers::{UnitOrder, WorkerLaunch},
+    workers::{BundleLaunch, UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::{
     evacuation::{Departure, MoveKind, MovePlan},
@@ -60,8 +60,11 @@ impl Controller {
             RolloutAction::Launch(version) => {
                 let command =
                     WorkerCommand { path: self.parts.builds.path(version.build), args: version.settings.args.clone() };
-                let id = self
-                    .start_unit(WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()) }, false);
+                let (python, folder) =
+                    (self.deployments.fetches.interpreter(version.build), self.parts.builds.unpacked(version.build));
+                let bundle = python.map(|python| BundleLaunch { python, folder });
+                let launch = WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()), bundle };
+                let id = self.start_unit(launch, false);
                 self.deployments.handle(name, RolloutEvent::Launched(id, version));
             }
             RolloutAction::Offer(id) => {
@@ -180,7 +183,7 @@ impl Controller {
         let mut old: Vec<_> = deployment.rollout.offered().and_then(|id| self.units.get(&id)).into_iter().collect();
         let mut notes = Vec::new();
         for (_, unit) in configured_with(&self.units, &new.types) {
-            let path = unit.launch.command.path.display();
+            let path = unit.launch.program().display();
             if let Some(other) = unit.types.iter().find(|own| !new.types.contains(own)) {
                 return Err(format!(
                     "its types are provided by the --worker {path}, which also has the type {other}. Deploy a build \

@@ -60,7 +60,8 @@ impl Deployments {
     pub(super) fn start(parts: &Parts, events: &Arc<Queue<ControllerEvent>>) -> Self {
         let events = events.clone();
         let notify = move || go_on(&events, |controller, ()| controller.reconcile_deployments(), ());
-        let fetches = Fetches::new(parts.builds.clone(), parts.convention.clone(), notify.clone());
+        let fetches =
+            Fetches::new(parts.builds.clone(), parts.convention.clone(), parts.interpreters.clone(), notify.clone());
         let (convention, stop, sweeping) = (parts.convention.clone(), parts.stop.clone(), fetches.clone());
         let background = async move {
             convention.ready().await;

@@ -65,7 +65,7 @@ impl Controller {
             info!(
                 deployment = name,
                 "the deployment replaces the worker {}. Remove its --worker setting",
-                launch.command.path.display()
+                launch.program().display()
             );
             self.deployments.handle(name, RolloutEvent::Replaces(*id));
             self.carry_out(name, RolloutAction::Retire(*id));
@@ -111,7 +111,7 @@ impl Controller {
             warn!(
                 deployment = owner,
                 "the deployment has replaced the worker {}. Remove its --worker setting",
-                launch.command.path.display()
+                launch.program().display()
             );
             self.order_siblings(id, UnitOrder::Stop);
         }

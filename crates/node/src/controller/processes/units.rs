@@ -142,8 +142,8 @@ impl Controller {
             |unit: &&WorkerUnit| unit.is_offered() && matches!(unit.state, UnitState::Starting | UnitState::Waiting);
         let missing = self.units.values().find(is_missing);
         let waiting = missing.map(|unit| match &unit.why {
-            Some(why) => format!("worker {}: {why}", unit.launch.command.path.display()),
-            None => format!("worker {} (starting)", unit.launch.command.path.display()),
+            Some(why) => format!("worker {}: {why}", unit.launch.program().display()),
+            None => format!("worker {} (starting)", unit.launch.program().display()),
         });
         let waiting = waiting.or_else(|| self.deployments.awaited.clone());
         self.parts.registered.send_if_modified(|state| {
