@@ -5,7 +5,10 @@ use crate::{
     schema::{Fingerprint, Schema},
     shape::ShapeWriter,
 };
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, DeserializeSeed},
+};
 use std::{cell::Cell, fmt, ops::Deref};
 
 /// A free-form JSON value that can be a field of a message.
@@ -101,6 +104,15 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::
 pub(crate) fn decode_noting_unknown<T: DeserializeOwned>(
     body: &[u8],
 ) -> Result<(T, Option<String>), serde_json::Error> {
+    decode_seed(std::marker::PhantomData, body)
+}
+
+/// Does the same as [`decode_noting_unknown`], for a type that may be known only at run time.
+pub(crate) fn decode_seed<'de, S: DeserializeSeed<'de> + Copy>(
+    seed: S,
+    body: &'de [u8],
+) -> Result<(S::Value, Option<String>), serde_json::Error> {
+    let parse = |body: &'de [u8]| parse(seed, body);
     let error = match parse(body) {
         Ok(value) => return Ok(value),
         Err(error) => error,
@@ -117,16 +129,20 @@ pub(crate) fn decode_noting_unknown<T: DeserializeOwned>(
     }
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<(T, Option<String>), serde_json::Error> {
+fn parse<'de, S: DeserializeSeed<'de>>(
+    seed: S,
+    body: &'de [u8],
+) -> Result<(S::Value, Option<String>), serde_json::Error> {
     let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
-    let value = serde_ignored::deserialize(&mut json, |path| _ = unknown.get_or_insert_with(|| path.to_string()))?;
+    let mut note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
+    let value = seed.deserialize(serde_ignored::Deserializer::new(&mut json, &mut note))?;
     json.end()?;
     Ok((value, unknown))
 }
 
 /// Logs at most one warning in ten seconds for each thread, because a client usually repeats its mistake in every request.
 #[cold]
-fn warn_of_unknown(type_name: &str, field: &str) {
+pub(crate) fn warn_of_unknown(type_name: &str, field: &str) {
     const PAUSE_NANOS: u64 = 10_000_000_000;
     thread_local! {
         static QUIET_UNTIL: Cell<u64> = const { Cell::new(0) };

@@ -57,6 +57,8 @@ pub mod bench;
 pub mod client;
 mod context;
 mod core;
+#[doc(hidden)]
+pub mod dynamic;
 mod error;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]

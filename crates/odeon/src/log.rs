@@ -3,8 +3,9 @@
 //! The reader can stall, for example if a terminal is paused, a pipe is not read or a log driver hangs. Lines are then buffered in
 //! memory, and lines beyond 1 MiB are dropped. The number of dropped lines is logged as soon as the reader resumes.
 
+use crate::core::condvar::Condvar;
 use crate::core::current;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{FileType, fstat},
@@ -260,7 +261,7 @@ impl Output {
             FileType::Fifo => Takes::Pages,
             _ => Takes::Nothing,
         };
-        let output = Arc::new(Self { file, takes, format, state: Mutex::default(), changed: Condvar::new() });
+        let output = Arc::new(Self { file, takes, format, state: Mutex::default(), changed: Condvar::default() });
         let writer = output.clone();
         thread::Builder::new().name("odeon-log".to_owned()).spawn(move || writer.run())?;
         Ok(output)
@@ -319,8 +320,10 @@ impl Output {
 
     fn flush(&self, patience: Duration) {
         let mut state = self.state.lock();
-        let is_busy = |state: &mut LogState| state.writing || !state.waiting.is_empty();
-        self.changed.wait_while_for(&mut state, is_busy, patience);
+        let began = std::time::Instant::now();
+        while (state.writing || !state.waiting.is_empty()) && began.elapsed() < patience {
+            self.changed.wait_for(&mut state, patience.saturating_sub(began.elapsed()));
+        }
     }
 }
 

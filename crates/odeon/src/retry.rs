@@ -69,24 +69,37 @@ impl<M: Message> Retry<M> {
             workflow::sent_message(&message)?
         };
         drop(message);
-        let mut attempts = Attempts::new(timeout.unwrap_or(ASK_WAIT), key.is_some(), M::IDEMPOTENT, clock::fine());
-        loop {
-            let (began, timeout) = (clock::fine(), attempts.remaining(clock::fine()));
-            let outcome = match &key {
-                Some(key) => ask_keyed::<M>(system, (&to, key), sent.clone(), timeout).await,
-                None => {
-                    let message = read::<M>(system, &WrittenAs::own(Codec::Postcard), &sent.message.value.bytes.0)?;
-                    Ask::<(), M>::new(to.clone(), message, AskPath::to_any()).timeout(timeout).await
-                }
-            };
-            let error = match outcome {
-                Ok(reply) => return Ok(reply),
-                Err(error) => error,
-            };
-            match attempts.failed(&error, began, clock::fine()).filter(|_| !system.is_stopping()) {
-                Some(delay) => system.timers.sleep(delay).await,
-                None => return Err(attempts.final_error(error)),
+        let copy = |bytes: &[u8]| read::<M>(system, &WrittenAs::own(Codec::Postcard), bytes);
+        repeat(&to, (AskPath::to_any(), sent), copy, timeout, key).await
+    }
+}
+
+/// Asks until an attempt succeeds or must not be repeated. `copy` makes the message of an attempt from its bytes.
+pub(crate) async fn repeat<M: Message>(
+    to: &RawRef,
+    (by, sent): (AskPath<M>, SentMessage),
+    copy: impl Fn(&[u8]) -> Result<M>,
+    timeout: Option<Duration>,
+    key: Option<Arc<str>>,
+) -> Result<M::Reply> {
+    let system = to.system().ok_or_else(|| *unbound(to))?;
+    let mut attempts = Attempts::new(timeout.unwrap_or(ASK_WAIT), key.is_some(), by.table().idempotent, clock::fine());
+    loop {
+        let (began, timeout) = (clock::fine(), attempts.remaining(clock::fine()));
+        let outcome = match &key {
+            Some(key) => ask_keyed::<M>(system, (to, key), sent.clone(), timeout).await,
+            None => {
+                let message = copy(&sent.message.value.bytes.0)?;
+                Ask::<(), M>::new(to.clone(), message, by.clone()).timeout(timeout).await
             }
+        };
+        let error = match outcome {
+            Ok(reply) => return Ok(reply),
+            Err(error) => error,
+        };
+        match attempts.failed(&error, began, clock::fine()).filter(|_| !system.is_stopping()) {
+            Some(delay) => system.timers.sleep(delay).await,
+            None => return Err(attempts.final_error(error)),
         }
     }
 }
@@ -97,6 +110,7 @@ async fn ask_keyed<M: Message>(
     sent: SentMessage,
     timeout: Duration,
 ) -> Result<M::Reply> {
+    let name = sent.message.name.clone();
     let request = Builtin(WorkflowRequest::Keyed { key: key.clone(), message: KeyedMessage::Typed(sent) });
     match Ask::<(), Builtin>::new(to.clone(), request, AskPath::to_any()).timeout(timeout).await {
         Ok(BuiltinReply(WorkflowReply::Typed { value, shape })) => {
@@ -106,7 +120,7 @@ async fn ask_keyed<M: Message>(
         Ok(_) => Err(Error::from_wire(Reason::Protocol, format!("{to} sent an unexpected reply"), true)),
         Err(Error::Unsupported(text)) => Err(Error::Unsupported(explain_refusal(text))),
         Err(Error::Deadline { text, may_have_run }) => {
-            Err(Error::Deadline { text: text.replace(Builtin::NAME, M::NAME), may_have_run })
+            Err(Error::Deadline { text: text.replace(Builtin::NAME, &name), may_have_run })
         }
         Err(error) => Err(error),
     }

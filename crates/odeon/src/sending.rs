@@ -7,7 +7,9 @@ use crate::{
         envelope::{AskPath, TellPath},
         reply::{self, AnySlot, AskFacts, SlotOf},
         timers::{Alarm, Expire},
+        workflow::Builtin,
     },
+    dynamic::{self, Value},
     error::{Error, TellError},
     message::Message,
     reference::{RawRef, SendRefusal},
@@ -227,15 +229,28 @@ impl<A, M: Message> Ask<A, M> {
         self.retry().idempotency_key(key)
     }
 
+    /// Returns the name of the message. For a Rust type this compiles to a constant.
+    #[inline(always)]
+    fn name(&self) -> &'static str {
+        if Value::is::<M::Reply>() { self.by.table().name } else { M::NAME }
+    }
+
     /// Creates the reply slot and sends the message or waits for capacity. Fails if the ask would wait for itself.
     fn begin(&mut self, cx: &Context<'_>) -> Result<(), Box<Error>> {
         let Some(system) = self.to.system() else { return Err(unbound(&self.to)) };
-        let facts = current::ask_facts(system, self.timeout.map(clock::nanos), M::NAME);
+        let facts = current::ask_facts(system, self.timeout.map(clock::nanos), self.name());
+        // The condition is a constant. A keyed ask is a `Builtin`.
+        let may_be_dynamic = Value::is::<M::Reply>() || M::TYPE_ID == Builtin::TYPE_ID;
+        let facts = if may_be_dynamic { dynamic::as_handler(system, facts) } else { facts };
         if self.to.waits_for(&facts) {
             return Err(cycle(system, facts, &self.to));
         }
         let deadline = facts.deadline;
-        let slot = self.slot.insert(SlotOf::<M>::new(facts, system.restless(), cx.waker().clone()));
+        let slot = self.slot.insert(SlotOf::<M>::new(
+            facts,
+            system.restless() && !Value::is::<M::Reply>(),
+            cx.waker().clone(),
+        ));
         let handle = ReplyHandle::new(slot.clone());
         if let Some((mut mailbox, sender)) = self.to.open_mailbox(self.by.table()) {
             let (vacant, origin) = (mailbox.vacant(), MessageOrigin::of(sender, false));
@@ -261,7 +276,7 @@ impl<A, M: Message> Ask<A, M> {
         }
         let reply = self.slot.as_ref().map_or(Poll::Pending, |slot| slot.poll(cx));
         if reply.is_pending() {
-            answer_probe(&self.to, M::NAME);
+            answer_probe(&self.to, self.name());
         }
         reply
     }
@@ -350,7 +365,7 @@ impl<A, M: Message> Ask<A, M> {
         match error {
             // The timer knows only the message. Add the receiver and whether the message was sent.
             Error::Deadline { may_have_run, text } if text.is_empty() => {
-                reply::too_late(&self.to.address(), M::NAME, may_have_run && was_sent)
+                reply::too_late(&self.to.address(), self.name(), may_have_run && was_sent)
             }
             other => other,
         }

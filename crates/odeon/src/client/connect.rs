@@ -9,7 +9,7 @@ use crate::{
         handshake::hello,
         thread::{AgentDial, greet},
     },
-    system::System,
+    system::{System, SystemConfig},
     worker::system_of,
 };
 use odeon_protocol::control::Role;
@@ -92,11 +92,11 @@ async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result
     let system = match reconnects_to {
         Some(agent) => {
             let rejoining = Rejoining::new(link.clone(), agent);
-            let system = system_of(rejoining.clone(), welcome, None)?;
+            let system = system_of(rejoining.clone(), welcome, SystemConfig::default())?;
             system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner)));
             system
         }
-        None => system_of(Arc::new(LinkBackend(link.clone())), welcome, None)?,
+        None => system_of(Arc::new(LinkBackend(link.clone())), welcome, SystemConfig::default())?,
     };
     greeted.begin(&system.inner);
     Ok(system)

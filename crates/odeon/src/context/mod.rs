@@ -1,16 +1,20 @@
 //! The context that is passed to an actor's handlers and lifecycle hooks.
 
+pub(crate) mod untyped;
 mod workflow;
 
 use crate::{
     actor::{Actor, Deferred, Forwarded, Handler},
     core::{
-        AnyCell, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, cell, clock, current, saves::SavePoint,
-        scratch::panic_text, timers, wire,
+        ActorType, AnyCell, CellPtr, ReplyHandle, ReplyTo, cell, clock, current,
+        envelope::{AskPath, TellPath},
+        saves::SavePoint,
+        scratch::panic_text,
+        timers, wire,
     },
-    error::{Error, Result},
+    error::Result,
     message::Message,
-    reference::{ActorRef, RawRef, Recipient, SendRefusal},
+    reference::{ActorRef, RawRef, Recipient},
     system::{Creation, System},
 };
 use odeon_protocol::{Address, frame::Codec};
@@ -23,7 +27,6 @@ use std::{
     task::{self, Poll},
     time::Duration,
 };
-use tokio::sync::oneshot;
 
 /// Gives an actor's handlers and hooks access to the runtime.
 ///
@@ -130,11 +133,7 @@ impl<A: Actor> Context<A> {
     /// Returns the address of the actor that created this one, or `None` if it was not created by an actor.
     #[must_use]
     pub fn parent(&self) -> Option<Address> {
-        let head = self.cell.head();
-        if let Some(parent) = head.system.registry.get(head.parent) {
-            return Some(parent.head().address());
-        }
-        head.extra.lock().as_ref()?.remote_parent.map(Address::Direct)
+        untyped::parent(self.cell.head())
     }
 
     /// Returns the name of the host that this actor runs on.
@@ -186,7 +185,7 @@ impl<A: Actor> Context<A> {
     /// child with a global name keeps running.
     pub fn create<B: Actor>(&self, args: B::Args) -> Creation<B> {
         let head = self.cell.head();
-        Creation::new(head.system.clone(), Some(head.serial), args)
+        Creation::new(head.system.clone(), ActorType::of::<B>(), Some(head.serial), args)
     }
 
     /// Returns a reference for sending messages of type `M` to the given address. See [`System::recipient`].
@@ -240,12 +239,7 @@ impl<A: Actor> Context<A> {
         let cell = self.cell.shared_any();
         let head = self.cell.head();
         let task = head.system.tokio.spawn(ActorFuture { cell, future: Box::pin(future) });
-        head.with_extra(|extra| {
-            if extra.tasks.len() == extra.tasks.capacity() {
-                extra.tasks.retain(|task| !task.is_finished());
-            }
-            extra.tasks.push(task.abort_handle());
-        });
+        untyped::own_task(head, &task);
     }
 
     /// Stops this actor gracefully, after it has handled the messages that are already in its mailbox.
@@ -258,7 +252,7 @@ impl<A: Actor> Context<A> {
     /// `message` can be the current message or a different one. Return the `Forwarded` value from the handler.
     ///
     /// This method never waits for mailbox capacity, because the sender of an ask is already waiting for the reply. A forwarded tell is
-    /// returned with [`Error::Full`] if tens of thousands of messages are already queued. To apply backpressure instead, use
+    /// returned with [`Error::Full`](crate::Error::Full) if tens of thousands of messages are already queued. To apply backpressure instead, use
     /// `to.tell(message).await`.
     ///
     /// With `durable = "always"`, the message is still sent immediately, but the other actor's reply reaches the caller only after the
@@ -268,23 +262,7 @@ impl<A: Actor> Context<A> {
         B: Handler<M>,
         M: Message,
     {
-        let head = self.cell.head();
-        let mut handle = current::take_reply(head);
-        if let Some(saves) = head.always_saves() {
-            handle = saves.hold_reply(handle);
-        }
-        let origin = MessageOrigin::of(Some(head.serial), to.raw().starts());
-        let envelope = match handle.slot() {
-            Some(_) => Envelope::ask::<B, M>(message, handle, origin),
-            None => Envelope::tell::<B, M>(message, origin),
-        };
-        match to.raw().push(envelope, true, None) {
-            Ok(()) => {}
-            Err(SendRefusal::Full(envelope, _)) => {
-                head.system.give_back(to.address(), envelope, &Error::Full(format!("{to:?}")))
-            }
-            Err(SendRefusal::Refused(error, envelope)) => head.system.give_back(to.address(), envelope, &error),
-        }
+        untyped::forward(self.cell.head(), to.raw(), message, (TellPath::to::<B>(), AskPath::to::<B>()));
         Forwarded(())
     }
 
@@ -317,25 +295,7 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn save_at(&self, actor: &A, point: SavePoint) -> impl Future<Output = Result> + Send + use<A> {
-        let head = self.cell.head();
-        let (waiter, saved) = oneshot::channel();
-        match &head.saves {
-            Some(saves) if saves.workflow.is_in_transaction() => {
-                let text =
-                    format!("{} is transactional, so its handlers cannot save a part of their changes", head.label());
-                drop(waiter.send(Err(Error::other(text))));
-            }
-            Some(saves) => saves.save(&self.cell.shared_any(), self.cell.write(actor), point, Some(waiter)),
-            None if head.kind.durable().is_none() => {
-                let text = format!("cannot save the state of {}, because its type is not durable", head.label());
-                drop(waiter.send(Err(Error::other(text))));
-            }
-            None => {
-                let text = format!("cannot save the state of {}, because the actor has no global name", head.label());
-                drop(waiter.send(Err(Error::other(text))));
-            }
-        }
-        async move { saved.await.unwrap_or_else(|_| Err(Error::other("the result of the save was lost"))) }
+        untyped::save(&self.cell.shared_any(), actor, point)
     }
 
     /// Yields to the scheduler, so that other actors can run before this handler continues.

@@ -1,6 +1,6 @@
 //! The methods of [`Context`] whose effects are saved with a durable actor's state.
 
-use super::Context;
+use super::{Context, untyped};
 use crate::{
     actor::{Actor, Handler},
     core::{
@@ -12,7 +12,6 @@ use crate::{
     reference::ActorRef,
 };
 use odeon_cluster::workflow::{SentMessage, UnixMillis, after, millis};
-use odeon_protocol::Address;
 use std::time::{Duration, SystemTime};
 
 impl<A: Actor> Context<A> {
@@ -106,10 +105,8 @@ impl<A: Actor> Context<A> {
         B: Handler<M>,
         M: Message,
     {
-        let name = to.global_name();
-        let is_to_durable = name.is_some() && ActorType::of::<B>().durable().is_some();
-        let to = name.map_or_else(|| to.address(), |name| Address::named(name, to.raw().starts()));
-        workflow::stage(self.saves_for("a delivery"), Change::Deliver { to, is_to_durable, message: stored(&message) });
+        let delivery = untyped::delivery(to.raw(), ActorType::of::<B>().durable().is_some(), stored(&message));
+        workflow::stage(self.saves_for("a delivery"), delivery);
     }
 
     /// Deletes this actor after the current handler: its state, its reminders, its idempotency keys and its global name.
@@ -117,10 +114,7 @@ impl<A: Actor> Context<A> {
     /// The actor first finishes its deliveries, and refuses other messages meanwhile. The `stopping` hook of a durable actor does not run.
     /// A later message to a reference from `named` creates a new actor.
     pub fn delete(&mut self) {
-        match &self.cell.head().saves {
-            Some(saves) => workflow::stage(saves, Change::Delete),
-            None => workflow::free_name_at_end(&self.cell.shared_any()),
-        }
+        untyped::delete(&self.cell.shared_any());
     }
 
     fn saves_for(&self, what: &str) -> &ActorSaves {

@@ -252,6 +252,15 @@ pub(crate) fn sender(head: &Head) -> Option<Address> {
 
 /// Returns the deadline of the ask that the running handler is handling, or `None` if the handler holds no reply handle.
 pub(crate) fn deadline(head: &Head) -> Option<u64> {
+    with_ask(head, |slot| slot.facts().deadline)
+}
+
+/// Returns the fingerprint of the reply that the running handler owes, or `None` if it holds no reply handle.
+pub(crate) fn reply_fingerprint(head: &Head) -> Option<u64> {
+    with_ask(head, |slot| slot.fingerprint())
+}
+
+fn with_ask<T>(head: &Head, read: impl FnOnce(&Arc<dyn AnySlot>) -> T) -> Option<T> {
     // SAFETY: as above.
-    unsafe { head.current() }.reply.slot().map(|slot| slot.facts().deadline)
+    unsafe { head.current() }.reply.slot().map(read)
 }

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     actor::Handler,
+    dynamic::{DynamicHandler, DynamicMessage, MessageType},
     error::Result,
     message::Message,
     shape::ShapeWriter,
@@ -215,8 +216,9 @@ pub(crate) struct MessageTable {
     pub(crate) key: HandlerKey,
     pub(crate) type_id: u64,
     pub(crate) fingerprint: u64,
-    /// Those of the message and of its reply.
-    pub(crate) shapes: fn() -> Vec<NamedShape>,
+    shapes: fn() -> Vec<NamedShape>,
+    /// Set if the message's type was defined at run time. All such messages have the same Rust type.
+    pub(crate) dynamic: Option<&'static MessageType>,
     pub(crate) name: &'static str,
     pub(crate) idempotent: bool,
     pub(crate) is_ask: bool,
@@ -232,11 +234,57 @@ pub(crate) struct MessageTable {
     handle: unsafe fn(*mut Payload) -> Option<*mut ReplyHandle>,
 }
 
+impl MessageTable {
+    /// Returns the shapes of the message and of its reply.
+    pub(crate) fn shapes(&self) -> Vec<NamedShape> {
+        self.dynamic.map_or_else(self.shapes, MessageType::shapes)
+    }
+
+    /// Returns the tables for tells and asks of a dynamic message, for one handler or for any actor. They are never freed.
+    pub(crate) fn dynamic<A: Handler<DynamicMessage>>(
+        of: &'static MessageType,
+        handler: Option<(&str, &DynamicHandler)>,
+    ) -> DynamicPaths {
+        let leak = |base: Self| {
+            &*Box::leak(Box::new(Self {
+                key: HandlerKey::new(handler.map_or("", |(actor, _)| actor), of.type_id),
+                type_id: of.type_id,
+                fingerprint: of.body.fingerprint,
+                dynamic: Some(of),
+                name: of.name,
+                idempotent: of.is_idempotent,
+                reads: handler.is_some_and(|(_, handler)| handler.reads),
+                awaits: handler.is_some_and(|(_, handler)| handler.awaits),
+                ..base
+            }))
+        };
+        let (tell, ask) = match handler {
+            Some(_) => (Tables::<A, DynamicMessage>::TELL, Tables::<A, DynamicMessage>::ASK),
+            None => (Unaddressed::<DynamicMessage>::TELL, Unaddressed::<DynamicMessage>::ASK),
+        };
+        (TellPath(leak(tell), PhantomData), AskPath(leak(ask), PhantomData))
+    }
+}
+
+pub(crate) type DynamicPaths = (TellPath<DynamicMessage>, AskPath<DynamicMessage>);
+
 /// The table for tells of type `M`, either to one actor type or to any actor that handles `M`.
 pub(crate) struct TellPath<M>(&'static MessageTable, PhantomData<fn(M)>);
 
 /// The table for asks of type `M`, either to one actor type or to any actor that handles `M`.
 pub(crate) struct AskPath<M>(&'static MessageTable, PhantomData<fn(M)>);
+
+impl<M> Clone for TellPath<M> {
+    fn clone(&self) -> Self {
+        Self(self.0, PhantomData)
+    }
+}
+
+impl<M> Clone for AskPath<M> {
+    fn clone(&self) -> Self {
+        Self(self.0, PhantomData)
+    }
+}
 
 impl<M: Message> TellPath<M> {
     pub(crate) const fn to<A: Handler<M>>() -> Self {
@@ -386,7 +434,7 @@ impl Envelope {
     /// Binds the message to an actor type whose tables are given, if it is of their message type.
     pub(crate) fn readdress(&mut self, tell: &'static MessageTable, ask: &'static MessageTable) -> bool {
         let table = if self.table.is_ask { ask } else { tell };
-        if table.message != self.table.message {
+        if table.message != self.table.message || table.dynamic != self.table.dynamic {
             return false;
         }
         // The payload's type depends on message type and kind alone, so V-1 holds.
@@ -493,6 +541,7 @@ impl<M: Message> Unaddressed<M> {
         type_id: M::TYPE_ID,
         fingerprint: M::FINGERPRINT,
         shapes: || vec![ShapeWriter::named_shape::<M>(), ShapeWriter::named_shape::<M::Reply>()],
+        dynamic: None,
         name: M::NAME,
         idempotent: M::IDEMPOTENT,
         is_ask: false,
@@ -540,6 +589,7 @@ static FENCE: MessageTable = MessageTable {
     type_id: 0,
     fingerprint: 0,
     shapes: Vec::new,
+    dynamic: None,
     name: "fence",
     idempotent: false,
     is_ask: false,

@@ -21,7 +21,7 @@ use std::{
     },
     task::Waker,
 };
-use tokio::task;
+use tokio::{sync::Notify, task};
 
 /// See the module documentation.
 pub(crate) struct Gate {
@@ -32,6 +32,7 @@ pub(crate) struct Gate {
     tasks: Mutex<HashMap<Option<task::Id>, Waker>>,
     /// The number of tasks of named actors that are running now.
     acting: AtomicUsize,
+    opened: Notify,
 }
 
 /// Marks a task of a named actor as running until it is dropped.
@@ -50,6 +51,7 @@ impl Default for Gate {
             held: Mutex::default(),
             tasks: Mutex::default(),
             acting: AtomicUsize::new(0),
+            opened: Notify::new(),
         }
     }
 }
@@ -107,6 +109,15 @@ impl Gate {
         held.values().for_each(scheduler::wake_any);
         let tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.into_values().for_each(Waker::wake);
+        self.opened.notify_waiters();
+    }
+
+    /// Waits for the next deadline if the gate is closed. It is for tasks that tokio does not run.
+    pub(crate) async fn renewed(&self) {
+        let opened = self.opened.notified();
+        if !self.is_open() {
+            opened.await;
+        }
     }
 }
 

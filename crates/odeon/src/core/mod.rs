@@ -12,6 +12,7 @@
 //! | `run` | the message loop and the lifecycle of an actor |
 //! | `scheduler` | runner threads, run queues, wakeups and the monitor |
 //! | `spin` | the spin lock that mailboxes, slots and timers use |
+//! | `condvar` | a condition variable that is safe across `fork` |
 //! | `timers` | the timer thread |
 //! | `deadlines` | orders timers by deadline |
 //! | `registry` | maps serial numbers to cells |
@@ -35,6 +36,7 @@
 pub(crate) mod activity;
 pub(crate) mod cell;
 pub(crate) mod clock;
+pub(crate) mod condvar;
 pub(crate) mod current;
 mod deadlines;
 pub(crate) mod envelope;

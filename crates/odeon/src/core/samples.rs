@@ -23,14 +23,14 @@ impl ActorType {
     /// Describes the type for operators.
     pub(crate) fn detail(&self) -> TypeDetail {
         let message = |entry: &super::HandlerEntry| {
-            let schema = (entry.shape)().into_json_schema();
+            let schema = entry.shape().into_json_schema();
             MessageDetail {
                 name: entry.tell.name.to_owned(),
                 doc: doc_text(entry.doc),
                 internal: entry.is_internal,
                 example: example(&schema),
                 schema,
-                reply: (entry.reply_shape)().into_json_schema(),
+                reply: entry.reply_shape().into_json_schema(),
             }
         };
         let mut messages: Vec<_> = self.handlers().map(message).collect();
@@ -39,7 +39,7 @@ impl ActorType {
             type_name: self.name.to_owned(),
             requires: self.options.requires.to_owned(),
             durable: self.durable.is_some(),
-            args: (self.args_shape)().into_json_schema(),
+            args: self.args_shape().into_json_schema(),
             messages,
         }
     }
@@ -48,15 +48,15 @@ impl ActorType {
         let message = |entry: &super::HandlerEntry| MessageDescription {
             name: entry.tell.name.to_owned(),
             type_ids: [entry.tell.type_id].into_iter().chain(entry.other_type_ids()).collect(),
-            shape: (entry.shape)().into_described(),
-            reply: (entry.reply_shape)().into_described(),
+            shape: entry.shape().into_described(),
+            reply: entry.reply_shape().into_described(),
         };
         let mut messages: Vec<_> = self.handlers().map(message).collect();
         messages.sort_by(|one, other| one.name.cmp(&other.name));
         TypeDescription {
             name: self.name.to_owned(),
             aliases: self.aliases.iter().map(|alias| (*alias).to_owned()).collect(),
-            args: (self.args_shape)().into_described(),
+            args: self.args_shape().into_described(),
             state: self.durable.as_ref().map(|(durable, _)| durable.describe()),
             messages,
         }
@@ -64,11 +64,11 @@ impl ActorType {
 
     /// Returns everything that the type writes, for agents and workers of earlier releases.
     fn samples(&self) -> Vec<ShapeSample> {
-        let mut written = vec![(SampleKind::Args, (self.args_shape)().into_bytes())];
+        let mut written = vec![(SampleKind::Args, self.args_shape().into_bytes())];
         written.extend(self.durable.as_ref().map(|(durable, _)| (SampleKind::State, durable.sample())));
         for entry in self.handlers() {
-            written.push((SampleKind::Message(entry.tell.type_id), (entry.shape)().into_bytes()));
-            written.push((SampleKind::Reply(entry.tell.type_id), (entry.reply_shape)().into_bytes()));
+            written.push((SampleKind::Message(entry.tell.type_id), entry.shape().into_bytes()));
+            written.push((SampleKind::Reply(entry.tell.type_id), entry.reply_shape().into_bytes()));
         }
         written
             .into_iter()
@@ -85,15 +85,15 @@ impl ActorType {
             (SampleKind::State, Some((durable, _))) => {
                 return durable.check(&sample.bytes.0).err().map(|why| format!("the state of {}: {why}", self.name));
             }
-            (SampleKind::Args, _) => ("the arguments".to_owned(), self.args_shape),
+            (SampleKind::Args, _) => ("the arguments".to_owned(), self.args_shape()),
             (SampleKind::Message(id), _) => {
-                self.find(id).map(|of| (format!("the message {}", of.tell.name), of.shape))?
+                self.find(id).map(|of| (format!("the message {}", of.tell.name), of.shape()))?
             }
             (SampleKind::Reply(id), _) => {
-                self.find(id).map(|of| (format!("the reply to {}", of.tell.name), of.reply_shape))?
+                self.find(id).map(|of| (format!("the reply to {}", of.tell.name), of.reply_shape()))?
             }
         };
-        let conversion = Conversion::of_whole(&Shape::read(&sample.bytes.0)?, &own().into_shape()?);
+        let conversion = Conversion::of_whole(&Shape::read(&sample.bytes.0)?, &own.into_shape()?);
         conversion
             .and_then(|conversion| conversion.check_variants())
             .err()

@@ -12,8 +12,9 @@ use super::{
     envelope::{MailboxEntry, MessageOrigin},
     spin::{SpinGuard, SpinLock},
 };
+use crate::core::condvar::Condvar;
 use odeon_protocol::frame::Codec;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use std::{
     sync::{
         Arc, Weak,
@@ -63,7 +64,7 @@ impl Timers {
             shards: Default::default(),
             next: AtomicU64::new(clock::NEVER),
             asleep: Mutex::new(()),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
             stopped: AtomicBool::new(false),
         })
     }

@@ -7,12 +7,13 @@
 //! - **LG-3.** A frame whose schema is being looked up also waits here, and its order is skipped until the lookup has finished.
 
 use super::{Link, incoming::LastReceiver};
+use crate::core::condvar::Condvar;
 use crate::{core::current, system::SystemInner};
 use odeon_protocol::{
     frame::{Frame, is_bulk, order_of},
     limits::LARGE_FRAME_BYTES,
 };
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use std::{
     collections::{HashMap, VecDeque},
     sync::{
@@ -100,10 +101,7 @@ impl Link {
         loop {
             while self.read_next_large() {}
             let mut waiting = self.large.waiting.lock();
-            if waiting.turns.is_empty()
-                && self.large.more.wait_for(&mut waiting, IDLE).timed_out()
-                && waiting.turns.is_empty()
-            {
+            if waiting.turns.is_empty() && self.large.more.wait_for(&mut waiting, IDLE) && waiting.turns.is_empty() {
                 waiting.has_thread = false;
                 return;
             }

@@ -149,7 +149,7 @@ impl Link {
     #[cold]
     fn declare_new(&self, table: &MessageTable, key: u64) {
         if self.shapes.are_exchanged() {
-            let shapes = (table.shapes)();
+            let shapes = table.shapes();
             shapes.iter().for_each(|own| self.shapes.learn(own.fingerprint, Some(&own.shape)));
             self.say(&ToAgent::Shapes(shapes));
         }

@@ -103,12 +103,15 @@ impl<M: Message<Reply = ()>> Actor for InboxActor<M> {
 
 impl<M: Message<Reply = ()>> Handler<M> for InboxActor<M> {
     async fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Outcome<()> {
-        // An inbox that is not read must not delay the shutdown.
-        let stopping = async { ctx.system().inner.until_stopping().await };
-        tokio::select! {
-            biased;
-            Ok(()) = self.sender.send(message) => Outcome::Reply(()),
-            () = stopping => Outcome::Failed("the inbox is closed".to_owned()),
-        }
+        pass_on(&self.sender, message, (), &ctx.cell().head().system).await
+    }
+}
+
+/// Waits for room in an inbox. An inbox that is not read does not delay the shutdown.
+pub(crate) async fn pass_on<M, R>(inbox: &mpsc::Sender<M>, message: M, reply: R, system: &SystemInner) -> Outcome<R> {
+    tokio::select! {
+        biased;
+        Ok(()) = inbox.send(message) => Outcome::Reply(reply),
+        () = system.until_stopping() => Outcome::Failed("the inbox is closed".to_owned()),
     }
 }

@@ -24,7 +24,7 @@ impl System {
     /// Keep the handle, because it caches the list of members for a second.
     #[must_use]
     pub fn members<A: Actor>(&self, troupe: &ActorRef<A>) -> Members<A> {
-        Members { system: self.clone(), troupe: self.bind(troupe), cached: Arc::default() }
+        Members::new(self.clone(), self.bind(troupe))
     }
 }
 
@@ -51,6 +51,10 @@ struct MemberList {
 }
 
 impl<A: Actor> Members<A> {
+    pub(crate) fn new(system: System, troupe: ActorRef<A>) -> Self {
+        Self { system, troupe, cached: Arc::default() }
+    }
+
     /// Returns the member that is responsible for a key. All processes choose the same member.
     ///
     /// When a member is added or lost, only the keys of that member move. Set `idle` to `max` for a troupe of constant size.

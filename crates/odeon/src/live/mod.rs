@@ -3,11 +3,11 @@
 //! Everything except topics is built from ordinary asks, so it inherits their routing and failure detection.
 //! `docs/decisions/0026-live-messaging.md` has the reasons.
 
-mod inbox;
+pub(crate) mod inbox;
 mod members;
-mod runtime_actor;
+pub(crate) mod runtime_actor;
 mod stream;
-mod topic;
+pub(crate) mod topic;
 pub(crate) mod watch;
 
 pub use inbox::Inbox;

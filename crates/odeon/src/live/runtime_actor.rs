@@ -12,7 +12,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-pub(super) const INBOX_TYPE: &str = "odeon.inbox";
+pub(crate) const INBOX_TYPE: &str = "odeon.inbox";
 pub(super) const STREAM_TYPE: &str = "odeon.stream";
 
 /// Returns whether the handlers of this type wait for a reader, so that a long wait is not a fault.
@@ -21,7 +21,7 @@ pub(crate) fn waits_by_design(kind: &ActorType) -> bool {
 }
 
 #[derive(Clone)]
-pub(super) struct NoCalls(RawRef);
+pub(crate) struct NoCalls(RawRef);
 
 impl<A> Calls<A> for NoCalls {
     fn new(raw: RawRef) -> Self {
@@ -36,7 +36,7 @@ impl<A> Calls<A> for NoCalls {
 /// The arguments of such an actor, which are the actor itself. They never leave the process.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
-pub(super) struct Prebuilt<A> {
+pub(crate) struct Prebuilt<A> {
     #[serde(skip)]
     actor: Option<A>,
 }
@@ -46,14 +46,23 @@ impl<A> Schema for Prebuilt<A> {
 }
 
 impl<A> Prebuilt<A> {
-    pub(super) fn into_actor(self) -> Result<A> {
+    pub(crate) fn into_actor(self) -> Result<A> {
         self.actor.ok_or_else(|| Error::StartFailed("only the runtime can create this actor".to_owned()))
     }
 }
 
 pub(super) fn start<A: Actor<Args = Prebuilt<A>>>(system: &Arc<SystemInner>, actor: A) -> Result<RawRef> {
+    start_as(system, ActorType::of::<A>(), actor)
+}
+
+/// Does the same as [`start`] with another description of `A`.
+pub(crate) fn start_as<A: Actor<Args = Prebuilt<A>>>(
+    system: &Arc<SystemInner>,
+    kind: &'static ActorType,
+    actor: A,
+) -> Result<RawRef> {
     let birth = Birth { serial: system.next_serial()?, ..Birth::default() };
-    let cell = Cell::<A>::new(system.clone(), ActorType::of::<A>(), Prebuilt { actor: Some(actor) }, birth);
+    let cell = Cell::<A>::new(system.clone(), kind, Prebuilt { actor: Some(actor) }, birth);
     system.admit(cell.clone())?;
     Ok(RawRef::of_cell(cell))
 }

@@ -136,7 +136,7 @@ impl RawRef {
         }
     }
 
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match self.key() {
             RawKey::Name(name) => Some(name),
             RawKey::Place(_) | RawKey::Troupe(_) => None,

@@ -7,8 +7,8 @@ use odeon_protocol::{
     shape::{shaped_args, split_args},
 };
 
-pub(crate) fn write<T: Schema>(args: &T) -> Result<Vec<u8>> {
-    Ok(shaped_args(&ShapeWriter::of::<T>(), wire::write(Codec::Postcard, args)?))
+pub(crate) fn write<T: Schema>(args: &T, shape: ShapeWriter) -> Result<Vec<u8>> {
+    Ok(shaped_args(&shape.into_bytes(), wire::write(Codec::Postcard, args)?))
 }
 
 pub(crate) fn read<T: Schema + 'static>(args: &[u8]) -> Result<T> {

@@ -7,7 +7,7 @@ pub(crate) mod args;
 mod json_tests;
 #[cfg(test)]
 mod versions;
-mod written;
+pub(crate) mod written;
 
 pub use odeon_protocol::shape::FieldDefault;
 pub(crate) use odeon_protocol::shape::{Conversion, Plain, Shape, ShapeField};
@@ -87,11 +87,15 @@ impl ShapeWriter {
     }
 
     pub(crate) fn written<T: Schema>() -> Self {
+        Self::written_by(T::FINGERPRINT, T::shape)
+    }
+
+    pub(crate) fn written_by(fingerprint: u64, write: impl FnOnce(&mut Self)) -> Self {
         let mut shape = Self::default();
-        T::shape(&mut shape);
+        write(&mut shape);
         if shape.is_full() {
             shape.bytes.clear();
-            shape.opaque(T::FINGERPRINT);
+            shape.opaque(fingerprint);
         }
         shape
     }

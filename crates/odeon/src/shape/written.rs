@@ -3,6 +3,7 @@
 use super::{Conversion, Shape, ShapeWriter};
 use crate::{
     core::wire,
+    dynamic::Value,
     error::{Error, Result},
     schema::Schema,
 };
@@ -12,6 +13,9 @@ use std::{
     any::{TypeId, type_name},
     sync::Arc,
 };
+
+pub(crate) const UNKNOWN_SCHEMA: &str =
+    "no agent knows its schema. Build both programs with this Odeon release or a later one";
 
 /// Describes how a value was serialized.
 #[derive(Clone, Debug)]
@@ -30,13 +34,26 @@ pub(crate) struct WrittenAs {
 pub(crate) struct WrittenShape {
     shape: Shape,
     /// Cached conversions to the types that this shape was read as. There is rarely more than one.
-    conversions: Mutex<Vec<(TypeId, Arc<Conversion>)>>,
+    conversions: Mutex<Vec<(Reader, Arc<Conversion>)>>,
+}
+
+/// Identifies the type as which a value is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Rust(TypeId),
+    /// The address of a [`ValueType`](crate::dynamic::ValueType).
+    Dynamic(usize),
 }
 
 impl WrittenAs {
     /// Describes a value that was serialized by the same type that reads it.
     pub(crate) const fn own(codec: Codec) -> Self {
         Self { codec, fingerprint: 0, shape: None, is_strict: false }
+    }
+
+    /// Describes postcard that a type with this fingerprint and shape has written.
+    pub(crate) fn shaped(fingerprint: u64, shape: Option<Shape>) -> Self {
+        Self { fingerprint, shape: shape.map(|shape| Arc::new(WrittenShape::new(shape))), ..Self::own(Codec::Postcard) }
     }
 
     /// Returns `true` if a type with the fingerprint `own` needs the writer's shape to read the value.
@@ -46,14 +63,14 @@ impl WrittenAs {
 
     #[inline]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
+        if let Some(unread) = Value::instead_of(|| Ok(Value::Unread(self.clone(), bytes.to_vec()))) {
+            return unread;
+        }
         match &self.shape {
             _ if self.is_strict => wire::read_strict_json(bytes),
             _ if !self.differs_from(T::FINGERPRINT) => wire::read(self.codec, bytes),
             Some(shape) => shape.read(bytes),
-            None => Err(unsupported(
-                type_name::<T>(),
-                &"no agent knows its schema. Build both programs with this Odeon release or a later one",
-            )),
+            None => Err(unsupported(type_name::<T>(), &UNKNOWN_SCHEMA)),
         }
     }
 }
@@ -70,13 +87,13 @@ impl WrittenShape {
     #[cold]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
         wire::caught(|| {
-            let conversion = self.conversion(TypeId::of::<T>(), ShapeWriter::parsed::<T>);
+            let conversion = self.conversion(Reader::Rust(TypeId::of::<T>()), ShapeWriter::parsed::<T>);
             let conversion = conversion.map_err(|why| unsupported(type_name::<T>(), &why))?;
             conversion.read(bytes).map_err(|why| unsupported(type_name::<T>(), &why))
         })
     }
 
-    fn conversion(&self, to: TypeId, own: fn() -> Shape) -> Result<Arc<Conversion>, String> {
+    pub(crate) fn conversion(&self, to: Reader, own: impl FnOnce() -> Shape) -> Result<Arc<Conversion>, String> {
         if let Some((_, known)) = self.conversions.lock().iter().find(|(known, _)| *known == to) {
             return Ok(known.clone());
         }
@@ -86,6 +103,6 @@ impl WrittenShape {
     }
 }
 
-fn unsupported(type_name: &str, why: &dyn std::fmt::Display) -> Error {
+pub(crate) fn unsupported(type_name: &str, why: &dyn std::fmt::Display) -> Error {
     Error::new(Reason::Unsupported, format!("{type_name} from another build is incompatible with this build: {why}"))
 }

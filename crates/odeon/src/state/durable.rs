@@ -16,9 +16,11 @@ use odeon_protocol::{
     deployment::{DescribedShape, StateDescription},
     shape::{Route, StateSchema, append_field, suspected_renames},
 };
+use serde::de::DeserializeSeed;
 use std::{
     any::Any,
     fmt,
+    marker::PhantomData,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -56,14 +58,14 @@ pub struct Durable<A> {
 
 /// An earlier state type, and the function that converts it and stores the result in the actor.
 struct StateUpgrade<A> {
-    shape: fn() -> ShapeWriter,
+    shape: Box<dyn Fn() -> ShapeWriter + Send + Sync>,
     apply: ApplyUpgrade<A>,
 }
 
 type ApplyUpgrade<A> = Box<dyn Fn(&mut A, &Loading<'_>) -> Result<(), String> + Send + Sync>;
 
 /// A saved state, and the type as which it is read.
-struct Loading<'a> {
+pub(crate) struct Loading<'a> {
     schema: &'a StateSchema,
     saved: &'a [SavedField],
     parsed: &'a [ShapeField],
@@ -71,11 +73,24 @@ struct Loading<'a> {
 }
 
 impl Loading<'_> {
+    pub(crate) fn has_every_field(&self) -> bool {
+        self.schema.matches(self.parsed, self.route)
+    }
+
     /// Deserializes the state. `missing` holds the values for fields that were not saved.
     fn read<S: Schema>(&self, missing: &[Vec<u8>]) -> Result<S, String> {
+        self.read_seed(PhantomData, missing)
+    }
+
+    /// Does the same as [`Self::read`], for a type that may be known only at run time.
+    pub(crate) fn read_seed<T>(
+        &self,
+        seed: impl for<'de> DeserializeSeed<'de, Value = T>,
+        missing: &[Vec<u8>],
+    ) -> Result<T, String> {
         let (conversion, sources) = self.schema.conversion(self.parsed, self.route, missing)?;
         let bytes = sources.iter().map(|source| &self.saved[*source].value[..]).collect::<Vec<_>>().concat();
-        conversion.read(&bytes).map_err(|why| why.to_string())
+        conversion.read_seed(seed, &bytes).map_err(|why| why.to_string())
     }
 }
 
@@ -96,19 +111,17 @@ pub(crate) struct StatePolicy {
 
 impl<A: 'static> Durable<A> {
     fn new<S: Keepable + 'static>(access: KeptPart<A, S>) -> Self {
+        Self::with_access(Box::new(access), fields_of::<S>(), size_of::<A>() > size_of::<S>() || S::SKIPS)
+    }
+
+    pub(crate) fn with_access(access: Box<dyn StateAccess<A>>, own: Vec<ShapeField>, has_unsaved_fields: bool) -> Self {
         Self {
-            access: Box::new(access),
+            access,
             upgrades: Vec::new(),
-            schema: StateSchema { own: fields_of::<S>(), ..StateSchema::default() },
+            schema: StateSchema { own, ..StateSchema::default() },
             markers: Vec::new(),
             has_warned: AtomicBool::new(false),
-            policy: StatePolicy {
-                always: false,
-                within: WITHIN,
-                idle: None,
-                expire: None,
-                has_unsaved_fields: size_of::<A>() > size_of::<S>() || S::SKIPS,
-            },
+            policy: StatePolicy { always: false, within: WITHIN, idle: None, expire: None, has_unsaved_fields },
         }
     }
 
@@ -159,10 +172,19 @@ impl<A: 'static> Durable<A> {
     ///
     /// It applies to states that have the fields of `Old`, and to those that are compatible with `Old` but not with the current type.
     #[must_use]
-    pub fn upgrade_from<Old: Keepable + 'static>(mut self, upgrade: fn(&mut A, Old)) -> Self {
+    pub fn upgrade_from<Old: Keepable + 'static>(self, upgrade: fn(&mut A, Old)) -> Self {
         let apply = move |actor: &mut A, loading: &Loading<'_>| loading.read(&[]).map(|old| upgrade(actor, old));
-        self.upgrades.push(StateUpgrade { shape: ShapeWriter::written::<Old>, apply: Box::new(apply) });
-        self.schema.upgrades.push(fields_of::<Old>());
+        self.with_upgrade(ShapeWriter::written::<Old>, fields_of::<Old>(), Box::new(apply))
+    }
+
+    pub(crate) fn with_upgrade(
+        mut self,
+        shape: impl Fn() -> ShapeWriter + Send + Sync + 'static,
+        fields: Vec<ShapeField>,
+        apply: ApplyUpgrade<A>,
+    ) -> Self {
+        self.upgrades.push(StateUpgrade { shape: Box::new(shape), apply });
+        self.schema.upgrades.push(fields);
         self.markers = self.schema.markers();
         self
     }
@@ -266,7 +288,8 @@ impl<A: 'static> AnyDurable for Durable<A> {
     }
 }
 
-trait StateAccess<A>: Send + Sync {
+/// Serializes and loads the persisted part of an actor.
+pub(crate) trait StateAccess<A>: Send + Sync {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;
     fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), String>;
     fn layout(&self) -> &StateLayout;
@@ -324,7 +347,7 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
     }
 }
 
-fn unreadable(type_name: &str, what: &str, why: &dyn fmt::Display) -> Error {
+pub(crate) fn unreadable(type_name: &str, what: &str, why: &dyn fmt::Display) -> Error {
     Error::new(Reason::Decode, format!("the state {type_name} cannot {what}: {why}"))
 }
 

@@ -8,7 +8,7 @@ use crate::{
 use odeon_protocol::shape::{SavedField, StateSchema, append_field, begin_state};
 
 /// The names and shapes of a type's fields as they are saved, without values.
-pub(super) struct StateLayout(Vec<SavedField>);
+pub(crate) struct StateLayout(Vec<SavedField>);
 
 /// Returns the fields under which a type is saved.
 pub(super) fn fields_of<S: Schema>() -> Vec<ShapeField> {
@@ -17,13 +17,17 @@ pub(super) fn fields_of<S: Schema>() -> Vec<ShapeField> {
 
 impl StateLayout {
     pub(super) fn of<S: Schema>() -> Self {
+        Self::new(fields_of::<S>())
+    }
+
+    pub(crate) fn new(fields: Vec<ShapeField>) -> Self {
         let saved = |ShapeField { name, aliases, shape, .. }| SavedField {
             name,
             aliases,
             shape: shape.to_bytes(),
             value: Vec::new(),
         };
-        Self(fields_of::<S>().into_iter().map(saved).collect())
+        Self(fields.into_iter().map(saved).collect())
     }
 
     /// Returns the value of each field.
@@ -37,7 +41,7 @@ impl StateLayout {
     }
 
     /// Returns a saved state with these values, and with the fields that are carried for other versions.
-    pub(super) fn write(&self, values: &[Vec<u8>], carried: &[SavedField]) -> Vec<u8> {
+    pub(crate) fn write(&self, values: &[Vec<u8>], carried: &[SavedField]) -> Vec<u8> {
         let own = || self.0.iter().zip(values);
         let bytes: usize = own().map(|(field, value)| 12 + field.name.len() + field.shape.len() + value.len()).sum();
         let mut out = Vec::with_capacity(1 + bytes);

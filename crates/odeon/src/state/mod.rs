@@ -6,8 +6,9 @@ mod split;
 #[cfg(test)]
 mod versions;
 
-pub(crate) use durable::{AnyDurable, StatePolicy};
+pub(crate) use durable::{AnyDurable, Loading, StateAccess, StatePolicy, unreadable};
 pub use durable::{Durable, Keepable};
+pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
 
 use crate::error::{Error, Result};

@@ -49,6 +49,7 @@ use std::{
 #[must_use = "the actor is not created unless you `.await` this"]
 pub struct Creation<A: Actor> {
     system: Arc<SystemInner>,
+    kind: &'static ActorType,
     parent: Option<Serial>,
     args: A::Args,
     name: Option<String>,
@@ -58,13 +59,20 @@ pub struct Creation<A: Actor> {
     restart: Option<Restart>,
     on_stop: Option<OnStop>,
     troupe: Option<Troupe>,
+    is_spread: bool,
     wait: Duration,
 }
 
 impl<A: Actor> Creation<A> {
-    pub(crate) fn new(system: Arc<SystemInner>, parent: Option<Serial>, args: A::Args) -> Self {
+    pub(crate) fn new(
+        system: Arc<SystemInner>,
+        kind: &'static ActorType,
+        parent: Option<Serial>,
+        args: A::Args,
+    ) -> Self {
         Self {
             system,
+            kind,
             parent,
             args,
             name: None,
@@ -74,6 +82,7 @@ impl<A: Actor> Creation<A> {
             restart: None,
             on_stop: None,
             troupe: None,
+            is_spread: false,
             wait: Duration::ZERO,
         }
     }
@@ -134,11 +143,17 @@ impl<A: Actor> Creation<A> {
         self
     }
 
+    /// Lets the agent choose a process for an anonymous actor, which otherwise runs in the process of its creator.
+    pub fn spread(mut self) -> Self {
+        self.is_spread = true;
+        self
+    }
+
     /// Returns `true` if this process can create the actor locally, because no other process needs to know about it.
     fn is_private(&self, kind: &ActorType) -> bool {
         let anywhere = self.on.is_none() && self.near.is_none() && self.requires.is_none();
         let plain = kind.options.requires.is_empty() && kind.options.troupe.is_none() && !kind.options.own_process;
-        anywhere && plain && self.name.is_none() && self.troupe.is_none()
+        anywhere && plain && self.name.is_none() && self.troupe.is_none() && !self.is_spread
     }
 
     /// Returns the policy if this creation overrides that of the actor type.
@@ -163,7 +178,7 @@ impl<A: Actor> Creation<A> {
         let mut extra = None;
         if restart != Restart::Never || self.system.restless() {
             let bytes = wire::write(Codec::Postcard, &args)?;
-            if self.system.restless() {
+            if self.system.restless() && kind.dynamic.is_none() {
                 let _here = current::enter_system(&self.system);
                 args = wire::read(Codec::Postcard, &bytes)?;
             }
@@ -181,7 +196,7 @@ impl<A: Actor> Creation<A> {
     }
 
     fn spec(&self, kind: &'static ActorType) -> Result<Spec> {
-        let args = crate::shape::args::write(&self.args)?;
+        let args = crate::shape::args::write(&self.args, kind.args_shape())?;
         if args.len() > ARGS_BYTES_MAX {
             let text =
                 format!("the arguments of {} are {} bytes, but the limit is {ARGS_BYTES_MAX}", kind.name, args.len());
@@ -204,7 +219,7 @@ impl<A: Actor> Creation<A> {
     }
 
     fn begin(self) -> CreationStage<A> {
-        let kind = ActorType::of::<A>();
+        let kind = self.kind;
         if self.is_private(kind) {
             return CreationStage::Done(Some(self.here(kind)));
         }

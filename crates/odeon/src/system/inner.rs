@@ -34,6 +34,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
+    task::Waker,
     time::{Duration, SystemTime},
 };
 use tokio::sync::{Notify, watch};
@@ -45,6 +46,8 @@ pub(crate) struct SystemConfig {
     pub(crate) host: String,
     /// Threads that run actors.
     pub(crate) runners: usize,
+    /// Wakes the event loop that runs the actors in place of those threads.
+    pub(crate) event_loop: Option<Waker>,
     /// Threads for I/O.
     pub(crate) io_threads: usize,
     pub(crate) restless: bool,
@@ -64,6 +67,7 @@ impl Default for SystemConfig {
             boot: Boot(nanos),
             host: host_name(),
             runners: std::thread::available_parallelism().map_or(2, usize::from),
+            event_loop: None,
             io_threads: 2,
             restless: false,
             block: 1,
@@ -211,7 +215,7 @@ impl SystemInner {
             boot: AtomicU64::new(config.boot.0),
             host: config.host,
             registry: Registry::new(),
-            scheduler: Scheduler::new(config.runners),
+            scheduler: Scheduler::new(config.runners, config.event_loop),
             clock: if config.is_clock_paused { SystemClock::paused() } else { SystemClock::running(timers.clone()) },
             timers,
             replies: Replies::default(),

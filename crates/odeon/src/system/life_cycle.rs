@@ -52,7 +52,11 @@ impl System {
     /// ```
     #[must_use]
     pub fn keys<A: Actor>(&self) -> Keys {
-        Keys { system: self.inner.clone(), type_name: A::TYPE, page: VecDeque::new(), after: None, is_last_page: false }
+        self.keys_of(A::TYPE)
+    }
+
+    pub(crate) fn keys_of(&self, type_name: &'static str) -> Keys {
+        Keys { system: self.inner.clone(), type_name, page: VecDeque::new(), after: None, is_last_page: false }
     }
 }
 

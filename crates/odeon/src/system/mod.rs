@@ -73,7 +73,12 @@ impl System {
     /// Panics if the operating system cannot create the required threads or sockets.
     #[must_use]
     pub fn local() -> Self {
-        let config = SystemConfig { restless: cfg!(debug_assertions), ..SystemConfig::default() };
+        Self::local_on(None)
+    }
+
+    /// Creates a standalone system, which is hosted if it gets an event loop.
+    pub(crate) fn local_on(event_loop: Option<task::Waker>) -> Self {
+        let config = SystemConfig { restless: cfg!(debug_assertions), event_loop, ..SystemConfig::default() };
         let inner = SystemInner::start(config).expect("failed to create the system's threads or sockets");
         inner.set_backend(LocalSystem::new(&inner));
         Self { inner }
@@ -139,11 +144,15 @@ impl System {
     /// Returns an error if the lookup cannot be completed, for example `Error::Unreachable` if the connection to the agent is lost.
     pub async fn find_name<A: Actor>(&self, name: &str) -> Result<Option<ActorRef<A>>> {
         self.inner.know(ActorType::of::<A>());
+        Ok(self.find_raw(name).await?.map(ActorRef::from_raw))
+    }
+
+    pub(crate) async fn find_raw(&self, name: &str) -> Result<Option<RawRef>> {
         let address = match self.inner.backend().find_cached(name) {
             Some(address) => Some(address),
             None => self.inner.backend().find(name.into()).await?.map(|placed| placed.address),
         };
-        Ok(address.map(|address| ActorRef::from_raw(RawRef::bound(&self.inner, address))))
+        Ok(address.map(|address| RawRef::bound(&self.inner, address)))
     }
 
     /// Removes a global name that no running actor holds, together with the arguments and options that it was created with.
@@ -166,7 +175,7 @@ impl System {
 
     /// Returns a builder that creates an actor when it is awaited. Use the builder's methods to set a name, placement or other options.
     pub fn create<A: Actor>(&self, args: A::Args) -> Creation<A> {
-        Creation::new(self.inner.clone(), None, args)
+        Creation::new(self.inner.clone(), ActorType::of::<A>(), None, args)
     }
 
     /// Returns a typed reference to the actor at `address`.

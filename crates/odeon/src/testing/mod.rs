@@ -54,6 +54,7 @@ use std::{
     fmt,
     ops::Deref,
     sync::Arc,
+    task::Waker,
     time::{Duration, SystemTime},
 };
 
@@ -84,7 +85,13 @@ impl TestSystem {
     /// Panics if the operating system cannot create the required threads.
     #[must_use]
     pub fn new() -> Self {
+        Self::on(None)
+    }
+
+    /// Creates a test system, which is hosted if it gets an event loop.
+    pub(crate) fn on(event_loop: Option<Waker>) -> Self {
         let config = SystemConfig {
+            event_loop,
             restless: true,
             is_clock_paused: true,
             runners: 1,

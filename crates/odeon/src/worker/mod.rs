@@ -3,6 +3,10 @@
 //! An agent starts a worker with one end of a socket pair as file descriptor 3 and sets `ODEON_WORKER_FD=3`. If the same program is
 //! started in any other way, it runs as a standalone system and binds its listening sockets itself.
 
+mod hosted;
+
+pub use hosted::Interpreter;
+
 use crate::{
     actor::Actor,
     backend::Backend,
@@ -36,7 +40,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 use tokio::{
-    signal::unix::{SignalKind, signal},
     sync::watch,
     task::JoinHandle,
     time::{sleep, timeout},
@@ -80,6 +83,7 @@ pub struct Worker {
     states_if_alone: Option<PathBuf>,
     serve: Option<ServeFn>,
     restless: Option<bool>,
+    hosting: hosted::Hosting,
     /// The worker's name, if it is not that of the executable.
     name: Option<String>,
     pub(crate) program: ProgramInfo,
@@ -264,11 +268,10 @@ impl Worker {
         Ok(system)
     }
 
-    async fn run_under_agent(self, socket: OwnedFd) -> Result {
+    async fn run_under_agent(mut self, socket: OwnedFd) -> Result {
         // Install the signal handler first, because the worker can be stopped as soon as it is known to be running.
-        let mut terminate = signal(SignalKind::terminate())?;
         // Ignore Ctrl-C. It goes to the whole process group, so the agent receives it too and coordinates the shutdown.
-        let _interrupt = signal(SignalKind::interrupt())?;
+        let (mut terminate, _interrupt) = self.hosting.stop_requests()?;
         let (system, link, mut served) = tokio::select! {
             attached = self.attached(AgentDial::Inherited(socket)) => attached?,
             _ = terminate.recv() => return Ok(()),
@@ -311,7 +314,9 @@ impl Worker {
             );
             return Err(Error::new(Reason::Unsupported, text));
         }
-        let system = system_of(Arc::new(LinkBackend(greeted.link.clone())), &greeted.admitted.welcome, self.restless)?;
+        let (restless, event_loop) = (self.restless.unwrap_or(false), self.hosting.event_loop.take());
+        let config = SystemConfig { restless, event_loop, ..SystemConfig::default() };
+        let system = system_of(Arc::new(LinkBackend(greeted.link.clone())), &greeted.admitted.welcome, config)?;
         self.kinds.iter().for_each(|kind| system.inner.know(kind));
         system.inner.capabilities.write().extend(std::mem::take(&mut self.capabilities));
         let (names, dedicated) = (greeted.admitted.welcome.listeners.clone(), greeted.admitted.welcome.dedicated);
@@ -325,6 +330,7 @@ impl Worker {
             system.inner.service.send_replace(ServicePhase::Staged);
         }
         greeted.begin(&system.inner);
+        self.hosting.announce(&system);
         let served =
             self.serve.filter(|_| !dedicated).map(|serve| system.spawn(serve_when_told(serve, system.clone())));
         link.say(&ToAgent::Listening);
@@ -357,11 +363,11 @@ impl Worker {
         }
     }
 
-    async fn run_alone(self) -> Result {
+    async fn run_alone(mut self) -> Result {
         // Install the signal handlers first, because a signal can arrive as soon as the program logs that it is running.
-        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let (mut terminate, mut interrupt) = self.hosting.stop_requests()?;
         self.types().try_for_each(ActorType::check)?;
-        let mut system = System::local();
+        let mut system = System::local_on(self.hosting.event_loop.take());
         if let Some(restless) = self.restless {
             system = system.restless(restless);
         }
@@ -384,6 +390,7 @@ impl Worker {
         } else if has_durable {
             tracing::info!("states are kept in memory only; set {DATA} to a folder to persist them");
         }
+        self.hosting.announce(&system);
         let mut served = self.serve.map(|serve| system.spawn(serve(system.clone())));
         let result = tokio::select! {
             result = finished(&mut served) => result,
@@ -485,15 +492,14 @@ async fn abandon(system: &System) {
 pub(crate) fn system_of(
     backend: Arc<dyn Backend>,
     welcome: &odeon_protocol::control::Welcome,
-    restless: Option<bool>,
+    config: SystemConfig,
 ) -> Result<System> {
     let config = SystemConfig {
         node: welcome.node,
         boot: welcome.boot,
         host: welcome.host.clone(),
         block: welcome.block,
-        restless: restless.unwrap_or(false),
-        ..SystemConfig::default()
+        ..config
     };
     let inner = SystemInner::start(config)?;
     inner.set_backend(backend);

@@ -144,16 +144,6 @@ impl<A: Actor> Cell<A> {
         Ok(())
     }
 
-    /// Serializes the actor's state, including the fields that another version of its type left in it.
-    pub(crate) fn write(&self, actor: &A) -> Result<Vec<u8>, Error> {
-        let (Some(saves), Some(durable)) = (&self.head.saves, self.head.kind.durable_of::<A>()) else {
-            return Err(Error::other("the actor's type is not durable"));
-        };
-        let mut state = caught(|| durable.write(actor, &saves.carried()))?;
-        saves.workflow.append_to(&self.head, saves, &mut state);
-        Ok(state)
-    }
-
     /// Runs `stopping`. A durable actor's state is then saved for the next instance.
     async fn stop(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
         if self.head.saves.as_ref().is_some_and(|saves| saves.workflow.is_erasing()) {
@@ -188,6 +178,18 @@ impl<A: Actor> Cell<A> {
     }
 }
 
+impl Head {
+    /// Serializes the actor's state, including the fields that another version of its type left in it.
+    pub(crate) fn write_state<A: Actor>(&self, actor: &A) -> Result<Vec<u8>, Error> {
+        let (Some(saves), Some(durable)) = (&self.saves, self.kind.durable_of::<A>()) else {
+            return Err(Error::other("the actor's type is not durable"));
+        };
+        let mut state = caught(|| durable.write(actor, &saves.carried()))?;
+        saves.workflow.append_to(self, saves, &mut state);
+        Ok(state)
+    }
+}
+
 /// A context's pointer to the cell that contains it.
 ///
 /// - **P-1.** Users have contexts by reference only, while the cell's runner holds the cell; so the pointer is good.
@@ -202,12 +204,6 @@ impl<A: Actor> CellPtr<A> {
     pub(crate) fn head(&self) -> &Head {
         // SAFETY: P-1.
         unsafe { &(*self.0).head }
-    }
-
-    /// The state of an actor of this cell's type.
-    pub(crate) fn write(&self, actor: &A) -> Result<Vec<u8>, Error> {
-        // SAFETY: P-1.
-        unsafe { &*self.0 }.write(actor)
     }
 
     /// Returns an owned reference to the cell.
@@ -282,12 +278,12 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
         let Slot::Live(actor) = (unsafe { &*self.actor.get() }) else {
             return Err(Error::other("the actor is not running"));
         };
-        self.write(actor)
+        self.head.write_state(actor)
     }
 
     unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result<(), Error> {
         let next = match again {
-            Some((codec, bytes)) => Slot::Args(read_args::<A>(codec, bytes)?),
+            Some((codec, bytes)) => Slot::Args(read_args::<A>(self.head.kind, codec, bytes)?),
             None => Slot::Empty,
         };
         // SAFETY: as the caller says.

@@ -11,7 +11,9 @@ use crate::{
     },
     error::Error,
     live::watch::{self, WatchRequest},
+    shape::WrittenAs,
 };
+use odeon_protocol::frame::Codec;
 use std::{
     collections::VecDeque,
     sync::{
@@ -203,10 +205,10 @@ fn fit(head: &Head, envelope: &mut Envelope) -> Result<(), Error> {
     if envelope.table().actor != Some(head.kind.id) {
         let found = head.kind.find(envelope.table().type_id);
         if !found.is_some_and(|entry| envelope.readdress(entry.tell, entry.ask)) {
-            return Err(types::unsupported(head, envelope.table().name));
+            return types::convert(head, envelope);
         }
     }
-    if head.system.restless() { types::through_wire(head, envelope) } else { Ok(()) }
+    if head.system.restless() { types::through_wire(head, envelope, &WrittenAs::own(Codec::Postcard)) } else { Ok(()) }
 }
 
 /// Stops waiting for room.

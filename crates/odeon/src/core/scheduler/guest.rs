@@ -32,8 +32,11 @@ pub(crate) struct Guest {
 }
 
 impl Scheduler {
-    /// Takes a seat for this thread, or returns `None` if all are taken. Set `after_slow` if the last work was slow.
+    /// Takes a seat for this thread, or returns `None` if all are taken or the scheduler is hosted. Set `after_slow` if the last work was slow.
     pub(crate) fn seat_guest(self: &Arc<Self>, after_slow: bool) -> Option<Guest> {
+        if self.event_loop.is_some() {
+            return None;
+        }
         let runner = Box::new(Runner::new(self.clone(), self.take_seat()?)?);
         runner.set_pace(if after_slow { u64::MAX } else { 0 }, BRISK);
         Some(Guest { runner })

@@ -18,11 +18,13 @@
 //!   few cells at the latest. If one cell blocks the runner, the monitor flushes them.
 
 mod guest;
+mod hosted;
 mod monitor;
 mod runner;
 mod seat;
 
 pub(crate) use guest::Guest;
+pub use hosted::HostedRunner;
 pub(crate) use seat::RunnerSeat;
 
 use super::{
@@ -31,10 +33,11 @@ use super::{
     run,
     scratch::Scratch,
 };
+use crate::core::condvar::Condvar;
 use crossbeam_deque::{Injector, Worker};
 use odeon_protocol::{Serial, limits::SPARE_RUNNERS_MAX};
 use odeon_transport::busy_poll::BusyPoll;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use std::{
     cell::{Cell, RefCell},
     ptr,
@@ -42,6 +45,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence},
     },
+    task::Waker,
     time::Duration,
 };
 
@@ -69,6 +73,8 @@ pub(crate) struct Scheduler {
     used: AtomicUsize,
     injector: Injector<Task>,
     runners: usize,
+    /// Set if the scheduler is hosted.
+    event_loop: Option<hosted::EventLoop>,
     sleepers: Mutex<Vec<usize>>,
     sleeping: AtomicUsize,
     blocked: AtomicUsize,
@@ -136,7 +142,7 @@ thread_local! {
 
 impl Scheduler {
     /// Makes the scheduler; [`Scheduler::start`] starts its threads.
-    pub(crate) fn new(runners: usize) -> Arc<Self> {
+    pub(crate) fn new(runners: usize, event_loop: Option<Waker>) -> Arc<Self> {
         let runners = runners.max(1);
         let seats = (0..runners + SPARE_RUNNERS_MAX).map(|_| RunnerSeat::new()).collect();
         Arc::new(Self {
@@ -144,10 +150,11 @@ impl Scheduler {
             used: AtomicUsize::new(0),
             injector: Injector::new(),
             runners,
+            event_loop: event_loop.map(hosted::EventLoop::new),
             sleepers: Mutex::new(Vec::new()),
             sleeping: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
-            monitor: Monitor { asleep: AtomicBool::new(false), lock: Mutex::new(()), wake: Condvar::new() },
+            monitor: Monitor { asleep: AtomicBool::new(false), lock: Mutex::new(()), wake: Condvar::default() },
             stopped: AtomicBool::new(false),
             tokio: OnceLock::new(),
             label: OnceLock::new(),
@@ -166,8 +173,8 @@ impl Scheduler {
     ) -> std::io::Result<()> {
         let _ = self.tokio.set(tokio);
         let _ = self.label.set(Box::new(label));
-        for _ in 0..self.runners {
-            self.add_runner(false)?;
+        if self.event_loop.is_none() {
+            (0..self.runners).try_for_each(|_| self.add_runner(false))?;
         }
         let scheduler = self.clone();
         std::thread::Builder::new().name("odeon-monitor".to_owned()).spawn(move || scheduler.watch())?;
@@ -275,6 +282,9 @@ impl Scheduler {
     fn wake_one(&self) {
         fence(Ordering::SeqCst);
         if self.sleeping.load(Ordering::Relaxed) == 0 {
+            if let Some(event_loop) = &self.event_loop {
+                event_loop.wake(self);
+            }
             return;
         }
         let seat = {

@@ -1,5 +1,9 @@
 //! Runtime metadata of an actor type: how to create its cells, and its message handlers by wire name.
 
+mod dynamic;
+
+pub(crate) use dynamic::convert;
+
 use super::{
     cell::{AnyCell, Birth, Cell, Head},
     current,
@@ -11,6 +15,7 @@ use super::{
 };
 use crate::{
     actor::{Actor, Handler, HandlerTable},
+    dynamic::{DynamicClass, Value},
     error::{Error, Result},
     hidden::AsyncHooks,
     message::Message,
@@ -45,7 +50,9 @@ pub(crate) struct ActorType {
     pub(super) async_hooks: AsyncHooks,
     handlers: HashMap<u64, HandlerEntry, FastHash>,
     make: Make,
-    pub(super) args_shape: fn() -> ShapeWriter,
+    args_shape: fn() -> ShapeWriter,
+    /// Set if the type was defined at run time.
+    pub(crate) dynamic: Option<Box<DynamicClass>>,
     pub(super) durable: Option<(Box<dyn AnyDurable>, StatePolicy)>,
     args_need_self_description: fn() -> bool,
 }
@@ -53,11 +60,11 @@ pub(crate) struct ActorType {
 /// Creates a cell from serialized arguments.
 type Make = fn(&Arc<SystemInner>, &'static ActorType, WireCodec, &[u8], Birth) -> Result<Arc<dyn AnyCell>>;
 /// Deserializes a message.
-type Read = fn(&WrittenAs, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<Envelope, Box<Unread>>;
+type Read = fn(&HandlerEntry, &WrittenAs, &[u8], MessageOrigin, Option<ReplyHandle>) -> Result<Envelope, Box<Unread>>;
 /// Makes the handle of an ask whose asker is in another process.
 type WriteReply = fn(&mut dyn Any, Codec) -> Option<Result<Vec<u8>>>;
 
-type Remote = fn(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
+type Remote = fn(&HandlerEntry, AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
 
 /// The types that are already described. Descriptions are immutable, so the systems of a process can share them.
 static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType, FastHash>>> = LazyLock::new(RwLock::default);
@@ -71,7 +78,11 @@ impl ActorType {
         if let Some(found) = TYPES.read().get(&TypeId::of::<A>()) {
             return found;
         }
-        let entries = HandlerTable::<A>::of_actor().entries;
+        let made = Self::new::<A>(HandlerTable::<A>::of_actor().entries);
+        TYPES.write().entry(TypeId::of::<A>()).or_insert_with(|| Box::leak(Box::new(made)))
+    }
+
+    fn new<A: Actor>(entries: Vec<HandlerEntry>) -> Self {
         let mut handlers = HashMap::with_capacity_and_hasher(entries.len(), FastHash::default());
         for entry in entries {
             let name = entry.tell.name;
@@ -87,7 +98,7 @@ impl ActorType {
             // Its state waits for the next instance.
             options.on_stop = OnStop::Dormant;
         }
-        let made = Self {
+        Self {
             id: TypeId::of::<A>(),
             name: A::TYPE,
             aliases: A::TYPE_ALIASES,
@@ -95,11 +106,15 @@ impl ActorType {
             async_hooks: A::ASYNC_HOOKS,
             durable,
             handlers,
+            dynamic: None,
             make: make::<A>,
             args_shape: ShapeWriter::written::<A::Args>,
             args_need_self_description: needs_self_description::<A::Args>,
-        };
-        TYPES.write().entry(TypeId::of::<A>()).or_insert_with(|| Box::leak(Box::new(made)))
+        }
+    }
+
+    pub(crate) fn args_shape(&self) -> ShapeWriter {
+        self.dynamic.as_ref().map_or_else(self.args_shape, |class| class.args.shape())
     }
 
     /// The handler of a message.
@@ -191,11 +206,14 @@ fn make<A: Actor>(
     birth: Birth,
 ) -> Result<Arc<dyn AnyCell>> {
     let _here = current::enter_system(system);
-    Ok(Cell::<A>::new(system.clone(), kind, read_args::<A>(codec, args)?, birth))
+    Ok(Cell::<A>::new(system.clone(), kind, read_args::<A>(kind, codec, args)?, birth))
 }
 
 /// Deserializes an actor's arguments. The current system must be set.
-pub(super) fn read_args<A: Actor>(codec: WireCodec, args: &[u8]) -> Result<A::Args> {
+pub(super) fn read_args<A: Actor>(kind: &ActorType, codec: WireCodec, args: &[u8]) -> Result<A::Args> {
+    if let Some(args) = Value::instead_of(|| DynamicClass::of(kind).read_args(kind.name, codec, args)) {
+        return args;
+    }
     match codec {
         WireCodec::Postcard => shape::args::read(args),
         WireCodec::Json => wire::read(Codec::Json, args),
@@ -217,8 +235,8 @@ pub(crate) struct HandlerEntry {
     pub(crate) former_names: &'static [&'static str],
     pub(crate) is_internal: bool,
     pub(super) doc: &'static str,
-    pub(super) shape: fn() -> ShapeWriter,
-    pub(super) reply_shape: fn() -> ShapeWriter,
+    shape: fn() -> ShapeWriter,
+    reply_shape: fn() -> ShapeWriter,
     read: Read,
     remote: Remote,
     /// See [`AnySlot::take_reply`](super::reply::AnySlot::take_reply).
@@ -274,6 +292,14 @@ impl HandlerEntry {
         }
     }
 
+    pub(super) fn shape(&self) -> ShapeWriter {
+        self.tell.dynamic.map_or_else(self.shape, |message| message.body.shape())
+    }
+
+    pub(super) fn reply_shape(&self) -> ShapeWriter {
+        self.tell.dynamic.map_or_else(self.reply_shape, |message| message.reply.shape())
+    }
+
     /// Returns the type ids of a renamed message's other names.
     pub(super) fn other_type_ids(&self) -> impl Iterator<Item = u64> {
         let ids = self.former_names.iter().chain([&self.tell.name]).map(|name| fnv1a(name));
@@ -288,7 +314,7 @@ impl HandlerEntry {
         origin: MessageOrigin,
         handle: Option<ReplyHandle>,
     ) -> Result<Envelope, Box<Unread>> {
-        (self.read)(written, bytes, origin, handle)
+        (self.read)(self, written, bytes, origin, handle)
     }
 
     /// The handle of an ask whose asker is in another process.
@@ -298,7 +324,7 @@ impl HandlerEntry {
         to: (Direct, u64, Codec),
         system: Arc<SystemInner>,
     ) -> ReplyHandle {
-        (self.remote)(facts, to, system)
+        (self.remote)(self, facts, to, system)
     }
 
     fn info(&self) -> MessageInfo {
@@ -312,6 +338,7 @@ impl HandlerEntry {
 }
 
 fn read<A: Handler<M>, M: Message>(
+    _: &HandlerEntry,
     written: &WrittenAs,
     bytes: &[u8],
     origin: MessageOrigin,
@@ -325,6 +352,7 @@ fn read<A: Handler<M>, M: Message>(
 }
 
 fn read_unaddressed<M: Message>(
+    _: &HandlerEntry,
     written: &WrittenAs,
     bytes: &[u8],
     origin: MessageOrigin,
@@ -341,14 +369,19 @@ fn write_reply<R: Schema + 'static>(reply: &mut dyn Any, codec: Codec) -> Option
     Some(wire::write(codec, &reply.downcast_mut::<Option<R>>()?.take()?))
 }
 
-fn remote<M: Message>(facts: AskFacts, to: (Direct, u64, Codec), system: Arc<SystemInner>) -> ReplyHandle {
+fn remote<M: Message>(
+    _: &HandlerEntry,
+    facts: AskFacts,
+    to: (Direct, u64, Codec),
+    system: Arc<SystemInner>,
+) -> ReplyHandle {
     ReplyHandle::new(RemoteSlot::<M::Reply>::new(facts, to, M::Reply::FINGERPRINT, system))
 }
 
 /// Serializes and deserializes a message, as restless systems do with every message.
 ///
 /// If the round trip fails, the message is left unchanged.
-pub(crate) fn through_wire(head: &Head, envelope: &mut Envelope) -> Result<()> {
+pub(crate) fn through_wire(head: &Head, envelope: &mut Envelope, written: &WrittenAs) -> Result<()> {
     let _here = current::enter_system(&head.system);
     let Some(entry) = head.kind.find(envelope.table().type_id) else {
         return Err(unsupported(head, envelope.table().name));
@@ -356,7 +389,7 @@ pub(crate) fn through_wire(head: &Head, envelope: &mut Envelope) -> Result<()> {
     let bytes = envelope.body(Codec::Postcard)?;
     let handle = envelope.handle().map(std::mem::take);
     let origin = std::mem::take(&mut envelope.origin);
-    match entry.read(&WrittenAs::own(Codec::Postcard), &bytes, origin, handle) {
+    match entry.read(written, &bytes, origin, handle) {
         Ok(read) => {
             *envelope = read;
             Ok(())

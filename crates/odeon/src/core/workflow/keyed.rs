@@ -203,7 +203,7 @@ impl RecordingSlot {
     }
 
     fn own_shape(&self) -> Vec<u8> {
-        (self.entry.reply_shape)().into_bytes()
+        self.entry.reply_shape().into_bytes()
     }
 }
 

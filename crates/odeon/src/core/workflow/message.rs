@@ -12,7 +12,7 @@ use crate::{
     error::Result,
     message::Message,
     schema::{Fingerprint, Schema},
-    shape::{Shape, ShapeWriter, WrittenAs, WrittenShape},
+    shape::{Shape, ShapeWriter, WrittenAs},
     supervision::Returned,
 };
 use odeon_protocol::{
@@ -67,9 +67,7 @@ pub(crate) fn sent_message<M: Message>(message: &M) -> Result<SentMessage> {
 
 /// Describes a stored value to a reader whose type has the fingerprint `own`.
 pub(crate) fn written_as(value: &StoredValue, shape: &StateBytes, own: u64) -> WrittenAs {
-    let shape = (value.fingerprint != own).then(|| Shape::read(&shape.0)).flatten();
-    let shape = shape.map(|shape| Arc::new(WrittenShape::new(shape)));
-    WrittenAs { fingerprint: value.fingerprint, shape, ..WrittenAs::own(Codec::Postcard) }
+    WrittenAs::shaped(value.fingerprint, (value.fingerprint != own).then(|| Shape::read(&shape.0)).flatten())
 }
 
 pub(super) fn handler_of(head: &Head, message: &StoredMessage) -> Result<&'static HandlerEntry> {

@@ -2,7 +2,7 @@
 
 use super::subscriber::Subscriber;
 use crate::{
-    core::{clock, current, envelope::TellPath, wire},
+    core::{clock, current, envelope::MessageTable, wire},
     error::{Error, Result},
     message::Message,
     shape::WrittenAs,
@@ -80,12 +80,18 @@ impl TopicHub {
         Ok(SubscriptionGuard { system: system.clone(), topic: topic.clone(), id: subscribers.add(topic, subscriber) })
     }
 
-    pub(super) fn publish<M: Message>(&self, system: &Arc<SystemInner>, topic: &Arc<str>, message: &M) -> Result {
+    pub(crate) fn publish<M: Message>(
+        &self,
+        system: &Arc<SystemInner>,
+        topic: &Arc<str>,
+        message: &M,
+        table: &'static MessageTable,
+    ) -> Result {
         check_topic(topic).map_err(Error::Unsupported)?;
         if let Some(fenced) = current::fenced(false) {
             return Err(fenced);
         }
-        let (body, postcard_bytes) = current::looking(|| encode(message))?;
+        let (body, postcard_bytes) = current::looking(|| encode(message, table))?;
         let mut numbers = self.numbers.lock();
         if numbers.len() >= TOPICS_MAX {
             numbers.clear();
@@ -99,12 +105,12 @@ impl TopicHub {
             to_epoch: *self.id.get_or_init(|| fnv1a(&format!("{} {}", system.me(), clock::fine()))),
             sequence: number.unwrap_or(0),
             correlation: postcard_bytes as u64,
-            type_id: M::TYPE_ID,
-            fingerprint: M::FINGERPRINT,
+            type_id: table.type_id,
+            fingerprint: table.fingerprint,
             ..Header::new(Kind::Publish)
         };
         let frame = Frame::new(header, &[Extension::To(topic)], &body);
-        system.backend().publish(TellPath::<M>::to_any().table(), &frame)?;
+        system.backend().publish(table, &frame)?;
         numbers.insert(topic.clone(), header.sequence.wrapping_add(1));
         Ok(())
     }
@@ -132,7 +138,7 @@ impl TopicHub {
     }
 
     /// Logs a message that a subscriber cannot read. Returns the number of messages that it has missed, which is one.
-    pub(super) fn note_unreadable(&self, topic: &str, error: &Error) -> u64 {
+    pub(crate) fn note_unreadable(&self, topic: &str, error: &Error) -> u64 {
         if self.may_warn() {
             tracing::warn!(topic, %error, "a subscriber cannot read a published message");
         }
@@ -147,14 +153,15 @@ impl TopicHub {
 }
 
 /// Returns the body of a publication, and the length of its postcard part.
-fn encode<M: Message>(message: &M) -> Result<(Vec<u8>, usize)> {
+fn encode<M: Message>(message: &M, table: &MessageTable) -> Result<(Vec<u8>, usize)> {
     let mut body = wire::write(Codec::Postcard, message)?;
     let bytes = body.len();
     if bytes > PUBLICATION_BYTES_MAX {
-        let text = format!("{} is {bytes} bytes, but the limit for a topic is {PUBLICATION_BYTES_MAX}", M::NAME);
+        let text = format!("{} is {bytes} bytes, but the limit for a topic is {PUBLICATION_BYTES_MAX}", table.name);
         return Err(Error::new(Reason::TooBig, text));
     }
-    let json = if M::INTERNAL { None } else { wire::write(Codec::Json, message).ok() };
+    let is_internal = table.dynamic.map_or(M::INTERNAL, |message| message.is_internal);
+    let json = if is_internal { None } else { wire::write(Codec::Json, message).ok() };
     body.extend(json.filter(|json| bytes + json.len() <= PUBLICATION_BYTES_MAX).unwrap_or_default());
     Ok((body, bytes))
 }

@@ -8,9 +8,13 @@ pub(crate) use hub::{Publication, SubscriptionGuard, TopicHub};
 use crate::{
     actor::{Actor, Handler},
     context::Context,
-    core::current,
+    core::{
+        AnyCell, current,
+        envelope::{MessageTable, TellPath},
+    },
     error::{Error, Result},
     message::Message,
+    schema::Schema,
     system::{System, SystemInner},
 };
 use futures_core::Stream;
@@ -75,7 +79,7 @@ impl<M: Message> Topic<M> {
     /// Returns `Error::TooBig` if the message exceeds 120 KiB, `Error::Full` if this host's agent is 8 MiB behind, and
     /// `Error::Unreachable` if the connection to the agent is lost. Also fails if the topic's name is invalid.
     pub fn publish(&self, message: M) -> Result {
-        self.system.topics.publish(&self.system, &self.name, &message)
+        self.system.topics.publish(&self.system, &self.name, &message, TellPath::<M>::to_any().table())
     }
 
     /// Subscribes outside of an actor. Once this has returned, the subscription receives the messages from every reachable host.
@@ -84,11 +88,7 @@ impl<M: Message> Topic<M> {
     ///
     /// Fails if the topic's name is invalid, the host has too many topics, or the connection to the agent is lost.
     pub async fn subscribe(&self) -> Result<Subscription<M>> {
-        let buffer = Arc::<LossyBuffer<_>>::default();
-        let subscriber = Subscriber::Program { type_id: M::TYPE_ID, buffer: buffer.clone() };
-        let guard = TopicHub::add(&self.system, &self.name, subscriber)?;
-        self.system.backend().subscribe(self.name.clone()).await?;
-        Ok(Subscription { buffer, guard, message: PhantomData })
+        Subscription::open(&self.system, &self.name, M::TYPE_ID).await
     }
 }
 
@@ -123,22 +123,31 @@ impl<A: Actor> Context<A> {
     where
         A: Handler<M>,
     {
-        let (cell, key) = (self.cell().shared_any(), (topic.name.clone(), M::TYPE_ID));
-        let head = cell.head();
-        if !head.with_extra(|extra| extra.live.get_or_insert_default().interests.subscriptions.contains_key(&key)) {
-            let subscriber = Subscriber::Actor(ActorSubscriber::new::<M>(&cell, &topic.name)?);
-            let guard = TopicHub::add(&head.system, &topic.name, subscriber)?;
-            head.with_extra(|extra| extra.live.get_or_insert_default().interests.subscriptions.insert(key, guard));
-        }
-        let confirmed = head.system.backend().subscribe(topic.name.clone()).await;
-        Ok(confirmed.inspect_err(|_| self.unsubscribe(topic))?)
+        subscribe(&self.cell().shared_any(), &topic.name, TellPath::<M>::to_any().table()).await
     }
 
     /// Ends a subscription. The messages that are already in the mailbox are still handled.
     pub fn unsubscribe<M: Message>(&mut self, topic: &Topic<M>) {
-        let key = (topic.name.clone(), M::TYPE_ID);
-        drop(self.cell().head().with_extra(|extra| extra.live.as_mut()?.interests.subscriptions.remove(&key)));
+        unsubscribe(&self.cell().shared_any(), &topic.name, M::TYPE_ID);
     }
+}
+
+/// Subscribes an actor to the messages of one type.
+pub(crate) async fn subscribe(cell: &Arc<dyn AnyCell>, topic: &Arc<str>, message: &MessageTable) -> Result {
+    let key = (topic.clone(), message.type_id);
+    let head = cell.head();
+    if !head.with_extra(|extra| extra.live.get_or_insert_default().interests.subscriptions.contains_key(&key)) {
+        let subscriber = Subscriber::Actor(ActorSubscriber::new(cell, topic, message)?);
+        let guard = TopicHub::add(&head.system, topic, subscriber)?;
+        head.with_extra(|extra| extra.live.get_or_insert_default().interests.subscriptions.insert(key, guard));
+    }
+    let confirmed = head.system.backend().subscribe(topic.clone()).await;
+    Ok(confirmed.inspect_err(|_| unsubscribe(cell, topic, message.type_id))?)
+}
+
+pub(crate) fn unsubscribe(cell: &Arc<dyn AnyCell>, topic: &Arc<str>, type_id: u64) {
+    let key = (topic.clone(), type_id);
+    drop(cell.head().with_extra(|extra| extra.live.as_mut()?.interests.subscriptions.remove(&key)));
 }
 
 /// The messages of a topic, in order for each publisher. Dropping it unsubscribes.
@@ -165,8 +174,18 @@ impl<M: Message> Subscription<M> {
             Poll::Pending => None,
         }
     }
+}
 
-    fn poll(&self, cx: &task::Context<'_>) -> Poll<Option<Result<M, Missed>>> {
+impl<M: Schema + 'static> Subscription<M> {
+    pub(crate) async fn open(system: &Arc<SystemInner>, topic: &Arc<str>, type_id: u64) -> Result<Self> {
+        let buffer = Arc::<LossyBuffer<_>>::default();
+        let subscriber = Subscriber::Program { type_id, buffer: buffer.clone() };
+        let guard = TopicHub::add(system, topic, subscriber)?;
+        system.backend().subscribe(topic.clone()).await?;
+        Ok(Self { buffer, guard, message: PhantomData })
+    }
+
+    pub(crate) fn poll(&self, cx: &task::Context<'_>) -> Poll<Option<Result<M, Missed>>> {
         let SubscriptionGuard { system, topic, .. } = &self.guard;
         let decode = |publication: Arc<Publication>| {
             let _here = current::enter_system(system);

@@ -6,7 +6,7 @@ use crate::{
         AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin,
         cell::{self, NotTaken},
         clock,
-        envelope::TellPath,
+        envelope::{MessageTable, TellPath},
         timers::Later,
         types::unsupported,
     },
@@ -64,8 +64,8 @@ struct Losses {
 }
 
 impl ActorSubscriber {
-    pub(super) fn new<M: Message>(cell: &Arc<dyn AnyCell>, topic: &Arc<str>) -> Result<Arc<Self>> {
-        let handler = cell.head().kind.find(M::TYPE_ID).ok_or_else(|| unsupported(cell.head(), M::NAME))?;
+    pub(super) fn new(cell: &Arc<dyn AnyCell>, topic: &Arc<str>, message: &MessageTable) -> Result<Arc<Self>> {
+        let handler = cell.head().kind.find(message.type_id).ok_or_else(|| unsupported(cell.head(), message.name))?;
         Ok(Arc::new(Self { cell: cell.clone(), handler, topic: topic.clone(), losses: Mutex::default() }))
     }
 

@@ -20,6 +20,7 @@ pub(crate) use watchers::{WATCH_ENTRY, WatchRequest, Watchers, accept, notify};
 use crate::{
     actor::{Actor, Handler},
     context::Context,
+    core::AnyCell,
     reference::RawRef,
     system::System,
 };
@@ -76,22 +77,29 @@ impl<A: Actor> Context<A> {
     where
         A: Handler<Terminated>,
     {
-        let (cell, target) = (self.cell().shared_any(), target.into());
-        let (head, notice) = (cell.head(), Notice::for_actor(target.clone(), Arc::downgrade(&cell)));
-        let is_new = head.with_extra(|extra| {
-            let watches = &mut extra.live.get_or_insert_default().interests.watches;
-            !watches.contains_key(&target) && watches.insert(target.clone(), WatchGuard(notice.clone())).is_none()
-        });
-        if is_new {
-            follow::start(&head.system, RawRef::bound(&head.system, target), notice);
-        }
+        begin(&self.cell().shared_any(), target.into());
     }
 
     /// Cancels a watch. A [`Terminated`] that is already in the mailbox is still handled.
     pub fn unwatch(&mut self, target: impl Into<Address>) {
-        let target = target.into();
-        drop(self.cell().head().with_extra(|extra| extra.live.as_mut()?.interests.watches.remove(&target)));
+        cancel(&self.cell().shared_any(), &target.into());
     }
+}
+
+/// Makes an actor watch the target, unless it already does.
+pub(crate) fn begin(cell: &Arc<dyn AnyCell>, target: Address) {
+    let (head, notice) = (cell.head(), Notice::for_actor(target.clone(), Arc::downgrade(cell)));
+    let is_new = head.with_extra(|extra| {
+        let watches = &mut extra.live.get_or_insert_default().interests.watches;
+        !watches.contains_key(&target) && watches.insert(target.clone(), WatchGuard(notice.clone())).is_none()
+    });
+    if is_new {
+        follow::start(&head.system, RawRef::bound(&head.system, target), notice);
+    }
+}
+
+pub(crate) fn cancel(cell: &Arc<dyn AnyCell>, target: &Address) {
+    drop(cell.head().with_extra(|extra| extra.live.as_mut()?.interests.watches.remove(target)));
 }
 
 impl System {

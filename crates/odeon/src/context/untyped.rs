@@ -1,0 +1,95 @@
+//! The operations of a [`Context`](super::Context) that dynamic actors share.
+
+use crate::{
+    actor::Actor,
+    core::{
+        AnyCell, MessageOrigin,
+        cell::Head,
+        current,
+        envelope::{AskPath, TellPath},
+        saves::SavePoint,
+        workflow::{self, Change},
+    },
+    error::{Error, Result},
+    message::Message,
+    reference::{RawRef, SendRefusal},
+};
+use odeon_protocol::{Address, workflow::SentMessage};
+use std::sync::Arc;
+use tokio::{sync::oneshot, task::JoinHandle};
+
+pub(crate) fn parent(head: &Head) -> Option<Address> {
+    if let Some(parent) = head.system.registry.get(head.parent) {
+        return Some(parent.head().address());
+    }
+    head.extra.lock().as_ref()?.remote_parent.map(Address::Direct)
+}
+
+/// Only the actor's running handler may call this.
+#[inline]
+pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, (tell, ask): (TellPath<M>, AskPath<M>)) {
+    let mut handle = current::take_reply(head);
+    if let Some(saves) = head.always_saves() {
+        handle = saves.hold_reply(handle);
+    }
+    let origin = MessageOrigin::of(Some(head.serial), to.starts());
+    let envelope = match handle.slot() {
+        Some(_) => ask.envelope(message, handle, origin),
+        None => tell.envelope(message, origin),
+    };
+    match to.push(envelope, true, None) {
+        Ok(()) => {}
+        Err(SendRefusal::Full(envelope, _)) => {
+            head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()))
+        }
+        Err(SendRefusal::Refused(error, envelope)) => head.system.give_back(to.address(), envelope, &error),
+    }
+}
+
+pub(crate) fn save<A: Actor>(
+    cell: &Arc<dyn AnyCell>,
+    actor: &A,
+    point: SavePoint,
+) -> impl Future<Output = Result> + Send + use<A> {
+    let head = cell.head();
+    let (waiter, saved) = oneshot::channel();
+    match &head.saves {
+        Some(saves) if saves.workflow.is_in_transaction() => {
+            let text =
+                format!("{} is transactional, so its handlers cannot save a part of their changes", head.label());
+            drop(waiter.send(Err(Error::other(text))));
+        }
+        Some(saves) => saves.save(cell, head.write_state(actor), point, Some(waiter)),
+        None if head.kind.durable().is_none() => {
+            let text = format!("cannot save the state of {}, because its type is not durable", head.label());
+            drop(waiter.send(Err(Error::other(text))));
+        }
+        None => {
+            let text = format!("cannot save the state of {}, because the actor has no global name", head.label());
+            drop(waiter.send(Err(Error::other(text))));
+        }
+    }
+    async move { saved.await.unwrap_or_else(|_| Err(Error::other("the result of the save was lost"))) }
+}
+
+/// Makes a task keep the actor active, and end with it.
+pub(crate) fn own_task(head: &Head, task: &JoinHandle<()>) {
+    head.with_extra(|extra| {
+        if extra.tasks.len() == extra.tasks.capacity() {
+            extra.tasks.retain(|task| !task.is_finished());
+        }
+        extra.tasks.push(task.abort_handle());
+    });
+}
+
+pub(crate) fn delivery(to: &RawRef, is_type_durable: bool, message: SentMessage) -> Change {
+    let address = to.name().map_or_else(|| to.address(), |name| Address::named(name, to.starts()));
+    Change::Deliver { to: address, is_to_durable: to.name().is_some() && is_type_durable, message }
+}
+
+pub(crate) fn delete(cell: &Arc<dyn AnyCell>) {
+    match &cell.head().saves {
+        Some(saves) => workflow::stage(saves, Change::Delete),
+        None => workflow::free_name_at_end(cell),
+    }
+}

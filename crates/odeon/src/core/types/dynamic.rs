@@ -1,0 +1,95 @@
+//! The metadata of actor types that are defined at run time.
+
+use super::{ActorType, HandlerEntry, Unread, through_wire, unsupported};
+use crate::{
+    actor::Handler,
+    core::{Envelope, MessageOrigin, ReplyHandle, cell::Head, envelope::MessageTable, reply::RemoteSlot},
+    dynamic::{ActorDefinition, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, Value},
+    error::Result,
+    schema::Schema,
+    shape::{Shape, WrittenAs},
+    state::AnyDurable,
+};
+use odeon_protocol::control::OnStop;
+
+impl ActorType {
+    /// Describes a dynamic actor type. The description is never freed.
+    pub(crate) fn dynamic(definition: ActorDefinition) -> &'static Self {
+        let ActorDefinition { name, former_names, mut options, args, handlers, async_hooks, state, factory } =
+            definition;
+        // A renamed type keeps its oldest name, because that is a part of its global names.
+        let (name, aliases) = match former_names.split_first() {
+            Some((oldest, later)) => (*oldest, &*[&[name], later].concat().leak()),
+            None => (name, &[][..]),
+        };
+        if state.is_some() {
+            options.on_stop = OnStop::Dormant;
+        }
+        let is_transactional = state.as_ref().is_some_and(|state| state.is_transactional);
+        let durable = state.map(|state| {
+            let durable = state.into_durable();
+            let policy = durable.policy;
+            (Box::new(durable) as Box<dyn AnyDurable>, policy)
+        });
+        Box::leak(Box::new(Self {
+            name,
+            aliases,
+            options,
+            async_hooks,
+            dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory })),
+            durable,
+            args_need_self_description: || false,
+            ..Self::new::<DynamicActor>(handlers.iter().map(|handler| entry::<DynamicActor>(name, handler)).collect())
+        }))
+    }
+
+    /// Describes a Rust actor that handles one dynamic message. The description is never freed.
+    pub(crate) fn with_dynamic_handler<A: Handler<DynamicMessage>>(handler: &DynamicHandler) -> &'static Self {
+        Box::leak(Box::new(Self::new::<A>(vec![entry::<A>(A::TYPE, handler)])))
+    }
+}
+
+fn entry<A: Handler<DynamicMessage>>(actor: &str, handler: &DynamicHandler) -> HandlerEntry {
+    let message = handler.message;
+    let (tell, ask) = MessageTable::dynamic::<A>(message, Some((actor, handler)));
+    HandlerEntry {
+        reply: Some(message.reply.fingerprint).filter(|reply| *reply != <()>::FINGERPRINT),
+        former_names: message.former_names,
+        is_internal: message.is_internal,
+        doc: message.doc,
+        remote: |entry, facts, to, system| {
+            ReplyHandle::new(RemoteSlot::<Value>::new(facts, to, entry.reply.unwrap_or(<()>::FINGERPRINT), system))
+        },
+        needs_self_description: || false,
+        ..HandlerEntry::with::<DynamicMessage>((tell.table(), ask.table()), read)
+    }
+}
+
+fn read(
+    entry: &HandlerEntry,
+    written: &WrittenAs,
+    bytes: &[u8],
+    origin: MessageOrigin,
+    handle: Option<ReplyHandle>,
+) -> Result<Envelope, Box<Unread>> {
+    let kind = entry.tell.dynamic.expect("only dynamic messages are read here");
+    let (tell, ask) = kind.paths();
+    let mut envelope = match (kind.body.read(written, bytes), handle) {
+        (Ok(bytes), None) => tell.envelope(DynamicMessage { kind, bytes }, origin),
+        (Ok(bytes), Some(handle)) => ask.envelope(DynamicMessage { kind, bytes }, handle, origin),
+        (Err(error), handle) => return Err(Box::new(Unread { error, origin, handle })),
+    };
+    envelope.readdress(entry.tell, entry.ask);
+    Ok(envelope)
+}
+
+/// Converts a local message to the type of the same name that a dynamic actor handles, as if it came from another build.
+#[cold]
+pub(crate) fn convert(head: &Head, envelope: &mut Envelope) -> Result<()> {
+    let table = envelope.table();
+    if head.kind.find(table.type_id).is_none_or(|entry| entry.tell.dynamic.is_none()) {
+        return Err(unsupported(head, table.name));
+    }
+    let shape = table.shapes().first().and_then(|named| Shape::read(&named.shape));
+    through_wire(head, envelope, &WrittenAs::shaped(table.fingerprint, shape))
+}

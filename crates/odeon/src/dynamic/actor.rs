@@ -1,0 +1,192 @@
+//! The Rust actor that stands for every dynamic one. It passes messages and hooks to an [`Instance`].
+
+use super::{
+    ActorContext, DynamicClass, DynamicMessage, MessageType, ReturnedMessage, Scope, Value,
+    scope::{Handover, Turn},
+};
+use crate::{
+    actor::{Actor, Handler, HandlerTable, Outcome},
+    context::{Context, untyped},
+    core::{current, workflow::Transaction},
+    error::{Error, Result},
+    live::runtime_actor::NoCalls,
+    schema::Schema,
+    supervision::{ChildExited, Returned},
+};
+use std::{any::Any, panic::resume_unwind, pin::Pin, sync::Arc};
+
+/// One instance of a dynamic actor. The system's runner calls these methods, one at a time.
+pub trait Instance: Send + Sync + 'static {
+    /// Begins a handler or hook. Code that continues later has to run in [`Scope::step`].
+    fn handle(&self, event: Event, scope: &Scope) -> Progress;
+
+    /// Serializes the state of a durable actor: each field of a struct that has any, or else the whole value.
+    fn write_state(&self) -> Result<Vec<Vec<u8>>, String> {
+        Err("the actor has no state".to_owned())
+    }
+
+    /// Replaces the state. `upgrade` is the index of the earlier type that the bytes have, if they have one.
+    fn load_state(&self, _bytes: &[u8], _upgrade: Option<usize>) -> Result<(), String> {
+        Err("the actor has no state".to_owned())
+    }
+
+    /// Is called when the instance has ended. After its system has stopped, that can be on any thread.
+    fn ended(&self) {}
+}
+
+/// A call of a handler or hook.
+#[derive(Debug)]
+pub enum Event {
+    /// Constructs the actor from its serialized arguments.
+    Start(Vec<u8>),
+    /// The hook `started`.
+    Started,
+    /// A message.
+    Message(DynamicMessage),
+    /// The hook `returned`.
+    Returned(ReturnedMessage),
+    /// The hook `child_exited`.
+    ChildExited(ChildExited),
+    /// The hook `stopping`.
+    Stopping,
+    /// Follows `stopping`, so that tasks can clean up while the actor still holds its name.
+    CancelTasks,
+}
+
+/// The serialized reply of a handler, or the reason why a handler or hook has failed.
+pub type Completion = Result<Vec<u8>, Failure>;
+
+/// Why a handler or hook has failed.
+#[derive(Debug)]
+pub enum Failure {
+    /// The equivalent of returning `Err`.
+    Error(String),
+    /// The equivalent of [`Error::NotFound`].
+    NotFound,
+    /// The equivalent of a panic.
+    Crash(String),
+}
+
+/// The state of a handler or hook after its first step.
+#[expect(missing_debug_implementations, reason = "it holds a future")]
+pub enum Progress {
+    /// It has finished.
+    Done(Completion),
+    /// The actor takes no other message until this completes.
+    Pending(Pin<Box<dyn Future<Output = Completion> + Send>>),
+}
+
+pub(crate) struct DynamicActor {
+    pub(super) instance: Arc<dyn Instance>,
+    /// `None` in a temporary view, whose drop must not end the instance.
+    context: Option<ActorContext>,
+}
+
+impl DynamicActor {
+    /// Returns an actor through which a running handler can save its state.
+    pub(super) fn view(instance: Arc<dyn Instance>) -> Self {
+        Self { instance, context: None }
+    }
+
+    async fn run(&self, event: Event, message: Option<&'static MessageType>) -> Result<(Vec<u8>, Option<Handover>)> {
+        let context = self.context.clone().expect("a view runs no handlers");
+        let turn = Turn::begin(context.head(), message);
+        let scope = Scope::new(context, Some(turn.clone()));
+        let completion = match scope.enter(|| self.instance.handle(event, &scope)) {
+            Progress::Done(completion) => completion,
+            Progress::Pending(completion) => completion.await,
+        };
+        let handover = turn.finish();
+        match completion {
+            Ok(reply) => Ok((reply, handover)),
+            Err(Failure::Error(text)) => Err(Error::other(text)),
+            Err(Failure::NotFound) => Err(Error::NotFound),
+            Err(Failure::Crash(text)) => resume_unwind(Box::new(text) as Box<dyn Any + Send>),
+        }
+    }
+
+    async fn hook(&self, event: Event) -> Result {
+        self.run(event, None).await.map(drop)
+    }
+}
+
+impl Drop for DynamicActor {
+    fn drop(&mut self) {
+        if let Some(context) = &self.context {
+            context.end();
+            self.instance.ended();
+        }
+    }
+}
+
+impl Actor for DynamicActor {
+    type Args = Value;
+    type Calls = NoCalls;
+    const TYPE: &'static str = "actor";
+
+    async fn start(args: Value, ctx: &mut Context<Self>) -> Result<Self> {
+        let class = DynamicClass::of(ctx.cell().head().kind);
+        let context = ActorContext::new(ctx.cell().shared_any());
+        let instance = (class.factory)(context.clone()).map_err(Error::other)?;
+        context.set_instance(&instance);
+        let actor = Self { instance, context: Some(context) };
+        actor.hook(Event::Start(args.read_as(class.args)?)).await?;
+        Ok(actor)
+    }
+
+    async fn started(&mut self, _: &mut Context<Self>) -> Result {
+        self.hook(Event::Started).await
+    }
+
+    async fn stopping(&mut self, ctx: &mut Context<Self>) -> Result {
+        let (stopped, head) = (self.hook(Event::Stopping).await, ctx.cell().head());
+        if head.departs() {
+            head.await_new_tasks().await;
+        }
+        stopped.and(self.hook(Event::CancelTasks).await)
+    }
+
+    async fn returned(&mut self, back: Returned, _: &mut Context<Self>) -> Result {
+        self.hook(Event::Returned(back.into())).await
+    }
+
+    async fn child_exited(&mut self, exit: ChildExited, _: &mut Context<Self>) -> Result {
+        self.hook(Event::ChildExited(exit)).await
+    }
+
+    fn handlers(_: &mut HandlerTable<Self>) {}
+}
+
+impl Handler<DynamicMessage> for DynamicActor {
+    async fn handle(&mut self, message: DynamicMessage, ctx: &mut Context<Self>) -> Outcome<Value> {
+        let (kind, actor_type) = (message.kind, ctx.cell().head().kind);
+        // All dynamic replies have one `TypeId`, so the slot of a forwarded ask would accept a reply of any schema.
+        let expected = current::reply_fingerprint(ctx.cell().head());
+        if expected.is_some_and(|expected| expected != kind.reply.fingerprint && expected != Value::FINGERPRINT) {
+            return Outcome::Failed(format!(
+                "the reply to {} does not have the type that the caller expects",
+                kind.name
+            ));
+        }
+        let transaction = DynamicClass::of(actor_type).is_transactional.then(|| {
+            Transaction::begin(self, ctx, actor_type.find(kind.type_id).is_some_and(|entry| entry.tell.reads))
+        });
+        let outcome = match self.run(Event::Message(message), Some(kind)).await {
+            Ok((reply, None)) => Outcome::Reply(Value::Typed(kind.reply, reply)),
+            Ok((_, Some(Handover::Forward(to, message)))) => {
+                let paths = message.kind.paths();
+                untyped::forward(ctx.cell().head(), &to.0, message, paths);
+                Outcome::Forwarded
+            }
+            Ok((_, Some(Handover::Defer(deferred)))) => {
+                deferred.bind(ctx.defer().0);
+                Outcome::Deferred
+            }
+            Err(error) => Outcome::Failed(error.to_string()),
+        };
+        match transaction {
+            Some(transaction) => transaction.end(self, ctx, outcome),
+            None => outcome,
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! The equivalent of [`Context`](crate::Context) for a dynamic actor. It checks at run time what the compiler checks for Rust.
+
+#![expect(missing_docs, reason = "`Context` documents the methods of the same names")]
+
+use super::{
+    DynamicActor, DynamicMessage, Instance, MessageType, Reference, Scope, Value,
+    scope::{Handover, Turn},
+};
+use crate::{
+    context::untyped,
+    core::{
+        AnyCell, ReplyTo,
+        cell::{self, Head},
+        clock,
+        saves::{ActorSaves, SavePoint},
+        timers,
+        types::unsupported,
+        workflow::{self, Change},
+    },
+    error::{Error, Result},
+    live::{Terminated, topic, watch},
+    message::Message,
+};
+use odeon_cluster::workflow::{after, millis};
+use odeon_protocol::Address;
+use parking_lot::Mutex;
+use std::{
+    fmt, mem,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+/// The context of one instance. It may outlive the instance, and then refuses to act.
+#[derive(Clone)]
+pub struct ActorContext(Arc<Life>);
+
+struct Life {
+    cell: Arc<dyn AnyCell>,
+    /// It is copied, because a reactivation raises the cell's epoch, and an old instance must not use the new one.
+    epoch: u64,
+    instance: OnceLock<Weak<dyn Instance>>,
+    has_ended: AtomicBool,
+}
+
+impl ActorContext {
+    pub(super) fn new(cell: Arc<dyn AnyCell>) -> Self {
+        let epoch = cell.head().instance_epoch();
+        Self(Arc::new(Life { cell, epoch, instance: OnceLock::new(), has_ended: AtomicBool::new(false) }))
+    }
+
+    pub(super) fn set_instance(&self, instance: &Arc<dyn Instance>) {
+        self.0.instance.get_or_init(|| Arc::downgrade(instance));
+    }
+
+    pub(super) fn end(&self) {
+        self.0.has_ended.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn head(&self) -> &Head {
+        self.0.cell.head()
+    }
+
+    /// Also returns `true` for an actor that was killed, but has not had its last turn yet.
+    pub fn has_ended(&self) -> bool {
+        self.0.has_ended.load(Ordering::SeqCst) || self.head().killed()
+    }
+
+    pub(super) fn check_alive(&self) -> Result {
+        if !self.has_ended() {
+            return Ok(());
+        }
+        Err(Error::ActorStopped { text: format!("{} cannot act any longer", self.head().label()), may_have_run: false })
+    }
+
+    fn cell(&self) -> Result<&Arc<dyn AnyCell>> {
+        self.check_alive().map(|()| &self.0.cell)
+    }
+
+    /// Returns the call of the handler or hook that this thread is running.
+    fn turn(&self, operation: &str) -> Result<Arc<Turn>> {
+        self.check_alive()?;
+        let turn =
+            Scope::current().filter(|scope| scope.actor.id() == self.id()).and_then(|scope| scope.turn().cloned());
+        turn.ok_or_else(|| self.misused(operation, "only works in the actor's handlers and hooks, not in its tasks"))
+    }
+
+    fn misused(&self, operation: &str, why: &str) -> Error {
+        Error::Unsupported(format!("{}: `{operation}` {why}", self.head().label()))
+    }
+
+    /// Identifies the instance among those of which a context exists.
+    pub fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    /// Returns the scope for a task that runs beside the handlers.
+    pub fn task_scope(&self) -> Scope {
+        Scope::new(self.clone(), None)
+    }
+
+    pub fn address(&self) -> Address {
+        self.head().address()
+    }
+
+    pub fn label(&self) -> String {
+        self.head().label()
+    }
+
+    pub fn global_name(&self) -> Option<&str> {
+        self.head().identity.as_ref().map(|identity| &*identity.name)
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.0.epoch
+    }
+
+    pub fn parent(&self) -> Option<Address> {
+        untyped::parent(self.head())
+    }
+
+    pub fn sender(&self) -> Result<Option<Address>> {
+        Ok(self.turn("sender")?.sender.clone())
+    }
+
+    pub fn remaining(&self) -> Result<Option<Duration>> {
+        Ok(self
+            .turn("remaining")?
+            .deadline
+            .map(|deadline| Duration::from_nanos(deadline.saturating_sub(clock::coarse()))))
+    }
+
+    pub fn stop(&self) -> Result {
+        self.cell().map(|cell| cell::end(cell, false))
+    }
+
+    /// Converts a message to the type that this actor's handler takes.
+    fn own(&self, message: DynamicMessage) -> Result<DynamicMessage> {
+        let kind = self.head().kind.find(message.kind.type_id).and_then(|entry| entry.tell.dynamic);
+        let kind = kind.ok_or_else(|| unsupported(self.head(), message.kind.name))?;
+        Ok(DynamicMessage { kind, bytes: Value::Typed(message.kind.body, message.bytes).read_as(kind.body)? })
+    }
+
+    pub fn set_timer(&self, delay: Duration, repeats: bool, message: DynamicMessage) -> Result<u64> {
+        let (DynamicMessage { kind, bytes }, delay) = (self.own(message)?, clock::nanos(delay));
+        Ok(timers::set(self.cell()?, kind.type_id, bytes, delay, if repeats { delay.max(1) } else { 0 }))
+    }
+
+    pub fn cancel(&self, timer: u64) {
+        self.head().with_extra(|extra| extra.timers.cancel(timer));
+    }
+
+    pub fn forward(&self, to: Reference, message: DynamicMessage) -> Result {
+        let turn = self.turn("forward")?;
+        let asked = turn.message.filter(|_| turn.deadline.is_some());
+        if let Some(asked) = asked.filter(|asked| asked.reply.fingerprint != message.kind.reply.fingerprint) {
+            let why = format!("needs {} to have the same reply type as {}", message.kind.name, asked.name);
+            return Err(self.misused("forward", &why));
+        }
+        self.hand_over(&turn, "forward", Handover::Forward(to, message))
+    }
+
+    pub fn defer(&self) -> Result<DeferredReply> {
+        let turn = self.turn("defer")?;
+        let message = turn.message.ok_or_else(|| self.misused("defer", "only works in a handler"))?;
+        let reply = DeferredReply { message, stage: Arc::default() };
+        self.hand_over(&turn, "defer", Handover::Defer(reply.clone())).map(|()| reply)
+    }
+
+    fn hand_over(&self, turn: &Turn, operation: &str, handover: Handover) -> Result {
+        let mut place = turn.handover.lock();
+        if turn.message.is_none() || place.is_some() {
+            return Err(self.misused(operation, "only works in a handler that has not forwarded or deferred yet"));
+        }
+        *place = Some(handover);
+        Ok(())
+    }
+
+    pub fn watch(&self, target: Address) -> Result {
+        self.head().kind.find(Terminated::TYPE_ID).ok_or_else(|| unsupported(self.head(), Terminated::NAME))?;
+        self.cell().map(|cell| watch::begin(cell, target))
+    }
+
+    pub fn unwatch(&self, target: &Address) -> Result {
+        self.cell().map(|cell| watch::cancel(cell, target))
+    }
+
+    pub async fn subscribe(self, topic: Arc<str>, kind: &'static MessageType) -> Result {
+        topic::subscribe(self.cell()?, &topic, kind.table()).await
+    }
+
+    pub fn unsubscribe(&self, topic: &str, kind: &MessageType) -> Result {
+        self.cell().map(|cell| topic::unsubscribe(cell, &topic.into(), kind.type_id))
+    }
+
+    fn saves(&self, operation: &str) -> Result<&ActorSaves> {
+        self.turn(operation)?;
+        self.head().saves.as_deref().ok_or_else(|| self.misused(operation, "needs a durable actor with a global name"))
+    }
+
+    /// Only a handler may save, because the state has not been loaded while the actor is constructed.
+    pub fn save(&self) -> Result<impl Future<Output = Result> + Send + use<>> {
+        let instance = self.turn("save")?.message.and(self.0.instance.get().and_then(Weak::upgrade));
+        let instance = instance.ok_or_else(|| self.misused("save", "only works in a handler"))?;
+        Ok(untyped::save(&self.0.cell, &DynamicActor::view(instance), SavePoint::MidHandler))
+    }
+
+    /// `due` is the time since 1970. The reminder repeats unless `period` is zero.
+    pub fn remind(&self, key: &str, due: Duration, period: Duration, message: DynamicMessage) -> Result {
+        let message = self.own(message)?.into_sent();
+        let change = Change::Remind { key: key.into(), due: after(0, due), period: millis(period), message };
+        self.saves("remind").map(|saves| workflow::stage(saves, change))
+    }
+
+    pub fn cancel_reminder(&self, key: &str) -> Result {
+        self.saves("cancel_reminder").map(|saves| workflow::stage(saves, Change::Cancel(key.into())))
+    }
+
+    pub fn deliver(&self, to: &Reference, message: DynamicMessage) -> Result {
+        // An unknown type counts as not durable, which only makes a rejection report `may_have_run` more often.
+        let kind = to.0.name().and_then(|name| self.head().system.kind(name.split_once('/')?.0));
+        let change = untyped::delivery(&to.0, kind.is_some_and(|kind| kind.durable().is_some()), message.into_sent());
+        self.saves("deliver").map(|saves| workflow::stage(saves, change))
+    }
+
+    pub fn delete(&self) -> Result {
+        self.turn("delete").map(|_| untyped::delete(&self.0.cell))
+    }
+}
+
+impl fmt::Debug for ActorContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.label())
+    }
+}
+
+/// The equivalent of a [`ReplyTo`]. A reply that is given before the handler has finished is sent then (DY-3).
+#[derive(Clone, Debug)]
+pub struct DeferredReply {
+    /// The message that it replies to.
+    pub message: &'static MessageType,
+    stage: Arc<Mutex<DeferredStage>>,
+}
+
+#[derive(Debug, Default)]
+enum DeferredStage {
+    #[default]
+    New,
+    Early(Result<Vec<u8>, String>),
+    Bound(ReplyTo<Value>),
+    Done,
+}
+
+impl DeferredReply {
+    pub(super) fn bind(&self, reply_to: ReplyTo<Value>) {
+        let mut stage = self.stage.lock();
+        match mem::replace(&mut *stage, DeferredStage::Done) {
+            DeferredStage::Early(outcome) => self.send(reply_to, outcome),
+            _ => *stage = DeferredStage::Bound(reply_to),
+        }
+    }
+
+    /// Sends the reply or an error.
+    pub fn complete(&self, outcome: Result<Vec<u8>, String>) -> Result {
+        Scope::check_sender()?;
+        let mut stage = self.stage.lock();
+        match mem::replace(&mut *stage, DeferredStage::Done) {
+            DeferredStage::New => *stage = DeferredStage::Early(outcome),
+            DeferredStage::Bound(reply_to) => self.send(reply_to, outcome),
+            earlier => {
+                *stage = earlier;
+                return Err(Error::Unsupported(format!("{} already has its reply", self.message.name)));
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&self, reply_to: ReplyTo<Value>, outcome: Result<Vec<u8>, String>) {
+        match outcome {
+            Ok(bytes) => reply_to.send(Value::Typed(self.message.reply, bytes)),
+            Err(text) => reply_to.fail(text),
+        }
+    }
+}

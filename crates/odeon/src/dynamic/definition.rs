@@ -1,0 +1,110 @@
+//! Actor types that are defined at run time.
+
+use super::{ActorContext, AsyncHooks, Instance, MessageType, StateDefinition, Type, Value, ValueType};
+use crate::{
+    core::ActorType,
+    error::{Error, Result},
+    shape::{Plain, Shape, WrittenAs},
+    supervision::Options,
+};
+use odeon_cluster::requirement::Requirement;
+use odeon_protocol::{control::WireCodec, frame::Codec, rollout::KEY_REJECTED, shape::split_args};
+use std::{fmt, sync::Arc};
+
+/// Creates an instance, which then gets [`Event::Start`](super::Event::Start).
+pub type Factory = Box<dyn Fn(ActorContext) -> Result<Arc<dyn Instance>, String> + Send + Sync>;
+
+/// The equivalent of a type with `#[actor]`.
+pub struct ActorDefinition {
+    /// The type's name.
+    pub name: &'static str,
+    /// Its former names, oldest first.
+    pub former_names: Vec<&'static str>,
+    /// Its options. `blocking` must be off, because it would run the actor on another thread.
+    pub options: Options,
+    /// The type of its arguments.
+    pub args: &'static ValueType,
+    /// Its handlers, for messages with distinct names.
+    pub handlers: Vec<DynamicHandler>,
+    /// The hooks that may await.
+    pub async_hooks: AsyncHooks,
+    /// Its state, if it is durable.
+    pub state: Option<StateDefinition>,
+    /// Creates its instances.
+    pub factory: Factory,
+}
+
+impl fmt::Debug for ActorDefinition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// A message that an actor type handles.
+#[derive(Debug)]
+pub struct DynamicHandler {
+    /// The message.
+    pub message: &'static MessageType,
+    /// See [`Handler::READS`](crate::Handler::READS).
+    pub reads: bool,
+    /// See [`Handler::AWAITS`](crate::Handler::AWAITS).
+    pub awaits: bool,
+}
+
+/// An actor type.
+#[derive(Clone, Copy, Debug)]
+pub struct DynamicType(pub(crate) &'static ActorType);
+
+impl DynamicType {
+    /// Defines an actor type, which is never freed. Fails if its requirement cannot be parsed.
+    pub fn new(definition: ActorDefinition) -> Result<Self, String> {
+        if !definition.options.requires.is_empty() {
+            definition.options.requires.parse::<Requirement>().map_err(|error| error.to_string())?;
+        }
+        Ok(Self(ActorType::dynamic(definition)))
+    }
+}
+
+/// The part of an [`ActorType`] that only dynamic types have.
+pub(crate) struct DynamicClass {
+    pub(crate) args: &'static ValueType,
+    pub(crate) is_transactional: bool,
+    pub(crate) factory: Factory,
+}
+
+impl DynamicClass {
+    pub(crate) fn of(kind: &ActorType) -> &Self {
+        kind.dynamic.as_ref().expect("a dynamic actor has a dynamic type")
+    }
+
+    pub(crate) fn read_args(&self, type_name: &str, codec: WireCodec, args: &[u8]) -> Result<Value> {
+        let bytes = match codec {
+            WireCodec::Json => self.args.read_json(args, false)?,
+            WireCodec::Key => self.read_key(&String::from_utf8_lossy(args)).map_err(|why| {
+                Error::StartFailed(format!("{type_name}/{}: {KEY_REJECTED}: {why}", String::from_utf8_lossy(args)))
+            })?,
+            WireCodec::Postcard => {
+                let (shape, value) = split_args(args);
+                // Empty arguments are stored without a shape. The fingerprint only has to differ from the type's own.
+                let shape = shape.and_then(Shape::read).or(value.is_empty().then_some(Shape::Plain(Plain::Unit)));
+                let own = WrittenAs::own(Codec::Postcard);
+                self.args
+                    .read(&shape.map_or(own, |shape| WrittenAs::shaped(!self.args.fingerprint, Some(shape))), value)?
+            }
+        };
+        Ok(Value::Typed(self.args, bytes))
+    }
+
+    fn read_key(&self, key: &str) -> Result<Vec<u8>, String> {
+        let json = match &self.args.ty {
+            ty if ty.is_unit() => return Ok(Vec::new()),
+            Type::Plain(Plain::Text) | Type::Uuid => serde_json::Value::from(key).to_string(),
+            Type::Plain(_) => key.to_owned(),
+            _ => return Err("its arguments cannot be built from a key, so create the actor first".to_owned()),
+        };
+        // Another spelling of the same value would name a different actor.
+        let is_canonical = |bytes: &Vec<u8>| self.args.write_json(bytes).is_ok_and(|again| again == json.as_bytes());
+        let bytes = self.args.read_json(json.as_bytes(), true).ok().filter(is_canonical);
+        bytes.ok_or_else(|| format!("the key {key:?} is not valid for {}", self.args.name))
+    }
+}

@@ -1,0 +1,168 @@
+//! Message types that are defined at run time.
+
+use super::{DynamicActor, Value, ValueType, value::serialize};
+use crate::{
+    core::{
+        ActorType,
+        envelope::{DynamicPaths, MessageTable},
+    },
+    error::Error,
+    message::Message,
+    schema::{Fingerprint, Schema},
+    supervision::{Returned, ReturnedBody},
+};
+use odeon_protocol::{
+    Address,
+    hash::fnv1a,
+    shape::NamedShape,
+    workflow::{SentMessage, StoredMessage, StoredValue},
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::{fmt, ops::Deref, ptr, sync::OnceLock};
+
+/// The equivalent of a type with `#[message]`.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the fields are the items of the trait `Message`")]
+pub struct MessageDefinition {
+    pub name: &'static str,
+    pub former_names: &'static [&'static str],
+    pub doc: &'static str,
+    pub body: &'static ValueType,
+    pub reply: &'static ValueType,
+    pub is_idempotent: bool,
+    pub is_internal: bool,
+}
+
+/// A message type. It is equal only to itself.
+pub struct MessageType {
+    definition: MessageDefinition,
+    /// See [`Message::TYPE_ID`].
+    pub type_id: u64,
+    paths: OnceLock<DynamicPaths>,
+    pub(super) inbox_type: OnceLock<&'static ActorType>,
+}
+
+impl MessageType {
+    /// Defines a message type. It is never freed.
+    #[must_use]
+    pub fn new(definition: MessageDefinition) -> &'static Self {
+        let type_id = fnv1a(definition.former_names.first().unwrap_or(&definition.name));
+        Box::leak(Box::new(Self { definition, type_id, paths: OnceLock::new(), inbox_type: OnceLock::new() }))
+    }
+
+    /// Returns the tables for any receiver. A mailbox always looks the handler up, because all dynamic actors have one `TypeId`.
+    pub(crate) fn paths(&'static self) -> DynamicPaths {
+        self.paths.get_or_init(|| MessageTable::dynamic::<DynamicActor>(self, None)).clone()
+    }
+
+    pub(crate) fn table(&'static self) -> &'static MessageTable {
+        self.paths().0.table()
+    }
+
+    pub(crate) fn shapes(&self) -> Vec<NamedShape> {
+        vec![self.body.named_shape(), self.reply.named_shape()]
+    }
+}
+
+impl Deref for MessageType {
+    type Target = MessageDefinition;
+
+    fn deref(&self) -> &MessageDefinition {
+        &self.definition
+    }
+}
+
+impl PartialEq for MessageType {
+    fn eq(&self, other: &Self) -> bool {
+        ptr::eq(self, other)
+    }
+}
+
+impl fmt::Debug for MessageType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// The Rust type of every dynamic message.
+#[derive(Debug)]
+pub struct DynamicMessage {
+    /// Its type.
+    pub kind: &'static MessageType,
+    /// Its fields as postcard.
+    pub bytes: Vec<u8>,
+}
+
+impl DynamicMessage {
+    /// Returns the form in which a reminder, a delivery or a keyed ask carries it.
+    pub(super) fn into_sent(self) -> SentMessage {
+        let Self { kind, bytes } = self;
+        let value = StoredValue { fingerprint: kind.body.fingerprint, bytes: bytes.into() };
+        let message = StoredMessage { name: kind.name.into(), type_id: kind.type_id, value };
+        SentMessage { message, shape: kind.body.shape().into_bytes().into() }
+    }
+}
+
+impl Serialize for DynamicMessage {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        serialize(&self.kind.body.ty, &self.bytes, to)
+    }
+}
+
+impl<'de> Deserialize<'de> for DynamicMessage {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Err(serde::de::Error::custom("the type of the message is unknown"))
+    }
+}
+
+impl Schema for DynamicMessage {
+    const FINGERPRINT: u64 = Fingerprint::leaf("odeon dynamic message");
+}
+
+impl Message for DynamicMessage {
+    type Reply = Value;
+    const NAME: &'static str = "odeon.Dynamic";
+}
+
+/// A [`Returned`] whose message is dynamic.
+#[derive(Debug)]
+pub struct ReturnedMessage {
+    /// The receiver.
+    pub to: Address,
+    /// Why the message was returned.
+    pub error: Error,
+    /// The number of messages that a loss report covers, or 1.
+    pub count: u32,
+    type_id: Option<u64>,
+    body: Option<Value>,
+}
+
+impl ReturnedMessage {
+    /// Returns whether the message had this type.
+    #[must_use]
+    pub fn is(&self, kind: &MessageType) -> bool {
+        self.type_id == Some(kind.type_id)
+    }
+
+    /// Returns the message if it has this type, and no handler has consumed it.
+    #[must_use]
+    pub fn read(&self, kind: &MessageType) -> Option<Vec<u8>> {
+        self.body.clone().filter(|_| self.is(kind))?.read_as(kind.body).ok()
+    }
+}
+
+impl From<Returned> for ReturnedMessage {
+    fn from(returned: Returned) -> Self {
+        let (error, count) = (returned.error(), returned.count());
+        let (type_id, body) = match returned.body {
+            ReturnedBody::Value(envelope) => {
+                let (type_id, message) = (envelope.table().type_id, envelope.into_message::<DynamicMessage>().ok());
+                (Some(type_id), message.map(|message| Value::Typed(message.kind.body, message.bytes)))
+            }
+            ReturnedBody::Wire { type_id, written, bytes } => (Some(type_id), Some(Value::Unread(written, bytes))),
+            ReturnedBody::Consumed { type_id, .. } => (Some(type_id), None),
+            ReturnedBody::Lost { .. } => (None, None),
+        };
+        Self { to: returned.to, error, count, type_id, body }
+    }
+}

@@ -1,0 +1,47 @@
+//! Actor types and messages that are defined at run time, for the bindings of other languages. This is not a public API.
+//!
+//! All such actors have one Rust type, and so do all their messages, so they use the ordinary mailboxes, links and saves. A mailbox holds
+//! postcard bytes in the receiver's schema. The runtime's threads can therefore read, return and move messages without the interpreter.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `value` | describes a type, and converts its values from and to JSON and other versions |
+//! | `message` | message types |
+//! | `definition` | actor types |
+//! | `actor` | passes messages and hooks to an [`Instance`] |
+//! | `state` | saves and loads an instance |
+//! | `scope` | runs the steps of handlers and tasks, and fences them |
+//! | `context` | what an actor can do: timers, reminders, forwarding and so on |
+//! | `reference`, `system`, `receiver` | sending, finding and creating actors, and receiving outside of actors |
+
+mod actor;
+mod context;
+mod definition;
+mod message;
+mod receiver;
+mod reference;
+mod scope;
+mod state;
+mod system;
+#[cfg(test)]
+mod tests;
+mod value;
+
+pub use crate::{core::scheduler::HostedRunner, hidden::AsyncHooks, worker::Interpreter};
+pub(crate) use actor::DynamicActor;
+pub use actor::{Completion, Event, Failure, Instance, Progress};
+pub use context::{ActorContext, DeferredReply};
+pub(crate) use definition::DynamicClass;
+pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory};
+pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};
+pub use odeon_protocol::{
+    limits::BODY_BYTES_MAX,
+    shape::{Plain, Postcard},
+};
+pub use receiver::Receiver;
+pub use reference::{AskOptions, Reference, TroupeMembers};
+pub(crate) use scope::as_handler;
+pub use scope::{Blocked, Scope, TaskGuard};
+pub use state::StateDefinition;
+pub use system::{CreateOptions, DynamicSystem};
+pub use value::{Field, Fields, Type, Value, ValueType, put};

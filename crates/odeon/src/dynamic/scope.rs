@@ -1,0 +1,199 @@
+//! Runs an actor's code outside of the actor's turn, for example in an asyncio task or on its own thread.
+//!
+//! - **DY-1.** No step of a named actor begins while the gate is closed, and the gate counts the steps that are running (G-1, RS-1).
+//! - **DY-2.** No step begins after its instance has ended. Otherwise it would resume as a second holder of the name.
+//! - **DY-3.** Only the runner accesses the current message. Steps get a copy of its metadata, and the runner forwards or defers for them
+//!   when the handler has finished.
+
+use super::{ActorContext, DeferredReply, DynamicMessage, MessageType, Reference};
+use crate::{
+    context::untyped,
+    core::{cell::Head, clock, current, reply::AskFacts},
+    error::{Error, Result},
+    system::SystemInner,
+};
+use odeon_protocol::{Address, limits::HANDLER_BLOCKS};
+use parking_lot::Mutex;
+use std::{
+    cell::RefCell,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Waker,
+};
+use tokio::task::AbortHandle;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Scope>> = const { RefCell::new(None) };
+}
+
+/// One call of a handler or hook.
+pub(super) struct Turn {
+    /// `None` for a hook.
+    pub(super) message: Option<&'static MessageType>,
+    pub(super) sender: Option<Address>,
+    /// The deadline, if the message is an ask.
+    pub(super) deadline: Option<u64>,
+    /// What the handler's own asks inherit.
+    inherited: AskFacts,
+    pub(super) handover: Mutex<Option<Handover>>,
+    is_finished: AtomicBool,
+}
+
+/// Who replies in place of a handler.
+pub(super) enum Handover {
+    Forward(Reference, DynamicMessage),
+    Defer(DeferredReply),
+}
+
+impl Turn {
+    /// Only the runner of this actor may call this.
+    pub(super) fn begin(head: &Head, message: Option<&'static MessageType>) -> Arc<Self> {
+        Arc::new(Self {
+            message,
+            sender: current::sender(head),
+            deadline: current::deadline(head),
+            inherited: current::ask_facts(&head.system, Some(clock::NEVER), ""),
+            handover: Mutex::default(),
+            is_finished: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn finish(&self) -> Option<Handover> {
+        self.is_finished.store(true, Ordering::Release);
+        self.handover.lock().take()
+    }
+}
+
+/// Why a step has not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocked {
+    /// The host's lease has expired. Retry after [`Scope::resumed`].
+    Paused,
+    /// The instance has ended.
+    Ended,
+}
+
+/// The actor, and possibly the handler, to which some code belongs.
+#[derive(Clone)]
+pub struct Scope {
+    /// The actor.
+    pub actor: ActorContext,
+    turn: Option<Arc<Turn>>,
+}
+
+impl Scope {
+    pub(super) const fn new(actor: ActorContext, turn: Option<Arc<Turn>>) -> Self {
+        Self { actor, turn }
+    }
+
+    /// Returns the scope of the code that this thread is running.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Returns the handler's call, unless it has finished.
+    pub(super) fn turn(&self) -> Option<&Arc<Turn>> {
+        self.turn.as_ref().filter(|turn| !turn.is_finished.load(Ordering::Acquire))
+    }
+
+    /// Returns whether the handler's return value will be sent as a reply.
+    #[must_use]
+    pub fn owes_reply(&self) -> bool {
+        self.turn().is_some_and(|turn| turn.deadline.is_some() && turn.handover.lock().is_none())
+    }
+
+    /// Runs code in this scope without any check. If the instance has ended, the code cannot send messages.
+    pub fn enter<T>(&self, code: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Scope>);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                drop(CURRENT.replace(self.0.take()));
+            }
+        }
+        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        code()
+    }
+
+    /// Runs code on behalf of the actor, if it may act now.
+    pub fn step<T>(&self, code: impl FnOnce() -> T) -> Result<T, Blocked> {
+        let head = self.actor.head();
+        let acting = head.identity.as_ref().map(|_| head.system.gate.enter(Waker::noop()).ok_or(Blocked::Paused));
+        if self.actor.has_ended() {
+            return Err(Blocked::Ended);
+        }
+        let _acting = acting.transpose()?;
+        let _here = current::enter_task(head);
+        Ok(self.enter(code))
+    }
+
+    /// Does the same as [`Self::step`], and warns if the code blocks the event loop, which the monitor cannot see here.
+    pub fn step_on_loop<T>(&self, code: impl FnOnce() -> T) -> Result<T, Blocked> {
+        let (began, head) = (clock::coarse(), self.actor.head());
+        let result = self.step(code);
+        if clock::coarse() - began > clock::nanos(HANDLER_BLOCKS) {
+            let handler = self.turn().and_then(|turn| turn.message).map_or("a task or hook", |message| message.name);
+            head.system.scheduler.blocking_seen.fetch_add(1, Ordering::Relaxed);
+            head.system.scheduler.warn_of_blocked_loop(&head.label(), handler);
+        }
+        result
+    }
+
+    /// Waits until a paused step is worth retrying.
+    pub async fn resumed(self) {
+        self.actor.head().system.gate.renewed().await;
+    }
+
+    /// Counts a task among those of the actor, so that the actor is not idle and a move waits for the task.
+    #[must_use]
+    pub fn count_task(&self) -> TaskGuard {
+        let head = self.actor.head();
+        let placeholder = head.system.tokio.spawn(std::future::pending());
+        untyped::own_task(head, &placeholder);
+        TaskGuard(placeholder.abort_handle())
+    }
+
+    /// Fails if this thread runs code of an instance that has ended, such as a `finally` block or a long blocking handler.
+    pub(super) fn check_sender() -> Result {
+        CURRENT.with_borrow(|scope| scope.as_ref().map_or(Ok(()), |scope| scope.actor.check_alive()))
+    }
+
+    /// Fails if this thread runs code of an actor that is paused. A blocking call cannot wait for the gate, because it is a running step.
+    pub fn check_lease(may_have_run: bool) -> Result<(), Error> {
+        current::fenced(may_have_run).map_or(Ok(()), Err)
+    }
+}
+
+impl fmt::Debug for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.actor.fmt(f)
+    }
+}
+
+/// See [`Scope::count_task`]. Drop it when the task has finished.
+#[derive(Debug)]
+pub struct TaskGuard(AbortHandle);
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Makes an ask from a step of a dynamic handler inherit the handler's deadline, trace and waiting callers.
+pub(crate) fn as_handler(system: &Arc<SystemInner>, facts: AskFacts) -> AskFacts {
+    CURRENT.with_borrow(|scope| {
+        let scope = scope.as_ref().filter(|scope| Arc::ptr_eq(&scope.actor.head().system, system));
+        let Some(turn) = scope.and_then(Scope::turn) else { return facts };
+        let AskFacts { asker, deadline, chain, .. } = &turn.inherited;
+        AskFacts {
+            asker: *asker,
+            deadline: facts.deadline.min(*deadline),
+            chain: chain.clone(),
+            message: facts.message,
+        }
+    })
+}

@@ -1,0 +1,73 @@
+//! Saves and loads a dynamic actor, in the same format as a Rust one.
+
+use super::{DynamicActor, ValueType};
+use crate::{
+    error::Result,
+    state::{Durable, Loading, SavedField, StateAccess, StateLayout, unreadable},
+};
+use odeon_protocol::{deployment::DescribedShape, shape::StateSchema};
+use std::time::Duration;
+
+/// The equivalent of a [`Durable`].
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the fields are options of `#[actor]`")]
+pub struct StateDefinition {
+    pub state: &'static ValueType,
+    pub upgrade_from: Vec<&'static ValueType>,
+    pub purge: Vec<String>,
+    pub always: bool,
+    pub is_transactional: bool,
+    pub within: Option<Duration>,
+    pub idle: Option<Duration>,
+    pub expire: Option<Duration>,
+    /// Whether the actor has fields besides its state, which a move would reset.
+    pub has_unsaved_fields: bool,
+}
+
+impl StateDefinition {
+    pub(crate) fn into_durable(self) -> Durable<DynamicActor> {
+        let fields = |ty: &ValueType| StateSchema::fields_of(ty.parsed_shape());
+        let access = DynamicState { ty: self.state, layout: StateLayout::new(fields(self.state)) };
+        let mut durable = Durable::with_access(Box::new(access), fields(self.state), self.has_unsaved_fields);
+        let policy = &mut durable.policy;
+        (policy.always, policy.idle, policy.expire) = (self.always, self.idle, self.expire);
+        policy.within = self.within.unwrap_or(policy.within);
+        for (index, old) in self.upgrade_from.into_iter().enumerate() {
+            let apply = move |actor: &mut DynamicActor, loading: &Loading<'_>| {
+                actor.instance.load_state(&loading.read_seed(&old.ty, &[])?, Some(index))
+            };
+            durable = durable.with_upgrade(|| old.shape(), fields(old), Box::new(apply));
+        }
+        self.purge.iter().fold(durable, |durable, field| durable.purge(field))
+    }
+}
+
+struct DynamicState {
+    ty: &'static ValueType,
+    layout: StateLayout,
+}
+
+impl StateAccess<DynamicActor> for DynamicState {
+    fn write(&self, actor: &DynamicActor, carried: &[SavedField]) -> Result<Vec<u8>> {
+        let values = actor.instance.write_state().map_err(|why| unreadable(self.ty.name, "be serialized", &why))?;
+        Ok(self.layout.write(&values, carried))
+    }
+
+    fn read(&self, actor: &mut DynamicActor, loading: &Loading<'_>) -> Result<(), String> {
+        // A transaction also undoes a handler that has left a value of the wrong type, and it has every field.
+        let missing = if loading.has_every_field() { Vec::new() } else { actor.instance.write_state()? };
+        actor.instance.load_state(&loading.read_seed(&self.ty.ty, &missing)?, None)
+    }
+
+    fn layout(&self) -> &StateLayout {
+        &self.layout
+    }
+
+    fn shape(&self) -> DescribedShape {
+        self.ty.shape().into_described()
+    }
+
+    fn type_name(&self) -> &'static str {
+        self.ty.name
+    }
+}

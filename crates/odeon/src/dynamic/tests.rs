@@ -1,0 +1,115 @@
+//! Runs a dynamic actor on a hosted scheduler, with the test's thread as the event loop. `python/tests` covers the rest.
+
+use super::*;
+use crate::{Address, Error, Options, core::clock};
+use parking_lot::Mutex;
+use std::{
+    sync::Arc,
+    task::{Wake, Waker},
+    thread::{self, ThreadId},
+};
+use tokio::sync::Notify;
+
+#[derive(Default)]
+struct Bell(Notify);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+/// Replies with its message, and records where it has run.
+#[derive(Default)]
+struct Echo(Mutex<Vec<(ThreadId, Scope)>>);
+
+impl Instance for Echo {
+    fn handle(&self, event: Event, scope: &Scope) -> Progress {
+        self.0.lock().push((thread::current().id(), scope.clone()));
+        Progress::Done(Ok(if let Event::Message(message) = event { message.bytes } else { Vec::new() }))
+    }
+}
+
+fn number(plain: Plain) -> &'static MessageType {
+    let ty = ValueType::new("number", Type::Plain(plain));
+    let (name, former_names, doc) = ("test.Number", &[], "");
+    MessageType::new(MessageDefinition {
+        name,
+        former_names,
+        doc,
+        body: ty,
+        reply: ty,
+        is_idempotent: false,
+        is_internal: false,
+    })
+}
+
+async fn ask(echo: &Reference, value: u64) -> Result<Vec<u8>, Error> {
+    let message = DynamicMessage { kind: number(Plain::U64), bytes: postcard::to_stdvec(&value).unwrap() };
+    echo.clone().ask(message, AskOptions::default()).await
+}
+
+async fn with_echo(test: impl AsyncFnOnce(&DynamicSystem, Reference, &Echo)) {
+    let (bell, echo) = (Arc::<Bell>::default(), Arc::<Echo>::default());
+    let (system, instance) = (DynamicSystem::local(Waker::from(bell.clone())), echo.clone());
+    let definition = ActorDefinition {
+        name: "test.echo",
+        former_names: Vec::new(),
+        options: Options::default(),
+        args: ValueType::new("key", Type::Plain(Plain::U8)),
+        handlers: vec![DynamicHandler { message: number(Plain::U8), reads: false, awaits: false }],
+        async_hooks: AsyncHooks { stopping: false, returned: false, child_exited: false },
+        state: None,
+        factory: Box::new(move |_| Ok(instance.clone())),
+    };
+    system.register(DynamicType::new(definition).unwrap());
+    let runner = system.take_runner().unwrap();
+    let event_loop = async {
+        loop {
+            bell.0.notified().await;
+            runner.run();
+        }
+    };
+    let test = async {
+        test(&system, system.reference(Address::named("test.echo/7", true)), &echo).await;
+        system.0.stop().await;
+    };
+    tokio::select! { () = test => {}, () = event_loop => {} }
+    assert!(
+        echo.0.lock().iter().all(|(thread, _)| *thread == thread::current().id()),
+        "only the event loop runs actors"
+    );
+}
+
+#[tokio::test]
+async fn a_message_and_its_reply_are_converted_to_the_type_of_their_reader() {
+    with_echo(async |system, echo, _| {
+        assert_eq!(ask(&echo, 200).await.unwrap(), [200, 1]);
+        assert!(matches!(ask(&echo, 256).await, Err(Error::Unsupported(_))));
+        for key in ["x", "07", " 7", "256"] {
+            let refused = ask(&system.reference(Address::named(format!("test.echo/{key}"), true)), 1).await;
+            assert!(matches!(refused, Err(Error::StartFailed(_))), "{key}: {refused:?}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_step_runs_only_while_its_instance_holds_the_name() {
+    with_echo(async |system, echo, calls| {
+        ask(&echo, 1).await.unwrap();
+        let (scope, gate) = (calls.0.lock()[0].1.clone(), &system.0.inner.gate);
+        assert_eq!(scope.step(|| gate.is_acting()), Ok(true));
+        gate.open_until(clock::boot());
+        assert_eq!((scope.step(|| ()), gate.is_acting()), (Err(Blocked::Paused), false));
+        tokio::join!(scope.clone().resumed(), async { gate.open_until(clock::NEVER) });
+        assert_eq!(scope.step(|| ()), Ok(()));
+        let terminated = system.0.watch(echo.address());
+        echo.end(false);
+        terminated.await;
+        assert_eq!(scope.step(|| ()), Err(Blocked::Ended));
+        let message = DynamicMessage { kind: number(Plain::U8), bytes: vec![1] };
+        assert!(matches!(scope.enter(|| echo.try_tell(message)).unwrap_err().error, Error::ActorStopped { .. }));
+    })
+    .await;
+}

@@ -1,0 +1,176 @@
+//! Values whose type is known only at run time. They are kept as postcard bytes.
+
+/// Calls a generic function with the Rust type of a [`Plain`](crate::shape::Plain).
+macro_rules! with_plain {
+    ($plain:expr, $call:ident $arguments:tt) => {
+        with_plain!(@ $plain, $call $arguments, Unit (), Bool bool, U8 u8, U16 u16, U32 u32, U64 u64, U128 u128, I8 i8, I16 i16,
+            I32 i32, I64 i64, I128 i128, F32 f32, F64 f64, Char char, Text String, Json Json)
+    };
+    (@ $plain:expr, $call:ident $arguments:tt, $($variant:ident $type:ty),*) => {
+        match $plain { $(Plain::$variant => $call::<$type, _> $arguments,)* }
+    };
+}
+
+mod description;
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use description::{Field, Fields, Type};
+pub(super) use write::serialize;
+
+use crate::{
+    core::wire,
+    error::{Error, Result},
+    json,
+    schema::{Fingerprint, Schema},
+    shape::{
+        Shape, ShapeWriter, WrittenAs,
+        written::{Reader, UNKNOWN_SCHEMA, unsupported},
+    },
+};
+use odeon_protocol::{Reason, frame::Codec, shape::NamedShape};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::{
+    any::{Any, TypeId},
+    fmt::Display,
+    mem, ptr,
+};
+
+/// Appends a value as postcard.
+///
+/// # Panics
+///
+/// Panics if the value cannot be serialized, so use it only for simple types.
+#[inline]
+pub fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
+    *out = wire::postcard(value, mem::take(out)).expect("a simple type can be serialized");
+}
+
+/// The type of a message, a reply, arguments or a state.
+#[derive(Debug)]
+pub struct ValueType {
+    /// Its name in error messages.
+    pub name: &'static str,
+    pub(crate) ty: Type,
+    pub(crate) fingerprint: u64,
+}
+
+impl ValueType {
+    /// Defines a type. It is never freed.
+    #[must_use]
+    pub fn new(name: &'static str, ty: Type) -> &'static Self {
+        Box::leak(Box::new(Self { name, fingerprint: ty.fingerprint(), ty }))
+    }
+
+    pub(crate) fn shape(&self) -> ShapeWriter {
+        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape))
+    }
+
+    pub(crate) fn named_shape(&self) -> NamedShape {
+        NamedShape { fingerprint: self.fingerprint, shape: self.shape().into_bytes() }
+    }
+
+    pub(crate) fn parsed_shape(&self) -> Shape {
+        self.shape().into_shape().unwrap_or(Shape::Opaque(self.fingerprint))
+    }
+
+    /// Returns whether the type is small and shallow enough to have a schema.
+    #[must_use]
+    pub fn has_schema(&self) -> bool {
+        matches!(self.ty, Type::ExitCause) || !matches!(self.parsed_shape(), Shape::Opaque(_))
+    }
+
+    /// Converts a value to postcard of this type.
+    pub(crate) fn read(&'static self, written: &WrittenAs, bytes: &[u8]) -> Result<Vec<u8>> {
+        match (written.codec, &written.shape) {
+            (Codec::Json, _) => self.read_json(bytes, written.is_strict),
+            (Codec::Raw | Codec::Cbor, _) => Err(self.cannot("be deserialized", &"its codec is not supported")),
+            _ if !written.differs_from(self.fingerprint) => Ok(bytes.to_vec()),
+            (_, Some(shape)) => shape
+                .conversion(Reader::Dynamic(ptr::from_ref(self).addr()), || self.parsed_shape())
+                .and_then(|conversion| conversion.read_seed(&self.ty, bytes).map_err(|why| why.to_string()))
+                .map_err(|why| unsupported(self.name, &why)),
+            (_, None) => Err(unsupported(self.name, &UNKNOWN_SCHEMA)),
+        }
+    }
+
+    /// Converts JSON to postcard. An unknown field is an error if `is_strict` is set.
+    pub fn read_json(&self, json: &[u8], is_strict: bool) -> Result<Vec<u8>> {
+        let unreadable = |why: &dyn Display| self.cannot("be deserialized from JSON", why);
+        let (bytes, unknown) = json::decode_seed(&self.ty, json).map_err(|why| unreadable(&why))?;
+        match unknown {
+            Some(field) if is_strict => return Err(unreadable(&format_args!("unknown field `{field}`"))),
+            Some(field) => json::warn_of_unknown(self.name, &field),
+            None => {}
+        }
+        Ok(bytes)
+    }
+
+    /// Converts postcard to JSON.
+    pub fn write_json(&self, bytes: &[u8]) -> Result<Vec<u8>> {
+        let mut json = serde_json::Serializer::new(Vec::new());
+        serialize(&self.ty, bytes, &mut json).map_err(|why| self.cannot("be serialized as JSON", &why))?;
+        Ok(json.into_inner())
+    }
+
+    fn cannot(&self, what: &str, why: &dyn Display) -> Error {
+        Error::new(Reason::Decode, format!("{} cannot {what}: {why}", self.name))
+    }
+}
+
+/// The Rust type of every dynamic reply and of all dynamic arguments.
+#[derive(Clone, Debug)]
+pub enum Value {
+    /// Postcard of this type.
+    Typed(&'static ValueType, Vec<u8>),
+    /// Bytes as they have arrived. Only their final reader knows its type, so [`WrittenAs::read`] leaves them unchanged.
+    #[expect(private_interfaces, reason = "only this crate creates and reads values")]
+    Unread(WrittenAs, Vec<u8>),
+}
+
+impl Value {
+    /// Returns whether `T` is this type. It compiles to a constant, so generic code can use it at no cost to other types.
+    #[inline(always)]
+    pub(crate) fn is<T: 'static>() -> bool {
+        TypeId::of::<T>() == TypeId::of::<Self>()
+    }
+
+    /// Returns the result of `make` if `T` is this type.
+    #[inline(always)]
+    pub(crate) fn instead_of<T: 'static>(make: impl FnOnce() -> Result<Self>) -> Option<Result<T>> {
+        if !Self::is::<T>() {
+            return None;
+        }
+        (&mut Some(make()) as &mut dyn Any).downcast_mut().and_then(Option::take)
+    }
+
+    /// Returns the value as postcard of the reader's type.
+    pub(crate) fn read_as(self, own: &'static ValueType) -> Result<Vec<u8>> {
+        match self {
+            Self::Typed(ty, bytes) if ty.fingerprint == own.fingerprint => Ok(bytes),
+            Self::Typed(ty, bytes) => own.read(&WrittenAs::shaped(ty.fingerprint, Some(ty.parsed_shape())), &bytes),
+            Self::Unread(written, bytes) => own.read(&written, &bytes),
+        }
+    }
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Typed(ty, bytes) => serialize(&ty.ty, bytes, to),
+            Self::Unread(..) => Err(serde::ser::Error::custom("the type of the value is unknown")),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Err(serde::de::Error::custom("the type of the value is unknown"))
+    }
+}
+
+impl Schema for Value {
+    const FINGERPRINT: u64 = Fingerprint::leaf("odeon dynamic value");
+}

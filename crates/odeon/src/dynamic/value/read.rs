@@ -1,0 +1,211 @@
+//! Reads a value from JSON or from another version of its type, and writes it as postcard of its own type.
+
+use super::{Fields, Type, put};
+use crate::{json::Json, shape::Plain};
+use odeon_protocol::{Address, ExitCause, limits::BODY_BYTES_MAX, state::unhex};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeSeed, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor},
+};
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
+
+impl<'de> DeserializeSeed<'de> for &Type {
+    type Value = Vec<u8>;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Vec<u8>, D::Error> {
+        let mut out = Vec::new();
+        Append(self, &mut out).deserialize(from)?;
+        Ok(out)
+    }
+}
+
+/// Appends the next value, which has this type.
+struct Append<'a>(&'a Type, &'a mut Vec<u8>);
+
+fn copy<'de, T: Deserialize<'de> + Serialize, D: Deserializer<'de>>(
+    from: D,
+    out: &mut Vec<u8>,
+) -> Result<(), D::Error> {
+    T::deserialize(from).map(|value| put(out, &value))
+}
+
+impl<'de> DeserializeSeed<'de> for Append<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        match self.0 {
+            ty if ty.is_unit() => <()>::deserialize(from),
+            // Parsing it would sort its keys and round its large numbers.
+            Type::Plain(Plain::Json) if !from.is_human_readable() => copy::<String, _>(from, self.1),
+            Type::Plain(plain) => with_plain!(plain, copy(from, self.1)),
+            Type::Reference if from.is_human_readable() => {
+                let address = String::deserialize(from)?.parse::<Address>();
+                address.map(|address| put(self.1, &address)).map_err(Error::custom)
+            }
+            Type::Uuid if from.is_human_readable() => {
+                let bytes = unhex(&String::deserialize(from)?.replace('-', "")).filter(|bytes| bytes.len() == 16);
+                bytes.map(|bytes| put(self.1, &bytes)).ok_or_else(|| Error::custom("expected a UUID"))
+            }
+            Type::Reference => copy::<Address, _>(from, self.1),
+            Type::Uuid => copy::<Vec<u8>, _>(from, self.1),
+            Type::Duration => copy::<Duration, _>(from, self.1),
+            Type::Time => copy::<SystemTime, _>(from, self.1),
+            Type::ExitCause => copy::<ExitCause, _>(from, self.1),
+            Type::Option(_) => from.deserialize_option(self),
+            Type::List(_) => from.deserialize_seq(self),
+            Type::Map(_) => from.deserialize_map(self),
+            Type::Tuple(items) => from.deserialize_tuple(items.len(), self),
+            Type::Struct(fields) if from.is_human_readable() => from.deserialize_map(JsonObject(fields, self.1)),
+            Type::Struct(fields) => from.deserialize_struct("", fields.names, self),
+            Type::Enum(variants) => from.deserialize_enum("", variants.names, self),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Append<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Type::List(_) => f.write_str("a list"),
+            Type::Tuple(items) => write!(f, "a list of {} items", items.len()),
+            Type::Enum(variants) => write!(f, "one of {:?}", variants.names),
+            _ => f.write_str("an object"),
+        }
+    }
+
+    fn visit_none<E>(self) -> Result<(), E> {
+        self.1.push(0);
+        Ok(())
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        let Type::Option(inner) = self.0 else { return Err(Error::custom("unexpected option")) };
+        self.1.push(1);
+        Append(inner, self.1).deserialize(from)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let Self(ty, out) = self;
+        let mut next = |ty, out: &mut Vec<u8>| items.next_element_seed(Append(ty, out));
+        let too_short = || Error::custom("the list has too few items");
+        match ty {
+            Type::List(item) => counted(out, |out| next(item, out)),
+            Type::Tuple(types) => types.iter().try_for_each(|ty| next(ty, out)?.ok_or_else(too_short)),
+            Type::Struct(fields) => {
+                fields.list.iter().try_for_each(|field| next(&field.ty, out)?.ok_or_else(too_short))
+            }
+            _ => Err(Error::custom("unexpected list")),
+        }
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        match self.0 {
+            Type::Map(entry) => counted(self.1, |out| {
+                let key = entries.next_key_seed(Append(&entry.0, out))?;
+                key.map(|()| entries.next_value_seed(Append(&entry.1, out))).transpose()
+            }),
+            Type::Struct(fields) => read_fields(fields, entries, self.1, |_, error| error),
+            _ => Err(Error::custom("unexpected object")),
+        }
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, from: A) -> Result<(), A::Error> {
+        let Type::Enum(variants) = self.0 else { return Err(Error::custom("unexpected variant")) };
+        let (index, content) = from.variant_seed(Position(variants))?;
+        let index = index.map_err(|name| Error::unknown_variant(&name, variants.names))?;
+        put(self.1, &index);
+        let ty = &variants.list[index].ty;
+        if ty.is_unit() { content.unit_variant() } else { content.newtype_variant_seed(Append(ty, self.1)) }
+    }
+}
+
+/// Reads a struct from JSON, and names the field in an error. A conversion does that by itself.
+struct JsonObject<'a>(&'a Fields, &'a mut Vec<u8>);
+
+impl<'de> Visitor<'de> for JsonObject<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<(), A::Error> {
+        read_fields(self.0, entries, self.1, |name, error| Error::custom(format_args!("field `{name}`: {error}")))
+    }
+}
+
+/// Appends items until `next` has none, and inserts their number before them.
+fn counted<E: Error>(out: &mut Vec<u8>, mut next: impl FnMut(&mut Vec<u8>) -> Result<Option<()>, E>) -> Result<(), E> {
+    let (start, mut count) = (out.len(), 0_usize);
+    while next(out)?.is_some() {
+        count += 1;
+        // Items may take no bytes of the input, so its size does not bound them.
+        if count.max(out.len()) > BODY_BYTES_MAX {
+            return Err(E::custom("a list is too long"));
+        }
+    }
+    let end = out.len();
+    put(out, &count);
+    out[start..].rotate_left(end - start);
+    Ok(())
+}
+
+fn read_fields<'de, A: MapAccess<'de>>(
+    fields: &Fields,
+    mut entries: A,
+    out: &mut Vec<u8>,
+    explain: fn(&str, A::Error) -> A::Error,
+) -> Result<(), A::Error> {
+    let mut values = vec![None; fields.list.len()];
+    while let Some(position) = entries.next_key_seed(Position(fields))? {
+        let Ok(index) = position else {
+            entries.next_value::<IgnoredAny>()?;
+            continue;
+        };
+        let field = &fields.list[index];
+        let value = entries.next_value_seed(&field.ty).map_err(|error| explain(field.name, error))?;
+        if values[index].replace(value).is_some() {
+            return Err(Error::duplicate_field(field.name));
+        }
+    }
+    for (field, value) in fields.list.iter().zip(&values) {
+        match (value.as_ref().or(field.default.as_ref()), &field.ty) {
+            (Some(bytes), _) => out.extend(bytes),
+            (None, Type::Option(_)) => out.push(0),
+            (None, _) => return Err(Error::missing_field(field.name)),
+        }
+    }
+    Ok(())
+}
+
+/// Finds a field or variant by its name or number. The error is the unknown name.
+struct Position<'a>(&'a Fields);
+
+impl<'de> DeserializeSeed<'de> for Position<'_> {
+    type Value = Result<usize, String>;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Self::Value, D::Error> {
+        from.deserialize_identifier(self)
+    }
+}
+
+impl Visitor<'_> for Position<'_> {
+    type Value = Result<usize, String>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "one of {:?}", self.0.names)
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Self::Value, E> {
+        Ok(usize::try_from(number).ok().filter(|index| *index < self.0.list.len()).ok_or_else(|| number.to_string()))
+    }
+
+    fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
+        let found = self.0.list.iter().position(|field| field.name == name || field.former_names.contains(&name));
+        Ok(found.ok_or_else(|| name.to_owned()))
+    }
+}

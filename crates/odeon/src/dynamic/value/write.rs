@@ -1,0 +1,80 @@
+//! Serializes the postcard bytes of a value, either unchanged or as the JSON of the equivalent Rust type.
+
+use super::Type;
+use crate::{json::Json, shape::Plain};
+use odeon_protocol::{
+    Address, ExitCause,
+    limits::BODY_BYTES_MAX,
+    shape::{Postcard, next},
+    state::hex,
+};
+use serde::{
+    Deserialize, Serialize, Serializer,
+    ser::{Error, SerializeTuple},
+};
+use std::{
+    cell::RefCell,
+    time::{Duration, SystemTime},
+};
+
+pub(crate) fn serialize<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    if to.is_human_readable() {
+        return NextValue(ty, &RefCell::new(Postcard::from_bytes(bytes))).serialize(to);
+    }
+    // Serde cannot write bytes without their length, but postcard writes the eight bytes of an `f64` as they are.
+    let (mut tuple, (words, rest)) = (to.serialize_tuple(0)?, bytes.as_chunks());
+    words.iter().try_for_each(|word| tuple.serialize_element(&f64::from_le_bytes(*word)))?;
+    rest.iter().try_for_each(|byte| tuple.serialize_element(byte))?;
+    tuple.end()
+}
+
+/// The next value of some bytes. Serializing it consumes it.
+struct NextValue<'a, 'de>(&'a Type, &'a RefCell<Postcard<'de>>);
+
+impl<'de> NextValue<'_, 'de> {
+    fn take<T: Deserialize<'de>, E: Error>(&self) -> Result<T, E> {
+        next(&mut self.1.borrow_mut()).map_err(E::custom)
+    }
+
+    fn length<E: Error>(&self) -> Result<usize, E> {
+        Some(self.take()?).filter(|length| *length <= BODY_BYTES_MAX).ok_or_else(|| E::custom("a list is too long"))
+    }
+}
+
+fn copy<'de, T: Deserialize<'de> + Serialize, S: Serializer>(
+    from: &NextValue<'_, 'de>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    from.take::<T, _>()?.serialize(to)
+}
+
+impl Serialize for NextValue<'_, '_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let part = |ty| NextValue(ty, self.1);
+        match self.0 {
+            ty if ty.is_unit() => to.serialize_unit(),
+            Type::Plain(plain) => with_plain!(plain, copy(self, to)),
+            Type::Reference => to.collect_str(&self.take::<Address, _>()?),
+            Type::Duration => copy::<Duration, _>(self, to),
+            Type::Time => copy::<SystemTime, _>(self, to),
+            Type::ExitCause => copy::<ExitCause, _>(self, to),
+            Type::Uuid => {
+                let (_length, bytes): (u8, [u8; 16]) = self.take()?;
+                to.serialize_str(&[0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join("-"))
+            }
+            Type::Option(inner) => self.take::<bool, _>()?.then(|| part(inner)).serialize(to),
+            Type::List(item) => to.collect_seq((0..self.length()?).map(|_| part(item))),
+            Type::Map(entry) => to.collect_map((0..self.length()?).map(|_| (part(&entry.0), part(&entry.1)))),
+            Type::Tuple(items) => to.collect_seq(items.iter().map(part)),
+            Type::Struct(fields) => to.collect_map(fields.list.iter().map(|field| (field.name, part(&field.ty)))),
+            Type::Enum(variants) => {
+                let index: u32 = self.take()?;
+                let variant = variants.list.get(index as usize).ok_or_else(|| Error::custom("unknown variant"))?;
+                match variant.ty.is_unit() {
+                    true => to.serialize_unit_variant("", index, variant.name),
+                    false => to.serialize_newtype_variant("", index, variant.name, &part(&variant.ty)),
+                }
+            }
+        }
+    }
+}
