@@ -11,7 +11,7 @@ root=$PWD
 # The folder is outside the repository, so that Cargo finds neither our workspace nor our configuration.
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
-cargo package --workspace --exclude odeon-tests --exclude odeon-testkit --exclude crawl --exclude flights \
+cargo package --workspace --exclude odeon-tests --exclude odeon-testkit --exclude odeon-python --exclude crawl --exclude flights \
   --no-verify --allow-dirty --target-dir "$folder/made" 2>"$folder/log" || { cat "$folder/log"; exit 1; }
 # Use the versions that were tested. `cargo install` without `--locked` takes newer ones.
 cp Cargo.lock "$folder"

@@ -14,13 +14,14 @@ use std::{
 ///
 /// The arrows that are absent matter most: `cluster` decides without doing, `odeon` does not know `node`, and `node`
 /// knows no user type. A new crate or a new arrow needs a decision record.
-const ARROWS: [(&str, &[&str]); 15] = [
+const ARROWS: [(&str, &[&str]); 16] = [
     ("odeon-protocol", &[]),
     ("odeon-macros", &[]),
     ("odeon-cluster", &["odeon-protocol"]),
     ("odeon-transport", &["odeon-protocol"]),
     ("odeon-node", &["odeon-protocol", "odeon-cluster", "odeon-transport"]),
     ("odeon", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-macros"]),
+    ("odeon-python", &["odeon"]),
     ("chat", &["odeon"]),
     ("crawl", &["odeon"]),
     ("flights", &["odeon"]),

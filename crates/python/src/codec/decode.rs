@@ -1,0 +1,109 @@
+//! Builds a Python object from postcard.
+
+use super::{
+    exit_cause,
+    node::{Node, Record},
+};
+use crate::{connection::Connection, reference::Ref};
+use odeon::dynamic::{BODY_BYTES_MAX, Plain, Postcard};
+use pyo3::{
+    IntoPyObjectExt,
+    exceptions::PyValueError,
+    prelude::*,
+    types::{PyDict, PyList, PyTuple},
+};
+use serde::Deserialize;
+use std::sync::Arc;
+
+pub(super) struct Decoder<'a, 'py> {
+    pub(super) py: Python<'py>,
+    pub(super) from: Postcard<'a>,
+    pub(super) connection: Option<&'a Arc<Connection>>,
+}
+
+impl<'a, 'py> Decoder<'a, 'py> {
+    pub(super) fn whole(mut self, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        let value = self.value(node)?;
+        if self.from.finalize().is_ok_and(<[u8]>::is_empty) {
+            Ok(value)
+        } else {
+            Err(PyValueError::new_err("trailing bytes"))
+        }
+    }
+
+    fn next<T: Deserialize<'a>>(&mut self) -> PyResult<T> {
+        T::deserialize(&mut self.from).map_err(|why| PyValueError::new_err(why.to_string()))
+    }
+
+    fn object<T: Deserialize<'a> + IntoPyObject<'py>>(&mut self) -> PyResult<Bound<'py, PyAny>> {
+        self.next::<T>()?.into_bound_py_any(self.py)
+    }
+
+    /// Items may take no bytes, so the end of the input would not bound a list.
+    fn length(&mut self) -> PyResult<usize> {
+        Some(self.next()?)
+            .filter(|length| *length <= BODY_BYTES_MAX)
+            .ok_or_else(|| PyValueError::new_err("a list is too long"))
+    }
+
+    fn variant<'n, T>(&mut self, variants: &'n [T]) -> PyResult<&'n T> {
+        variants.get(self.next::<usize>()?).ok_or_else(|| PyValueError::new_err("unknown variant"))
+    }
+
+    fn value(&mut self, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        let py = self.py;
+        match node {
+            Node::Plain(plain) => self.plain(*plain),
+            Node::Bytes => self.object::<&[u8]>(),
+            Node::Reference => Ref::new(self.connection, self.next()?).into_bound_py_any(py),
+            Node::ExitCause => exit_cause(&self.next()?).into_bound_py_any(py),
+            Node::Option(inner) => self.next::<bool>()?.then(|| self.value(inner)).transpose()?.into_bound_py_any(py),
+            Node::List(item) | Node::Set(item) => {
+                let list = PyList::empty(py);
+                (0..self.length()?).try_for_each(|_| list.append(self.value(item)?))?;
+                Ok(list.into_any())
+            }
+            Node::Map(entry) => {
+                let dict = PyDict::new(py);
+                (0..self.length()?).try_for_each(|_| dict.set_item(self.value(&entry.0)?, self.value(&entry.1)?))?;
+                Ok(dict.into_any())
+            }
+            Node::Tuple(items) => {
+                let items = items.iter().map(|item| self.value(item)).collect::<PyResult<Vec<_>>>()?;
+                Ok(PyTuple::new(py, items)?.into_any())
+            }
+            Node::Record(record) => self.record(record),
+            Node::Choice(choices) => Ok(self.variant(choices)?.bind(py).clone()),
+            Node::Union(records) => self.variant(records).and_then(|record| self.record(record)),
+            Node::Converted { inner, restore, .. } => restore.bind(py).call1((self.value(inner)?,)),
+        }
+    }
+
+    fn record(&mut self, record: &Record) -> PyResult<Bound<'py, PyAny>> {
+        let object = record.blank.bind(self.py).call0()?;
+        for (name, node) in &record.fields {
+            let value = self.value(node)?;
+            match &record.setter {
+                Some(setter) => drop(setter.bind(self.py).call1((&object, name, value))?),
+                None => object.setattr(name, value)?,
+            }
+        }
+        Ok(object)
+    }
+
+    fn plain(&mut self, plain: Plain) -> PyResult<Bound<'py, PyAny>> {
+        match plain {
+            Plain::Unit => Ok(self.py.None().into_bound(self.py)),
+            Plain::Bool => self.object::<bool>(),
+            Plain::U8 => self.object::<u8>(),
+            Plain::I8 => self.object::<i8>(),
+            Plain::U16 | Plain::U32 | Plain::U64 => self.object::<u64>(),
+            Plain::I16 | Plain::I32 | Plain::I64 => self.object::<i64>(),
+            Plain::U128 => self.object::<u128>(),
+            Plain::I128 => self.object::<i128>(),
+            Plain::F32 => self.object::<f32>(),
+            Plain::F64 => self.object::<f64>(),
+            Plain::Char | Plain::Text | Plain::Json => self.object::<&str>(),
+        }
+    }
+}

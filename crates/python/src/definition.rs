@@ -1,0 +1,159 @@
+//! Defines message and actor types. The Python package has already inspected and checked their classes.
+
+use crate::{
+    actor::{Class, Handler, PythonInstance},
+    codec::Codec,
+    errors::Seconds,
+};
+use odeon::{
+    OnStop, Options,
+    dynamic::{
+        self, ActorDefinition, AsyncHooks, DynamicHandler, DynamicMessage, DynamicType, MessageDefinition,
+        StateDefinition,
+    },
+};
+use pyo3::{exceptions::PyValueError, prelude::*};
+
+/// Types live as long as the process, and so do their names.
+pub(crate) fn leak_all(names: Vec<String>) -> Vec<&'static str> {
+    names.into_iter().map(|name| &*name.leak()).collect()
+}
+
+pub(crate) const fn on_stop(is_dormant: bool) -> OnStop {
+    if is_dormant { OnStop::Dormant } else { OnStop::Free }
+}
+
+#[pyclass(frozen, from_py_object)]
+#[derive(Clone, Copy)]
+pub(crate) struct MessageType {
+    pub(crate) kind: &'static dynamic::MessageType,
+    pub(crate) body: Codec,
+    pub(crate) reply: Codec,
+}
+
+/// `odeon._message.MessageOptions`.
+#[derive(FromPyObject)]
+struct MessageOptions {
+    name: String,
+    was: Vec<String>,
+    doc: String,
+    idempotent: bool,
+    internal: bool,
+}
+
+#[pymethods]
+impl MessageType {
+    #[new]
+    fn new(options: MessageOptions, body: Codec, reply: Codec) -> Self {
+        let kind = dynamic::MessageType::new(MessageDefinition {
+            name: options.name.leak(),
+            former_names: leak_all(options.was).leak(),
+            doc: options.doc.leak(),
+            body: body.ty,
+            reply: reply.ty,
+            is_idempotent: options.idempotent,
+            is_internal: options.internal,
+        });
+        Self { kind, body, reply }
+    }
+}
+
+impl MessageType {
+    pub(crate) fn encode(&self, message: &Bound<'_, PyAny>) -> PyResult<DynamicMessage> {
+        Ok(DynamicMessage { kind: self.kind, bytes: self.body.encode(message)? })
+    }
+}
+
+/// `odeon._actor.ActorOptions`.
+#[derive(FromPyObject)]
+struct ActorOptions {
+    name: String,
+    was: Vec<String>,
+    mailbox: usize,
+    restart: Option<(u32, Seconds)>,
+    is_dormant_on_stop: bool,
+    troupe: Option<(u32, u32)>,
+    own_process: bool,
+    requires: String,
+    stops_last: bool,
+    stateless: bool,
+    always: bool,
+    transactional: bool,
+    within: Option<Seconds>,
+    idle: Option<Seconds>,
+    expire: Option<Seconds>,
+    purge: Vec<String>,
+}
+
+/// `odeon._definition.Definition`.
+#[derive(FromPyObject)]
+struct Definition {
+    options: ActorOptions,
+    args: Codec,
+    handlers: Vec<Handler>,
+    state: Option<State>,
+    instantiate: Py<PyAny>,
+}
+
+/// `odeon._state.State`.
+#[derive(FromPyObject)]
+pub(crate) struct State {
+    pub(crate) codec: Codec,
+    pub(crate) earlier: Vec<Codec>,
+    has_unsaved_fields: bool,
+    pub(crate) get: Py<PyAny>,
+    pub(crate) load: Py<PyAny>,
+}
+
+#[pyclass(frozen)]
+pub(crate) struct ActorType {
+    pub(crate) kind: DynamicType,
+    pub(crate) args: Codec,
+}
+
+#[pymethods]
+impl ActorType {
+    #[new]
+    fn new(definition: Definition) -> PyResult<Self> {
+        let Definition { options, args, handlers, state, instantiate } = definition;
+        let class: &'static Class = Box::leak(Box::new(Class { args, handlers, state, instantiate }));
+        let handler =
+            |of: &Handler| DynamicHandler { message: of.message.kind, reads: of.reads, awaits: !of.is_inline };
+        let kind = DynamicType::new(ActorDefinition {
+            options: options.for_runtime(),
+            state: class.state.as_ref().map(|state| options.for_state(state)),
+            name: options.name.leak(),
+            former_names: leak_all(options.was),
+            args: args.ty,
+            handlers: class.handlers.iter().map(handler).collect(),
+            async_hooks: AsyncHooks { stopping: true, returned: true, child_exited: true },
+            factory: Box::new(move |context| PythonInstance::create(class, context)),
+        });
+        Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args })
+    }
+}
+
+impl ActorOptions {
+    fn for_runtime(&self) -> Options {
+        let mut options = Options::default().mailbox(self.mailbox).on_stop(on_stop(self.is_dormant_on_stop));
+        options = self.restart.into_iter().fold(options, |options, (max, within)| options.restart(max, within.0));
+        options = self.troupe.into_iter().fold(options, |options, (max, idle)| options.troupe(max, idle));
+        (options.own_process, options.stops_last, options.stateless) =
+            (self.own_process, self.stops_last, self.stateless);
+        options.requires(self.requires.clone().leak())
+    }
+
+    fn for_state(&self, state: &State) -> StateDefinition {
+        StateDefinition {
+            state: state.codec.ty,
+            upgrade_from: state.earlier.iter().map(|earlier| earlier.ty).collect(),
+            purge: self.purge.clone(),
+            always: self.always,
+            is_transactional: self.transactional,
+            within: self.within.map(Into::into),
+            idle: self.idle.map(Into::into),
+            expire: self.expire.map(Into::into),
+            has_unsaved_fields: state.has_unsaved_fields,
+        }
+    }
+}

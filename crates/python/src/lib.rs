@@ -1,0 +1,38 @@
+//! The extension module `odeon._native`, which connects the Python package in `python/odeon` with `odeon::dynamic`.
+//!
+//! Python always calls Rust, and no thread of the runtime ever calls Python. The event loop runs the actors when a doorbell rings, and
+//! polls Rust futures as `Operation`s. `python/odeon/_native.pyi` declares the interface.
+
+#![expect(clippy::too_many_arguments, reason = "`self` and the interpreter's token count as arguments")]
+
+mod actor;
+mod codec;
+mod connection;
+mod context;
+mod definition;
+mod errors;
+mod fork;
+mod hosting;
+mod operation;
+mod receiver;
+mod reference;
+mod scope;
+mod system;
+
+#[pyo3::pymodule(gil_used = true)]
+mod _native {
+    #[pymodule_export]
+    use crate::{
+        actor::{Completion, Returned},
+        codec::Codec,
+        context::{Context, ReplyTo},
+        definition::{ActorType, MessageType},
+        fork::after_fork,
+        hosting::{Runner, TestSystem, Worker},
+        operation::{Doorbell, Operation},
+        receiver::{Keys, Receiver, Returns},
+        reference::{Members, Ref},
+        scope::{Scope, TaskGuard},
+        system::System,
+    };
+}

@@ -1,0 +1,88 @@
+//! The sources that Python iterates over: inboxes, subscriptions, keys and returned messages.
+
+use crate::{actor::Returned, codec::Codec, connection::Connection, fork::ProcessLocal, operation::Operation};
+use odeon::dynamic;
+use parking_lot::Mutex;
+use pyo3::{IntoPyObjectExt, prelude::*};
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Poll, Waker},
+};
+use tokio::sync::Mutex as AsyncMutex;
+
+#[pyclass(frozen)]
+pub(crate) struct Receiver {
+    shared: ProcessLocal<Arc<Shared>>,
+    codec: Codec,
+    connection: Arc<Connection>,
+}
+
+struct Shared {
+    /// The source has room for one waker, so concurrent readers take turns.
+    turn: AsyncMutex<()>,
+    /// The source until it is closed, and the waker of its reader.
+    open: Mutex<Option<(dynamic::Receiver, Waker)>>,
+}
+
+impl Receiver {
+    pub(crate) fn new(source: dynamic::Receiver, codec: Codec, connection: Arc<Connection>) -> Self {
+        let shared = Shared { turn: AsyncMutex::new(()), open: Mutex::new(Some((source, Waker::noop().clone()))) };
+        Self { shared: ProcessLocal::new(Arc::new(shared)), codec, connection }
+    }
+}
+
+#[pymethods]
+impl Receiver {
+    /// The result is a message, the number of missed messages, or `None` at the end.
+    fn next(&self) -> PyResult<Operation> {
+        let (shared, codec, connection) = (self.shared.get()?.clone(), self.codec, self.connection.clone());
+        let next = async move {
+            let _turn = shared.turn.lock().await;
+            let next = poll_fn(|cx| {
+                let Some((source, reader)) = &mut *shared.open.lock() else { return Poll::Ready(None) };
+                reader.clone_from(cx.waker());
+                source.poll_next(cx)
+            });
+            Ok(next.await)
+        };
+        Ok(Operation::converting(None, next, move |py, next| match next {
+            Some(Ok(bytes)) => codec.decode(py, &bytes, Some(&connection)).map(Bound::unbind),
+            Some(Err(missed)) => missed.into_py_any(py),
+            None => Ok(py.None()),
+        }))
+    }
+
+    fn close(&self) {
+        if let Some((_, reader)) = self.shared.own().and_then(|shared| shared.open.lock().take()) {
+            reader.wake();
+        }
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Keys(pub(crate) ProcessLocal<Arc<AsyncMutex<odeon::Keys>>>, pub(crate) Arc<Connection>);
+
+#[pymethods]
+impl Keys {
+    fn next(&self, py: Python<'_>) -> PyResult<Operation> {
+        let keys = self.0.get()?.clone();
+        Ok(Operation::new(Some(&self.1.get(py)?), async move { keys.lock().await.next().await }))
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Returns(
+    pub(crate) ProcessLocal<Arc<AsyncMutex<odeon::ReturnedMessages>>>,
+    pub(crate) Arc<Connection>,
+);
+
+#[pymethods]
+impl Returns {
+    fn next(&self) -> PyResult<Operation> {
+        let (returns, connection) = (self.0.get()?.clone(), self.1.clone());
+        Ok(Operation::new(None, async move {
+            Ok(returns.lock().await.next().await.map(|back| Returned(back.into(), connection)))
+        }))
+    }
+}

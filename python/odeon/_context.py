@@ -1,0 +1,171 @@
+"""The context through which an actor uses the runtime."""
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from datetime import datetime
+from typing import Any, Generic, NewType, TypeVar
+
+from . import _native, _tasks
+from ._description import since_epoch
+from ._durations import Duration, period, seconds
+from ._live import Topic
+from ._loop import wait
+from ._message import TYPES, Message
+from ._reference import Ref, optional
+from ._system import Access, System
+
+T = TypeVar("T")
+
+Timer = NewType("Timer", int)
+"""Identifies a timer for `Context.cancel`."""
+
+
+class Forwarded:
+    """The result of a handler that has called `Context.forward`."""
+
+
+class Deferred:
+    """The result of a handler that has called `Context.defer`."""
+
+
+class ReplyTo(Generic[T]):
+    """Replies to an ask after its handler has returned. If it is dropped without a reply, the ask fails."""
+
+    def __init__(self, raw: _native.ReplyTo) -> None:
+        self._raw = raw
+
+    def send(self, reply: T) -> None:
+        """Sends the reply."""
+        self._raw.send(reply)
+
+    def fail(self, error: object) -> None:
+        """Makes the ask raise `odeon.Handler` with the text of `error`."""
+        self._raw.fail(str(error))
+
+
+class Context(Access):
+    """An actor's `self.ctx`. It is available from `__init__` on."""
+
+    def __init__(self, system: System, raw: _native.Context) -> None:
+        super().__init__(system._system, raw)
+        self.system, self._raw = system, raw
+
+    @property
+    def me(self) -> Ref[Any]:
+        """A reference to this actor."""
+        return Ref(self._raw.me())
+
+    @property
+    def global_name(self) -> str | None:
+        """The name, such as `shop.cart/7`, or `None` if the actor is anonymous."""
+        return self._raw.global_name()
+
+    @property
+    def key(self) -> str | None:
+        """The part of the global name after its first `/`."""
+        _, slash, key = (self.global_name or "").partition("/")
+        return key if slash else None
+
+    @property
+    def epoch(self) -> int:
+        """A fencing token for writes to other systems. Every later instance of the name has a higher one."""
+        return self._raw.epoch()
+
+    @property
+    def parent(self) -> Ref[Any] | None:
+        """The actor that has created this one."""
+        return optional(self._raw.parent())
+
+    @property
+    def sender(self) -> Ref[Any] | None:
+        """The sender of the current message."""
+        return optional(self._raw.sender())
+
+    @property
+    def remaining(self) -> float | None:
+        """The seconds until the current ask times out, or `None` for a tell."""
+        return self._raw.remaining()
+
+    def stop(self) -> None:
+        """Stops this actor after the messages that are already in its mailbox."""
+        self._raw.stop()
+
+    def after(self, delay: Duration, message: Message[Any]) -> Timer:
+        """Sends a message to this actor once. The timer ends with the instance."""
+        return Timer(self._raw.set_timer(seconds(delay), False, TYPES[type(message)], message))
+
+    def every(self, interval: Duration, message: Message[Any]) -> Timer:
+        """Sends a message to this actor repeatedly. Ticks do not accumulate while the actor is behind."""
+        return Timer(self._raw.set_timer(period(interval), True, TYPES[type(message)], message))
+
+    def cancel(self, timer: Timer) -> None:
+        """Cancels a timer, even if its message is already in the mailbox."""
+        self._raw.cancel(timer)
+
+    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a task that runs beside the handlers and ends with the actor. Its exception is logged."""
+        if asyncio._get_running_loop() is None:
+            raise RuntimeError("`spawn` needs the event loop, so a blocking actor has to call it in an `async def`")
+        if not asyncio.iscoroutine(coroutine):
+            raise TypeError(f"`spawn` takes a coroutine, as in `spawn(self._poll())`, not {coroutine!r}")
+        task = _tasks.start(self._raw.task_scope(), coroutine)
+        task.add_done_callback(self._log_failure)
+        return task
+
+    def _log_failure(self, task: asyncio.Task[Any]) -> None:
+        if not task.cancelled() and (error := task.exception()):
+            logging.getLogger("odeon").error("%s: a task failed", self._raw.label(), exc_info=error)
+
+    def forward(self, to: Ref[Any], message: Message[Any]) -> Forwarded:
+        """Sends a message when the handler returns. Its reply becomes the reply to the current message."""
+        self._raw.forward(to._raw, TYPES[type(message)], message)
+        return Forwarded()
+
+    def defer(self) -> tuple[ReplyTo[Any], Deferred]:
+        """Lets the actor reply later. Keep the `ReplyTo`, and return the `Deferred` from the handler."""
+        return ReplyTo(self._raw.defer()), Deferred()
+
+    def watch(self, actor: Ref[Any]) -> None:
+        """Sends `Terminated` to this actor when the other one exits."""
+        self._raw.watch(actor._raw)
+
+    def unwatch(self, actor: Ref[Any]) -> None:
+        """Cancels a watch."""
+        self._raw.unwatch(actor._raw)
+
+    async def subscribe(self, topic: Topic[Any]) -> None:
+        """Passes the topic's messages to this actor's handler."""
+        await wait(self._raw.subscribe(topic.name, topic._type))
+
+    def unsubscribe(self, topic: Topic[Any]) -> None:
+        """Cancels a subscription."""
+        self._raw.unsubscribe(topic.name, topic._type)
+
+    async def save(self) -> None:
+        """Saves the state in the middle of a handler, and waits for the commit."""
+        await wait(self._raw.save())
+
+    def remind(self, key: str, delay: Duration, message: Message[Any]) -> None:
+        """Sets a reminder, which is saved with the state and wakes the actor. It replaces one with the same key."""
+        self._raw.remind(key, self._system.now() + seconds(delay), 0, TYPES[type(message)], message)
+
+    def remind_at(self, key: str, time: datetime, message: Message[Any]) -> None:
+        """Sets a reminder for a point in time."""
+        self._raw.remind(key, since_epoch(time).total_seconds(), 0, TYPES[type(message)], message)
+
+    def remind_every(self, key: str, interval: Duration, message: Message[Any]) -> None:
+        """Sets a reminder that repeats. The periods that are missed during an outage fire once."""
+        self._raw.remind(key, self._system.now() + period(interval), period(interval), TYPES[type(message)], message)
+
+    def cancel_reminder(self, key: str) -> None:
+        """Cancels the reminder with this key, if there is one."""
+        self._raw.cancel_reminder(key)
+
+    def deliver(self, to: Ref[Any], message: Message[Any]) -> None:
+        """Saves a message with this handler's changes. It takes effect exactly once in a durable receiver."""
+        self._raw.deliver(to._raw, TYPES[type(message)], message)
+
+    def delete(self) -> None:
+        """Deletes this actor with its state after the current handler."""
+        self._raw.delete()

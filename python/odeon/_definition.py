@@ -1,0 +1,144 @@
+"""Inspects an actor class, and defines its type in the runtime."""
+
+import dataclasses
+import inspect
+import typing
+from types import UnionType
+from typing import TYPE_CHECKING, Any
+
+from . import _hints, _native
+from ._actor import Actor, options_of
+from ._description import Description
+from ._message import TYPES, Message, is_message
+from ._state import Method, State, defaults, hint_of, methods, parameters
+
+if TYPE_CHECKING:
+    from ._instance import Instance
+    from ._system import System
+
+_HOOKS = {"started": 0, "stopping": 0, "returned": 1, "child_exited": 1}
+"""The hooks, with the number of their parameters."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Handler:
+    message: _native.MessageType
+    function: Method
+    reads: bool
+    is_inline: bool
+    """Whether the extension calls it directly, because it needs neither a task nor a thread."""
+
+
+class Definition:
+    """Everything that is known about an actor class."""
+
+    def __init__(self, cls: type[Actor]) -> None:
+        self.cls, self.options, self.defaults = cls, options_of(cls), defaults(cls)
+        found = methods(cls)
+        self.async_methods = {method for method in found.values() if _is_async(method)}
+        self.hooks = {name: _checked_hook(found[name], count) for name, count in _HOOKS.items() if name in found}
+        self.handlers = self._find_handlers(found)
+        self._arguments = _constructor_parameters(cls, found.get("__init__"))
+        self.args = self._arguments_codec()
+        self.state = State(cls, self.options.state) if self.options.durable else None
+        try:
+            self.native = _native.ActorType(self)
+        except ValueError as error:
+            raise ValueError(f"{cls.__name__}: {error}") from None
+
+    def _find_handlers(self, found: dict[str, Method]) -> list[Handler]:
+        handlers, taken = [], dict[str, str]()
+        for name, method in found.items():
+            if name.startswith("_") or name in _HOOKS or hasattr(method, "_odeon_upgrades"):
+                continue
+            for message in _messages_of(method):
+                for wire_name in {message._options.name, *message._options.was}:
+                    if wire_name in taken:
+                        raise TypeError(
+                            f"{self.cls.__name__}: `{taken[wire_name]}` and `{name}` both handle {wire_name}. "
+                            "Begin the name of a helper method with an underscore"
+                        )
+                    taken[wire_name] = name
+                is_inline = not self.options.blocking and method not in self.async_methods
+                handlers.append(Handler(TYPES[message], method, hasattr(method, "_odeon_reads"), is_inline))
+        return handlers
+
+    def _arguments_codec(self) -> _native.Codec:
+        names = [f"{self.cls.__name__}.__init__({parameter.name})" for parameter in self._arguments]
+        hints = [hint_of(self.cls.__init__, parameter) for parameter in self._arguments]
+        parts = [_hints.describe(hint, name) for hint, name in zip(hints, names, strict=True)]
+        if len(parts) == 1:
+            return _native.Codec(names[0], parts[0])
+        return _native.Codec(f"the arguments of {self.cls.__name__}", Description("tuple" if parts else "unit", parts))
+
+    def pack(self, args: tuple[object, ...]) -> object:
+        """Returns the one value as which the constructor's arguments are sent."""
+        try:
+            bound = inspect.Signature(self._arguments).bind(*args)
+        except TypeError as error:
+            raise TypeError(f"{self.cls.__name__}.__init__: {error}") from None
+        bound.apply_defaults()
+        return bound.args[0] if len(bound.args) == 1 else bound.args or None
+
+    def construct(self, actor: Actor, packed: Any) -> None:
+        for name, default in self.defaults.items():
+            setattr(actor, name, default())
+        self.cls.__init__(actor, *([packed] if len(self._arguments) == 1 else packed or ()))
+        if self.state is not None:
+            # An actor that could never be saved should not take messages.
+            self.state.codec.encode(self.state.get(actor))
+
+    def instantiate(self, system: "System", context: _native.Context) -> "Instance":
+        from ._instance import Instance  # An instance's context defines other classes, so the import is circular.
+
+        return Instance(self, system, context)
+
+
+def _is_async(method: Method) -> bool:
+    return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(inspect.unwrap(method))
+
+
+def _checked_hook(hook: Method, count: int) -> Method:
+    if len(parameters(hook)) != count:
+        raise TypeError(f"{hook.__qualname__} is a hook, which takes {'one' if count else 'no'} parameter after `self`")
+    return hook
+
+
+def _messages_of(method: Method) -> list[type[Message[Any]]]:
+    """Returns the messages that a method handles. It is a helper if there are none."""
+    found = parameters(method)
+    if not found or found[0].annotation is inspect.Parameter.empty:
+        return []
+    hint = hint_of(method, found[0])
+    messages = list(typing.get_args(hint)) if typing.get_origin(hint) in (typing.Union, UnionType) else [hint]
+    if not all(map(is_message, messages)):
+        return []
+    if len(found) > 1:
+        raise TypeError(
+            f"{method.__qualname__}: a handler takes only its message, and its context is `self.ctx`. "
+            "Begin the name of a helper method with an underscore"
+        )
+    if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+        raise TypeError(f"{method.__qualname__}: a handler cannot `yield`. Return a list, or send to an inbox")
+    return messages
+
+
+def _constructor_parameters(cls: type, constructor: Method | None) -> list[inspect.Parameter]:
+    if constructor is None:
+        return []
+    if _is_async(constructor):
+        raise TypeError(f"{cls.__name__}.__init__ cannot be async. Await in `async def started(self)` instead")
+    found = parameters(constructor)
+    if dataclasses.is_dataclass(cls):
+        found = [parameter for parameter in found if parameter.default is parameter.empty]
+    if any(parameter.kind > parameter.POSITIONAL_OR_KEYWORD for parameter in found):
+        raise TypeError(f"{cls.__name__}.__init__ can only have positional parameters")
+    return found
+
+
+_definitions: dict[type[Actor], Definition] = {}
+
+
+def definition_of(cls: type[Actor]) -> Definition:
+    """Defines a class at its first use, when the classes that its hints name exist."""
+    return _definitions.get(cls) or _definitions.setdefault(cls, Definition(cls))

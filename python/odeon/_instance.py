@@ -1,0 +1,96 @@
+"""Runs the hooks of one actor instance, and those of its handlers that need a task or a thread."""
+
+import logging
+import queue
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from . import _native, _tasks
+from ._context import Context
+from ._definition import Definition
+from ._errors import NotFound
+from ._events import ChildExited, ExitCause, Returned
+from ._reference import Ref
+from ._state import Method
+from ._system import System
+
+_log = logging.getLogger("odeon")
+
+
+class _OwnThread:
+    """The thread of a blocking actor. Its queue holds one call at most, because the actor waits for each."""
+
+    def __init__(self, name: str) -> None:
+        self.calls = queue.SimpleQueue[tuple[_native.Scope, Callable[[], None]] | None]()
+        threading.Thread(target=self._run, name=name, daemon=True).start()
+
+    def _run(self) -> None:
+        while (item := self.calls.get()) is not None:
+            scope, call = item
+            while scope.step_blocking(call) is None and not scope.has_ended():
+                scope.resumed().block()
+
+
+class Instance:
+    """`crates/python/src/actor.rs` calls the public methods."""
+
+    def __init__(self, definition: Definition, system: System, context: _native.Context) -> None:
+        self._definition, self._context = definition, context
+        self.actor = definition.cls.__new__(definition.cls)
+        self.actor.ctx = Context(system, context)
+        self._thread = _OwnThread(context.label()) if definition.options.blocking else None
+
+    def handle(self, handler: Method, message: object, completion: _native.Completion) -> None:
+        self._begin(handler, (message,), completion)
+
+    def hook(self, name: str, argument: Any, completion: _native.Completion) -> None:
+        if name == "start":
+            self._begin(self._definition.construct, (argument,), completion)
+        elif name == "cancel_tasks":
+            _tasks.cancel_and_wait(completion.scope(), partial(completion.succeed, None))
+        elif (hook := self._definition.hooks.get(name)) is None:
+            completion.succeed(None)
+        elif name == "returned":
+            self._begin(hook, (Returned(argument),), completion)
+        elif name == "child_exited":
+            self._begin(hook, (ChildExited(Ref(argument[0]), ExitCause(*argument[1])),), completion)
+        else:
+            self._begin(hook, (), completion)
+
+    def fail(self, method: Method, error: BaseException, completion: _native.Completion) -> None:
+        definition = self._definition
+        if isinstance(error, NotFound) and method in (definition.construct, definition.hooks.get("started")):
+            completion.not_found()
+            return
+        name = "__init__" if method == definition.construct else method.__name__
+        _log.error("%s: %s.%s failed", self._context.label(), definition.cls.__name__, name, exc_info=error)
+        completion.fail(f"{type(error).__name__}: {error}".removesuffix(": "), definition.options.crashes)
+
+    def ended(self) -> None:
+        _tasks.cancel(self._context.task_scope())
+        if self._thread is not None:
+            self._thread.calls.put(None)
+
+    def _begin(self, method: Method, arguments: tuple[object, ...], completion: _native.Completion) -> None:
+        if method in self._definition.async_methods:
+            _tasks.start(completion.scope(), self._await(method, arguments, completion), is_handler=True)
+        elif self._thread is not None:
+            self._thread.calls.put((completion.scope(), partial(self._call, method, arguments, completion)))
+        else:
+            self._call(method, arguments, completion)
+
+    def _call(self, method: Method, arguments: tuple[object, ...], completion: _native.Completion) -> None:
+        try:
+            completion.succeed(method(self.actor, *arguments))
+        except BaseException as error:
+            self.fail(method, error, completion)
+
+    async def _await(self, method: Method, arguments: tuple[object, ...], completion: _native.Completion) -> None:
+        try:
+            completion.succeed(await method(self.actor, *arguments))
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            self.fail(method, error, completion)

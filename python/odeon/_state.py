@@ -1,0 +1,111 @@
+"""Finds the attributes of an actor, and the ones among them that are saved."""
+
+import copy
+import dataclasses
+import dis
+import inspect
+import itertools
+import re
+from collections.abc import Callable, Iterator
+from types import SimpleNamespace
+from typing import Any
+
+from . import _hints, _native
+from ._actor import Actor
+
+Method = Callable[..., Any]
+
+
+def methods(cls: type) -> dict[str, Method]:
+    """Returns the ordinary methods of a class and its bases."""
+    members = {name: member for base in reversed(cls.__mro__) for name, member in vars(base).items()}
+    return {name: member for name, member in members.items() if inspect.isfunction(member)}
+
+
+def parameters(method: Method) -> list[inspect.Parameter]:
+    """Returns the parameters after `self`."""
+    return list(inspect.signature(method).parameters.values())[1:]
+
+
+def hint_of(method: Method, parameter: inspect.Parameter) -> Any:
+    where = f"{method.__qualname__}({parameter.name})"
+    if parameter.annotation is parameter.empty:
+        raise TypeError(f"{where}: the parameter needs a type hint")
+    return _hints.resolve(parameter.annotation, method, where)
+
+
+def declared_attributes(cls: type[Actor]) -> list[str]:
+    found = _hints.annotations(cls).items()
+    return [name for name, (hint, _) in found if name != "ctx" and not re.match(r"(\w+\.)?ClassVar\b", str(hint))]
+
+
+def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
+    """Returns a factory for each declared attribute with a value, so that `items: list[str] = []` is not shared."""
+
+    def factory(value: object) -> Callable[[], object]:
+        if isinstance(value, dataclasses.Field):
+            return lambda: _hints.default_of(value)
+        return lambda: copy.deepcopy(value)
+
+    values = {name: getattr(cls, name) for name in declared_attributes(cls) if hasattr(cls, name)}
+    return {name: factory(value) for name, value in values.items() if not inspect.isdatadescriptor(value)}
+
+
+def _assigned_attributes(cls: type) -> Iterator[str]:
+    """Yields each `x` for which a method contains `self.x = ...`."""
+    for method in (method for base in cls.__mro__ for method in methods(base).values()):
+        code = inspect.unwrap(method).__code__
+        for load, store in itertools.pairwise(dis.get_instructions(code)):
+            # Since Python 3.13, one instruction can load two variables.
+            target = load.argval[-1:] if isinstance(load.argval, tuple) else (load.argval,)
+            is_assignment = store.opname == "STORE_ATTR" and target == code.co_varnames[:1]
+            if is_assignment and not isinstance(getattr(cls, store.argval, None), property):
+                yield store.argval
+
+
+class State:
+    """The durable part of an actor class: one attribute, or else all declared attributes without an underscore."""
+
+    def __init__(self, cls: type[Actor], attribute: str | None) -> None:
+        declared, self._attribute = declared_attributes(cls), attribute
+        self.saved = [name for name in declared if not name.startswith("_")] if attribute is None else [attribute]
+        unsaved = {*declared, *_assigned_attributes(cls)} - {*self.saved}
+        self.has_unsaved_fields = bool(unsaved)
+        if attribute is None:
+            constants = {name for base in cls.__mro__ for name, value in vars(base).items() if _is_state(name, value)}
+            undeclared = {name for name in unsaved if not name.startswith("_")} | constants - {*_hints.annotations(cls)}
+            if undeclared:
+                name = min(undeclared)
+                raise TypeError(
+                    f"{cls.__name__}.{name} would not be saved. Declare its type in the class body, as in "
+                    f"`{name}: int`, or rename it to `_{name}` if it is not part of the durable state"
+                )
+            self.codec = _native.Codec(cls.__name__, _hints.record(cls, self.saved, {}, [cls, SimpleNamespace]))
+        else:
+            where = f"{cls.__name__}.{attribute}"
+            if attribute not in declared:
+                raise TypeError(f"{where} is the state, so declare its type in the class body")
+            self.codec = _hints.codec(_hints.resolve(*_hints.annotations(cls)[attribute], where), where)
+        self._upgrades = [method for method in methods(cls).values() if hasattr(method, "_odeon_upgrades")]
+        self.earlier = [_earlier_type(method) for method in self._upgrades]
+
+    def get(self, actor: Actor) -> object:
+        return actor if self._attribute is None else getattr(actor, self._attribute)
+
+    def load(self, actor: Actor, state: object, upgrade: int | None) -> None:
+        if upgrade is not None:
+            self._upgrades[upgrade](actor, state)
+            return
+        for name, value in vars(state).items() if self._attribute is None else [(self._attribute, state)]:
+            setattr(actor, name, value)
+
+
+def _is_state(name: str, value: object) -> bool:
+    """Returns whether a class attribute looks like state that lacks its type hint, such as `count = 0`."""
+    return name[0].islower() and not callable(value) and not hasattr(value, "__get__")
+
+
+def _earlier_type(upgrade: Method) -> _native.Codec:
+    if inspect.iscoroutinefunction(upgrade) or len(parameters(upgrade)) != 1:
+        raise TypeError(f"{upgrade.__qualname__}: an upgrade is a `def` whose one parameter is the earlier state")
+    return _hints.codec(hint_of(upgrade, parameters(upgrade)[0]), upgrade.__qualname__)
