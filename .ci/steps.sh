@@ -136,3 +136,17 @@ scenarios() {
   step_optimized
   cargo test --profile optimized --test scenarios -- "$@"
 }
+
+# Puts the Python tools on the PATH, and the debug build of the extension into python/odeon.
+prepare_python() {
+  local tools=$PWD/target/python
+  require python3 python3
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || skip "python3 is older than 3.11"
+  python3 -c 'import ensurepip' 2>/dev/null || require '/usr/lib/python3*/ensurepip' python3-venv
+  [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
+  "$tools/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt
+  cargo build --quiet --lib
+  ln -sf ../../target/debug/libodeon_python.so python/odeon/_native.abi3.so
+  step_optimized
+  export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
+}

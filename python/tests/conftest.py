@@ -1,0 +1,29 @@
+"""Runs `async def` tests. Each gets a `TestSystem` if it has a parameter `system`."""
+
+import asyncio
+import inspect
+
+import pytest
+
+from odeon.testing import TestSystem
+
+
+@pytest.fixture
+def system():
+    """A placeholder, because the real one can only be created on the test's event loop."""
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    if not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    arguments = {name: pyfuncitem.funcargs[name] for name in inspect.signature(pyfuncitem.obj).parameters}
+
+    async def run():
+        if "system" not in arguments:
+            return await pyfuncitem.obj(**arguments)
+        async with TestSystem() as arguments["system"]:
+            await pyfuncitem.obj(**arguments)
+
+    asyncio.run(run())
+    return True

@@ -1,0 +1,150 @@
+"""A Python worker beside a Rust worker, under a real agent."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import odeon
+from hosts import BIN, TESTS, dev_cluster, free_port, is_listening, running, until
+from worker import Add, Counter, Get, Greet, Member, ThroughRust, Write
+
+WORKER = f"{sys.executable} {TESTS / 'worker.py'}"
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with dev_cluster(WORKER, BIN / "probe") as cluster:
+        yield cluster
+
+
+def test_the_command_line_reaches_python_and_shows_both_languages(cluster):
+    cluster.odeon("ask", "py.counter/cli", "Add", '{"by": 3}')
+    assert cluster.odeon("ask", "py.counter/cli", "Get")["value"] == 3
+    assert "field `by`" in cluster.run("ask", "py.counter/cli", "Add", '{"by": 40000}').stderr
+    assert "Adds to a Rust counter" in json.dumps(cluster.odeon("types", "py.counter"))
+    assert {"py.counter", "probe.counter"} <= set(cluster.run("types").stdout.split())
+
+
+def test_python_and_rust_call_each_other(cluster):
+    assert cluster.system.named(Counter, "both").blocking.ask(ThroughRust(5)).value == 5
+    assert cluster.odeon("ask", "py.counter/both", "ThroughRust")["value"] == 7
+    sent = cluster.odeon("ask", "probe.relay/1", "Send", '{"to": "py.counter/both", "count": 3000}')
+    assert (sent["accepted"], sent["returned"], sent["unsettled"]) == (3000, 0, 0)
+    assert cluster.odeon("ask", "py.counter/both", "Get")["value"] == 3000
+
+
+async def test_a_client_has_inboxes_topics_and_watches(cluster):
+    counter = cluster.system.named(Counter, "live")
+    with cluster.system.inbox(Add) as inbox, await cluster.system.topic(Add, "adds").subscribe() as adds:
+        await counter.ask(Greet(inbox.ref))
+        assert (await inbox.next(), await adds.next()) == (Add(1), Add(2))
+    until(lambda: any("WARN" in line and "app: greeting" in line for line in cluster.log().splitlines()))
+    anonymous = await cluster.system.create(Counter)
+    anonymous.stop()
+    assert (await cluster.system.watch(anonymous)).cause.kind in ("Stopped", "NotRunning")
+
+
+async def test_names_and_members_are_spread_over_the_processes(cluster):
+    members = cluster.system.members(await cluster.system.create(Member))
+    for actors in (await members.all(), [cluster.system.named(Counter, key) for key in range(10)]):
+        assert len({(await actor.ask(Get())).pid for actor in actors}) == 2
+
+
+def test_threads_share_a_client(cluster):
+    counter = cluster.system.named(Counter, "threads")
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(counter.blocking.ask, [Add(1)] * 400))
+    assert counter.blocking.ask(Get()).value == 400
+
+
+FORKING = """
+import multiprocessing, os, sys, odeon
+from worker import Add, Counter
+
+def tell():
+    for _ in range(100):
+        counter.blocking.tell(Add(1))
+
+counter = odeon.connect().named(Counter, "fork")
+for _ in range(3):
+    tell()
+    if (child := os.fork()) == 0:
+        sys.exit(tell())
+    assert os.waitpid(child, 0)[1] == 0
+    multiprocessing.get_context("fork").Process(target=tell).start()
+"""
+
+
+def test_a_client_works_after_a_fork_and_flushes_at_its_exit(cluster):
+    with running(sys.executable, "-c", FORKING, ODEON_AGENT=cluster.socket) as client:
+        assert client.wait(60) == 0
+    until(lambda: cluster.system.named(Counter, "fork").blocking.ask(Get()).value == 900)
+
+
+WSGI = """
+import odeon
+from worker import Add, Counter, Get
+
+counter = odeon.connect().named(Counter, "wsgi")
+counter.blocking.ask(Add(7))
+
+def app(_, start_response):
+    start_response("200 OK", [])
+    return [odeon.to_json(counter.blocking.ask(Get()))]
+"""
+
+
+def test_gunicorn_preloads_a_connected_client(cluster, tmp_path):
+    (tmp_path / "wsgi.py").write_text(WSGI)
+    port = free_port()
+    options = ["--preload", "--workers=2", f"--bind=127.0.0.1:{port}", f"--chdir={tmp_path}", "wsgi:app"]
+    with running(sys.executable, "-m", "gunicorn", *options, ODEON_AGENT=cluster.socket):
+        until(lambda: is_listening(port))
+        assert {json.load(urllib.request.urlopen(f"http://127.0.0.1:{port}"))["value"] for _ in range(20)} == {7}
+
+
+def test_ctrl_c_interrupts_a_blocking_call(cluster):
+    script = (
+        "import odeon, worker; inbox = odeon.connect().inbox(worker.Add); print(flush=True); odeon.block(inbox.next())"
+    )
+    with running(sys.executable, "-c", script, stderr=subprocess.PIPE, ODEON_AGENT=cluster.socket) as client:
+        client.stdout.readline()
+        client.send_signal(signal.SIGINT)
+        assert "KeyboardInterrupt" in client.communicate(timeout=20)[1]
+
+
+def test_a_missing_agent_is_reported_at_the_first_use(tmp_path):
+    counter = odeon.connect(tmp_path / "none.sock").named(Counter, 1)
+    with pytest.raises(odeon.Unreachable, match=r"none\.sock"):
+        counter.blocking.ask(Get())
+
+
+def test_a_named_actors_task_never_runs_after_the_lease_deadline(tmp_path):
+    """The detached task is the same code without the gate. It shows that the event loop has kept running."""
+    lease_seconds, gated, detached = 2.0, tmp_path / "gated", tmp_path / "detached"
+
+    def last(path):
+        return max(map(float, path.read_text().split()), default=0) if path.exists() else 0
+
+    with dev_cluster(WORKER) as cluster:
+        for path in (gated, detached):
+            cluster.system.named(Counter, "writer").blocking.ask(Write(str(path), path is detached))
+        until(lambda: last(gated))
+        os.kill(cluster.hosts[0]["pid"], signal.SIGSTOP)
+        try:
+            os_state = Path(f"/proc/{cluster.hosts[0]['pid']}/status")
+            until(lambda: "(stopped)" in os_state.read_text())
+            deadline = time.monotonic() + lease_seconds
+            until(lambda: last(detached) > deadline + 1)
+            assert last(gated) < deadline
+        finally:
+            os.kill(cluster.hosts[0]["pid"], signal.SIGCONT)
+        until(lambda: last(gated) > deadline)
