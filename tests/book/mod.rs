@@ -40,7 +40,7 @@ impl Machine {
             ip: ip.to_owned(),
             home: home.to_owned(),
             directory: home.to_owned(),
-            environment: vec![("XDG_STATE_HOME", home.display().to_string())],
+            environment: vec![("XDG_STATE_HOME", home.display().to_string()), ("ODEON_PYTHON", "off".to_owned())],
             spelling: vec![("target/release".to_owned(), programs)],
             running: Vec::new(),
         }

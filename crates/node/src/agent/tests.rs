@@ -98,7 +98,7 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
         let convention = join(&thread, &config).await.unwrap();
         convention.end_incarnation(reason);
         let spawner = Spawner::start(config.data.clone()).unwrap();
-        let machine = AgentMachine { spawner, cores: 1, has_files: true };
+        let machine = AgentMachine { spawner, cores: 1, interpreters: crate::Interpreters::default(), has_files: true };
         let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();
         assert_eq!(timeout(SOON, agent.wait()).await, Ok(Err(expected)));
     }
@@ -143,7 +143,12 @@ async fn with_worker() -> Played {
     }));
     let thread = router::Thread::start().unwrap();
     let convention = join(&thread, &config).await.unwrap();
-    let machine = AgentMachine { spawner: Spawner::Simulated(spawn), cores: 1, has_files: false };
+    let machine = AgentMachine {
+        spawner: Spawner::Simulated(spawn),
+        cores: 1,
+        interpreters: crate::Interpreters::default(),
+        has_files: false,
+    };
     let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();
     let (mut worker, end) = processes.recv().await.unwrap();
     say_hello(&mut worker, Role::Worker).await;
