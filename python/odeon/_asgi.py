@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import importlib
 import socket
 from collections.abc import Awaitable, Iterator
 from typing import Any
@@ -9,6 +10,13 @@ from typing import Any
 # A retired worker waits 5 seconds for its service.
 _HANDOVER_SECONDS = 1
 _REQUEST_GRACE_SECONDS = 3
+
+
+def preload() -> None:
+    """Imports uvicorn if it is installed. Later, that would block the event loop just when actors move here."""
+    with contextlib.suppress(ImportError):
+        for module in ("lifespan.on", "protocols.http.auto", "protocols.websockets.auto"):
+            importlib.import_module(f"uvicorn.{module}")
 
 
 async def asgi(app: Any, listener: socket.socket, until: Awaitable[None], **config: Any) -> None:

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from . import _native
+from . import _asgi, _native
 from ._actor import Actor
 from ._errors import Error
 from ._hosting import Capabilities, Hosting, native_types
@@ -53,6 +53,8 @@ def run(
     if processes is not None and processes < 1:
         raise ValueError(f"`processes` must be at least 1, not {processes}")
     types = native_types(actors)
+    if listen:
+        _asgi.preload()
     program = Program(
         name=package_of("__main__"),
         built=_last_change({"__main__", *(actor.__module__ for actor in actors)}),
