@@ -82,6 +82,7 @@ def test_a_replay_is_exact_through_a_deploy_with_a_new_field_and_a_native_depend
         assert "02cc5d05" in json.dumps(cluster.odeon("state", "show", questions_on(cluster, "h1")[0]))
         for old, new, why in [
             ("digest: str = ''", "digest: int = 0", "`digest`"),
+            ("digest: int = 0", "checksum: str = ''", 'odeon.Was("digest")'),
             ("xxhash\n", "nope\n", "named 'nope'"),
         ]:
             edit(old, new)

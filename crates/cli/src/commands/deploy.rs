@@ -10,7 +10,7 @@ use crate::{
     },
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
-    python::Deployable,
+    python::{Deployable, in_python_terms},
 };
 use odeon::{Deploy, Deployed, Reason, System};
 use odeon_protocol::operator::OperatorCommand;
@@ -37,7 +37,7 @@ pub(crate) async fn deploy(
     deploy = args.args.into_iter().fold(deploy, Deploy::args);
     deploy = args.env.into_iter().fold(deploy, Deploy::env);
     deploy = args.listen.into_iter().fold(deploy, Deploy::listen);
-    one(args.memory.into_iter().fold(deploy, Deploy::memory), &args.rollout, as_json).await
+    one(args.memory.into_iter().fold(deploy, Deploy::memory), Some(&build), &args.rollout, as_json).await
 }
 
 pub(crate) async fn rollback(
@@ -47,11 +47,11 @@ pub(crate) async fn rollback(
     how: &RolloutArgs,
     as_json: bool,
 ) -> CommandOutcome {
-    one(to.into_iter().fold(system.rollback(name), Deploy::to_version), how, as_json).await
+    one(to.into_iter().fold(system.rollback(name), Deploy::to_version), None, how, as_json).await
 }
 
-async fn one(deploy: Deploy, how: &RolloutArgs, as_json: bool) -> CommandOutcome {
-    let deployed = roll_out(deploy, how, as_json).await?;
+async fn one(deploy: Deploy, build: Option<&Deployable>, how: &RolloutArgs, as_json: bool) -> CommandOutcome {
+    let deployed = roll_out(deploy, build, how, as_json).await?;
     if as_json {
         output::json(&json!(deployed));
     }
@@ -66,8 +66,18 @@ fn with_options(mut deploy: Deploy, how: &RolloutArgs) -> Deploy {
     deploy.dry_run(how.dry_run).no_way_back(how.no_way_back).allow_data_loss(how.allow_data_loss).force(how.force)
 }
 
-async fn roll_out(deploy: Deploy, how: &RolloutArgs, as_json: bool) -> Result<Deployed, CommandFailure> {
-    let say = |text: String| if as_json { output::note(text) } else { output::line(text) };
+async fn roll_out(
+    deploy: Deploy,
+    build: Option<&Deployable>,
+    how: &RolloutArgs,
+    as_json: bool,
+) -> Result<Deployed, CommandFailure> {
+    let translate = if matches!(build, Some(Deployable::Packed(_))) { in_python_terms } else { str::to_owned };
+    let say = |text: String| if as_json { output::note(translate(&text)) } else { output::line(translate(&text)) };
+    let failure = |error| {
+        let CommandFailure { code, text } = failure(error);
+        CommandFailure::new(code, translate(&text))
+    };
     let mut rollout = with_options(deploy, how).begin().await.map_err(failure)?;
     let Deployed { name, version, hosts, changes, aborted, .. } = rollout.plan().clone();
     let progress = |host: &str, does: &str| {
@@ -216,8 +226,8 @@ pub(crate) async fn apply(system: &System, file: &Path, how: &RolloutArgs, as_js
         }
     }
     let mut done = Vec::new();
-    for deploy in deploys {
-        done.push(roll_out(deploy, how, as_json).await?);
+    for (deploy, build) in deploys.into_iter().zip(builds.values()) {
+        done.push(roll_out(deploy, Some(build), how, as_json).await?);
     }
     if as_json {
         output::json(&json!(done));

@@ -1,8 +1,10 @@
 //! Runs Python scripts as workers, and packs them for `odeon deploy`.
 
+mod advice;
 mod bundle;
 mod interpreters;
 
+pub(crate) use advice::in_python_terms;
 pub(crate) use bundle::Deployable;
 pub(crate) use interpreters::Search;
 
