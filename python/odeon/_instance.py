@@ -69,7 +69,7 @@ class Instance:
         completion.fail(f"{type(error).__name__}: {error}".removesuffix(": "), definition.options.crashes)
 
     def ended(self) -> None:
-        _tasks.cancel(self._context.task_scope())
+        _tasks.end(self._context.task_scope())
         if self._thread is not None:
             self._thread.calls.put(None)
 
@@ -93,4 +93,6 @@ class Instance:
         except GeneratorExit:
             raise
         except BaseException as error:
+            if completion.scope().has_ended():
+                return  # The runtime has already failed the message.
             self.fail(method, error, completion)

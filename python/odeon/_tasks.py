@@ -1,7 +1,7 @@
 """Ties asyncio tasks to their actor.
 
 Each step of a task passes the actor's gate. A named actor's task therefore pauses when the host's lease expires, and
-never resumes after its instance has ended, when another host may hold the name. A task factory extends this to the
+ends with its instance, because another host may hold the name afterwards. A task factory extends this to the
 tasks that an actor's code creates with `create_task`, `gather` or a `TaskGroup`.
 """
 
@@ -17,7 +17,7 @@ from ._loop import wait
 T = TypeVar("T")
 
 _CLEANUP_SECONDS = 1.0
-"""How long a stopping actor waits for its cancelled tasks."""
+"""How long cancelled tasks may take to finish."""
 
 _owned: dict[int, dict[asyncio.Future[Any], _native.TaskGuard | None]] = {}
 """The unfinished tasks that end with an instance, by the instance's id."""
@@ -26,13 +26,19 @@ _owned: dict[int, dict[asyncio.Future[Any], _native.TaskGuard | None]] = {}
 @types.coroutine
 def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bool) -> Generator[Any, None, T]:
     error: BaseException | None = None
+    is_ending = False
     while True:
+        if is_owned and not is_ending and scope.has_ended():
+            is_ending, error = True, error or asyncio.CancelledError()
         resume: Callable[[Any], Any] = coroutine.send if error is None else coroutine.throw
         try:
-            awaited = scope.step(resume, error)
+            awaited = scope.clean_up(resume, error) if is_ending else scope.step(resume, error)
+            if awaited is None and is_ending:
+                _close(scope, coroutine)
+                raise asyncio.CancelledError
             if awaited is None and scope.has_ended():
                 if is_owned:
-                    raise asyncio.CancelledError
+                    continue
                 awaited = (resume(error),)
         except StopIteration as finished:
             result: T = finished.value
@@ -47,6 +53,12 @@ def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bo
             raise
         except BaseException as thrown:
             error = thrown
+
+
+def _close(scope: _native.Scope, coroutine: Coroutine[Any, Any, Any]) -> None:
+    # Closing fails if a `finally` block awaits or sends, which an ended actor must not do.
+    with contextlib.suppress(Exception):
+        scope.enter(coroutine.close)
 
 
 async def _gated(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bool) -> T:
@@ -67,21 +79,25 @@ def start(
         if not _owned[instance]:
             del _owned[instance]
         if task.cancelled():
-            # Closing fails if a `finally` block awaits or sends, which an ended actor must not do.
-            with contextlib.suppress(Exception):
-                scope.enter(coroutine.close)
+            _close(scope, coroutine)  # It may never have started.
 
     task.add_done_callback(finished)
     return task
 
 
-def cancel(scope: _native.Scope) -> list[asyncio.Future[Any]]:
+def _cancel(scope: _native.Scope) -> list[asyncio.Future[Any]]:
     """Cancels the tasks of an instance, and returns those that had not finished."""
     return [task for task in list(_owned.get(scope.instance_id(), ())) if task.cancel()]
 
 
+def end(scope: _native.Scope) -> None:
+    """Cancels the tasks of an ended instance. Those that outlast the cleanup are woken again, which closes them."""
+    if _cancel(scope):
+        asyncio.get_running_loop().call_later(_CLEANUP_SECONDS, end, scope)
+
+
 def cancel_and_wait(scope: _native.Scope, then: Callable[[], None]) -> None:
-    if tasks := cancel(scope):
+    if tasks := _cancel(scope):
         detach(asyncio.wait(tasks, timeout=_CLEANUP_SECONDS)).add_done_callback(lambda _: then())
     else:
         then()

@@ -17,25 +17,32 @@ STARTS = {
 
 
 @pytest.mark.parametrize("start", STARTS)
-async def test_a_killed_actors_task_never_resumes_and_cannot_send(system, start):
+async def test_a_killed_actors_task_can_only_clean_up_even_if_it_ignores_the_cancellation(system, start):
     actor, other = system.named(Scripted, 1), await system.create(Scripted)
-    began, closed, resumed = asyncio.Event(), asyncio.Event(), []
+    began, proceed, closed, steps = asyncio.Event(), asyncio.Event(), asyncio.Event(), []
 
     async def stubborn():
+        began.set()
         try:
-            began.set()
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.Event().wait()
-            resumed.append(True)
+            await proceed.wait()
+            steps.append("resumed")
+        except asyncio.CancelledError:
+            while True:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(0)
+                    steps.append("cleaned up")
+                    with pytest.raises(odeon.ActorStopped):
+                        other.try_tell(Note("from the dead"))
+                    await asyncio.Event().wait()
         finally:
             closed.set()
-            other.try_tell(Note("from the dead"))
 
     await actor.tell(STARTS[start](stubborn))
     await began.wait()
+    proceed.set()
     await system.crash(actor)
     await asyncio.wait_for(closed.wait(), 10)
-    assert (resumed, await other.ask(NOTES)) == ([], [])
+    assert (set(steps), await other.ask(NOTES)) == ({"cleaned up"}, [])
 
 
 async def test_the_tasks_of_a_stopping_actor_can_clean_up(system):

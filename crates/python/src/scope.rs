@@ -44,6 +44,11 @@ impl Scope {
         self.0.get()?.step(|| Ok((function.call0()?,))).ok().transpose()
     }
 
+    /// Does the same as `step` for a cancelled task whose actor has ended.
+    fn clean_up<'py>(&self, function: &Bound<'py, PyAny>, argument: &Bound<'py, PyAny>) -> Stepped<'py> {
+        self.0.get()?.clean_up(|| Ok((function.call1((argument,))?,))).transpose()
+    }
+
     fn enter(&self, function: &Bound<'_, PyAny>) -> PyResult<()> {
         self.0.get()?.enter(|| function.call0()).map(drop)
     }

@@ -33,6 +33,8 @@ pub(crate) struct Gate {
     /// The number of tasks of named actors that are running now.
     acting: AtomicUsize,
     opened: Notify,
+    /// How often a deadline was set after the previous one had passed.
+    lapses: AtomicU64,
 }
 
 /// Marks a task of a named actor as running until it is dropped.
@@ -52,6 +54,7 @@ impl Default for Gate {
             tasks: Mutex::default(),
             acting: AtomicUsize::new(0),
             opened: Notify::new(),
+            lapses: AtomicU64::new(0),
         }
     }
 }
@@ -104,12 +107,18 @@ impl Gate {
 
     /// Sets the deadline, by `CLOCK_BOOTTIME`; wakes those that were held.
     pub(crate) fn open_until(&self, until: u64) {
+        self.lapses.fetch_add(u64::from(!self.is_open()), Ordering::SeqCst);
         self.until.store(until, Ordering::SeqCst);
         let held = std::mem::take(&mut *self.held.lock());
         held.values().for_each(scheduler::wake_any);
         let tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.into_values().for_each(Waker::wake);
         self.opened.notify_waiters();
+    }
+
+    /// Returns a number that has changed if the gate was closed in the meantime. Read it while the gate is open.
+    pub(crate) fn lapses(&self) -> u64 {
+        self.lapses.load(Ordering::SeqCst)
     }
 
     /// Waits for the next deadline if the gate is closed. It is for tasks that tokio does not run.

@@ -90,6 +90,7 @@ impl DynamicActor {
 
     async fn run(&self, event: Event, message: Option<&'static MessageType>) -> Result<(Vec<u8>, Option<Handover>)> {
         let context = self.context.clone().expect("a view runs no handlers");
+        context.cleanup().note_holder(context.head());
         let turn = Turn::begin(context.head(), message);
         let scope = Scope::new(context, Some(turn.clone()));
         let completion = match scope.enter(|| self.instance.handle(event, &scope)) {
@@ -143,6 +144,7 @@ impl Actor for DynamicActor {
         if head.departs() {
             head.await_new_tasks().await;
         }
+        self.context.iter().for_each(|context| context.cleanup().forbid());
         stopped.and(self.hook(Event::CancelTasks).await)
     }
 

@@ -4,7 +4,7 @@
 
 use super::{
     DynamicActor, DynamicMessage, Instance, MessageType, Reference, Scope, Value,
-    scope::{Handover, Turn},
+    scope::{Cleanup, Handover, Turn},
 };
 use crate::{
     context::untyped,
@@ -43,19 +43,31 @@ struct Life {
     epoch: u64,
     instance: OnceLock<Weak<dyn Instance>>,
     has_ended: AtomicBool,
+    cleanup: Cleanup,
 }
 
 impl ActorContext {
     pub(super) fn new(cell: Arc<dyn AnyCell>) -> Self {
         let epoch = cell.head().instance_epoch();
-        Self(Arc::new(Life { cell, epoch, instance: OnceLock::new(), has_ended: AtomicBool::new(false) }))
+        Self(Arc::new(Life {
+            cell,
+            epoch,
+            instance: OnceLock::new(),
+            has_ended: AtomicBool::new(false),
+            cleanup: Cleanup::new(),
+        }))
     }
 
     pub(super) fn set_instance(&self, instance: &Arc<dyn Instance>) {
         self.0.instance.get_or_init(|| Arc::downgrade(instance));
     }
 
+    pub(super) fn cleanup(&self) -> &Cleanup {
+        &self.0.cleanup
+    }
+
     pub(super) fn end(&self) {
+        self.0.cleanup.begin();
         self.0.has_ended.store(true, Ordering::SeqCst);
     }
 

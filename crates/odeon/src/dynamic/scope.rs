@@ -1,14 +1,15 @@
 //! Runs an actor's code outside of the actor's turn, for example in an asyncio task or on its own thread.
 //!
 //! - **DY-1.** No step of a named actor begins while the gate is closed, and the gate counts the steps that are running (G-1, RS-1).
-//! - **DY-2.** No step begins after its instance has ended. Otherwise it would resume as a second holder of the name.
+//! - **DY-2.** No step begins after its instance has ended. Otherwise it would resume as a second holder of the name. The exception is a
+//!   short cleanup after a kill or a crash, unless the lease has lapsed, because the name may then have been elsewhere for long.
 //! - **DY-3.** Only the runner accesses the current message. Steps get a copy of its metadata, and the runner forwards or defers for them
 //!   when the handler has finished.
 
 use super::{ActorContext, DeferredReply, DynamicMessage, MessageType, Reference};
 use crate::{
     context::untyped,
-    core::{cell::Head, clock, current, reply::AskFacts},
+    core::{cell::Head, clock, current, gate::Acting, reply::AskFacts},
     error::{Error, Result},
     system::SystemInner,
 };
@@ -19,9 +20,10 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::Waker,
+    time::Duration,
 };
 use tokio::task::AbortHandle;
 
@@ -64,6 +66,39 @@ impl Turn {
     pub(super) fn finish(&self) -> Option<Handover> {
         self.is_finished.store(true, Ordering::Release);
         self.handover.lock().take()
+    }
+}
+
+/// Decides whether the tasks of an ended instance may still clean up, for example to return a connection to its pool (DY-2).
+pub(super) struct Cleanup {
+    until: AtomicU64,
+    /// The gate's lapses when the instance last acted as the holder of its name.
+    lapses: AtomicU64,
+}
+
+impl Cleanup {
+    const DURATION: Duration = Duration::from_secs(1);
+
+    pub(super) const fn new() -> Self {
+        Self { until: AtomicU64::new(clock::NEVER), lapses: AtomicU64::new(0) }
+    }
+
+    pub(super) fn note_holder(&self, head: &Head) {
+        self.lapses.store(head.system.gate.lapses(), Ordering::Relaxed);
+    }
+
+    pub(super) fn begin(&self) {
+        self.until.fetch_min(clock::fine() + clock::nanos(Self::DURATION), Ordering::Relaxed);
+    }
+
+    /// The tasks of an actor that stops gracefully clean up before it ends.
+    pub(super) fn forbid(&self) {
+        self.until.store(0, Ordering::Relaxed);
+    }
+
+    fn is_allowed(&self, head: &Head) -> bool {
+        let has_lapsed = head.identity.is_some() && self.lapses.load(Ordering::Relaxed) != head.system.gate.lapses();
+        !has_lapsed && clock::fine() < self.until.load(Ordering::Relaxed)
     }
 }
 
@@ -121,13 +156,25 @@ impl Scope {
     /// Runs code on behalf of the actor, if it may act now.
     pub fn step<T>(&self, code: impl FnOnce() -> T) -> Result<T, Blocked> {
         let head = self.actor.head();
-        let acting = head.identity.as_ref().map(|_| head.system.gate.enter(Waker::noop()).ok_or(Blocked::Paused));
+        let acting = self.pass_gate();
         if self.actor.has_ended() {
             return Err(Blocked::Ended);
         }
-        let _acting = acting.transpose()?;
+        let _acting = acting?;
+        self.actor.cleanup().note_holder(head);
         let _here = current::enter_task(head);
         Ok(self.enter(code))
+    }
+
+    /// Runs a step of a cancelled task after the instance has ended, if that is still allowed. The code cannot send messages.
+    pub fn clean_up<T>(&self, code: impl FnOnce() -> T) -> Option<T> {
+        let _acting = self.pass_gate().ok()?;
+        self.actor.cleanup().is_allowed(self.actor.head()).then(|| self.enter(code))
+    }
+
+    fn pass_gate(&self) -> Result<Option<Acting<'_>>, Blocked> {
+        let head = self.actor.head();
+        head.identity.as_ref().map(|_| head.system.gate.enter(Waker::noop()).ok_or(Blocked::Paused)).transpose()
     }
 
     /// Does the same as [`Self::step`], and warns if the code blocks the event loop, which the monitor cannot see here.

@@ -108,8 +108,24 @@ async fn a_step_runs_only_while_its_instance_holds_the_name() {
         echo.end(false);
         terminated.await;
         assert_eq!(scope.step(|| ()), Err(Blocked::Ended));
+        assert_eq!(scope.clean_up(|| ()), None, "a graceful stop has already cleaned up");
         let message = DynamicMessage { kind: number(Plain::U8), bytes: vec![1] };
         assert!(matches!(scope.enter(|| echo.try_tell(message)).unwrap_err().error, Error::ActorStopped { .. }));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_killed_instance_cleans_up_unless_its_lease_has_lapsed() {
+    with_echo(async |system, echo, calls| {
+        ask(&echo, 1).await.unwrap();
+        let (scope, gate) = (calls.0.lock()[0].1.clone(), &system.0.inner.gate);
+        echo.end(true);
+        assert_eq!((scope.step(|| ()), scope.clean_up(|| gate.is_acting())), (Err(Blocked::Ended), Some(true)));
+        for deadline in [clock::boot(), clock::NEVER] {
+            gate.open_until(deadline);
+            assert_eq!(scope.clean_up(|| ()), None);
+        }
     })
     .await;
 }
