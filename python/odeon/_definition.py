@@ -85,8 +85,7 @@ class Definition:
             setattr(actor, name, default())
         self.cls.__init__(actor, *([packed] if len(self._arguments) == 1 else packed or ()))
         if self.state is not None:
-            # An actor that could never be saved should not take messages.
-            self.state.codec.encode(self.state.get(actor))
+            self.state.check(actor)
 
     def instantiate(self, system: "System", context: _native.Context) -> "Instance":
         from ._instance import Instance  # An instance's context defines other classes, so the import is circular.

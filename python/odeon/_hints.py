@@ -138,6 +138,8 @@ def _union(hint: Any, where: str, inner: Callable[[Any], Description]) -> Descri
 def _class(cls: Any, where: str, outer: tuple[type, ...]) -> Description | None:
     plain = [SimpleNamespace, SimpleNamespace]
     if isinstance(cls, enum.EnumType):
+        if enum.Flag in cls.__mro__:
+            raise _unsupported(cls, where, "Use a `set` of an `Enum` instead of a `Flag`")
         members: list[enum.Enum] = list(cls)
         return Description("choice", labels=[Label(member.name) for member in members], objects=members)
     if typing.is_typeddict(cls):

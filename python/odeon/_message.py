@@ -94,9 +94,10 @@ class _MessageTypes(dict[type[Message[Any]], _native.MessageType]):
     """Defines each class at its first use, when the classes that its hints name exist."""
 
     def __missing__(self, cls: type[Message[Any]]) -> _native.MessageType:
+        if type in getattr(cls, "__mro__", ()):
+            raise TypeError("a class was sent instead of a message. Send an instance, as in `Ping()`")
         if not is_message(cls):
-            advice = "Send an instance, as in `Ping()`" if cls is type else "Derive it from `odeon.Message`"  # type: ignore[comparison-overlap]
-            raise TypeError(f"`{getattr(cls, '__name__', cls)}` is not a message class. {advice}")
+            raise TypeError(f"`{getattr(cls, '__name__', cls)}` is not a message class. Derive it from `odeon.Message`")
         if vars(cls)["__dataclass_fields__"] is not cls._options.fields:
             raise TypeError(f"{cls.__name__}: remove `@dataclass`, because `odeon.Message` already applies it")
         reply = f"the reply to {cls.__name__}"

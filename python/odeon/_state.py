@@ -6,6 +6,7 @@ import dis
 import inspect
 import itertools
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from typing import Any
@@ -80,7 +81,8 @@ class State:
                     f"{cls.__name__}.{name} would not be saved. Declare its type in the class body, as in "
                     f"`{name}: int`, or rename it to `_{name}` if it is not part of the durable state"
                 )
-            self.codec = _native.Codec(cls.__name__, _hints.record(cls, self.saved, {}, [cls, SimpleNamespace]))
+            initial = {name: make() for name, make in defaults(cls).items() if name in self.saved}
+            self.codec = _native.Codec(cls.__name__, _hints.record(cls, self.saved, initial, [cls, SimpleNamespace]))
         else:
             where = f"{cls.__name__}.{attribute}"
             if attribute not in declared:
@@ -88,6 +90,15 @@ class State:
             self.codec = _hints.codec(_hints.resolve(*_hints.annotations(cls)[attribute], where), where)
         self._upgrades = [method for method in methods(cls).values() if hasattr(method, "_odeon_upgrades")]
         self.earlier = [_earlier_type(method) for method in self._upgrades]
+
+    def check(self, actor: Actor) -> None:
+        """Refuses a new actor that could not be saved, or that would behave differently after it was loaded."""
+        for name in self.saved:
+            where = f"{type(actor).__name__}.{name}"
+            if not hasattr(actor, name):
+                raise TypeError(f"{where} has no value. Give it a default, or set it in `__init__`")
+            _refuse_defaultdict(getattr(actor, name), where)
+        self.codec.encode(self.get(actor))
 
     def get(self, actor: Actor) -> object:
         return actor if self._attribute is None else getattr(actor, self._attribute)
@@ -98,6 +109,15 @@ class State:
             return
         for name, value in vars(state).items() if self._attribute is None else [(self._attribute, state)]:
             setattr(actor, name, value)
+
+
+def _refuse_defaultdict(value: object, where: str) -> None:
+    if isinstance(value, defaultdict):
+        raise TypeError(
+            f"{where} would be loaded as a plain dict. Use `setdefault` or a `Counter`, not a `defaultdict`"
+        )
+    for field in dataclasses.fields(value) if dataclasses.is_dataclass(value) else ():
+        _refuse_defaultdict(getattr(value, field.name), f"{where}.{field.name}")
 
 
 def _is_state(name: str, value: object) -> bool:

@@ -1,6 +1,7 @@
 """Mistakes in a class are reported with its name."""
 
 import re
+from collections import defaultdict
 from dataclasses import dataclass
 
 import pytest
@@ -51,3 +52,21 @@ async def test_only_an_instance_of_a_message_class_can_be_sent(system):
     for message, advice in [("hello", "Derive it"), (Ping, "Send an instance"), (Twice(), "remove `@dataclass`")]:
         with pytest.raises(TypeError, match=advice):
             system.named("any", 1).try_tell(message)
+
+
+@pytest.mark.parametrize(
+    ("default", "error", "text"),
+    [
+        ({}, odeon.StartFailed, " has no value"),
+        ({"items": None}, TypeError, ": expected dict"),
+        ({"items": defaultdict(int)}, odeon.StartFailed, " would be loaded as a plain dict"),
+    ],
+)
+async def test_an_initial_state_that_would_not_survive_a_save_is_refused(system, default, error, text):
+    class Base(odeon.Actor, durable=True):
+        items: dict[str, int]
+
+        def ping(self, _: Ping): ...
+
+    with pytest.raises(error, match="Cart.items" + text):
+        await system.named(type("Cart", (Base,), default, name="cart"), 1).ask(Ping())
