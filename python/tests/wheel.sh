@@ -35,4 +35,4 @@ rm -rf "$root/target/wheels"
 pip wheel --quiet --no-deps --wheel-dir "$root/target/wheels" ../source
 check "$(echo "$root"/target/wheels/*.whl)[asgi]"
 # A second optimized build would take ten minutes and show nothing more.
-ODEON_PROFILE=dev check "odeon-actors[asgi] @ git+file://$root"
+ODEON_PROFILE=dev check "odeon-actors[asgi] @ git+file://localhost$root"
