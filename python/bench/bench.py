@@ -97,9 +97,20 @@ async def responses(system: odeon.System, count: int = 50_000) -> int:
     return counted
 
 
-async def computations(system: odeon.System, count: int = 200) -> int:
+async def burst(system: odeon.System, count: int = 200) -> int:
     troupe = system.named(Member, "all")
     return len(await asyncio.gather(*(troupe.ask(Compute(), "1m") for _ in range(count))))
+
+
+async def steady(system: odeon.System, count: int = 200, in_flight: int = 8) -> int:
+    troupe, remaining = system.named(Member, "all"), iter(range(count))
+
+    async def ask() -> None:
+        for _ in remaining:
+            await troupe.ask(Compute())
+
+    await asyncio.gather(*(ask() for _ in range(in_flight)))
+    return count
 
 
 async def rate(name: str, work: Callable[[odeon.System], Awaitable[int]], system: odeon.System) -> float:
@@ -153,9 +164,12 @@ def main() -> None:
         asyncio.run(latency("awaited ask between processes", Echo(PAYLOAD), system))
         asyncio.run(latency("awaited ask to an async handler", AsyncEcho(PAYLOAD), system))
         asyncio.run(rate("poll responses", responses, system))
-        on_two = asyncio.run(rate("computations on two cores", computations, system))
-    with agent(cores=1) as system:
-        print(f"speedup: {on_two / asyncio.run(rate('computations on one core', computations, system)):.2f}")
+    for load in (steady, burst):
+        rates = []
+        for cores in (1, 2):
+            with agent(cores) as system:
+                rates.append(asyncio.run(rate(f"computations, {load.__name__}, cores: {cores}", load, system)))
+        print(f"speedup: {rates[1] / rates[0]:.2f}")
 
 
 if __name__ == "__main__":
