@@ -2,10 +2,14 @@
 
 import asyncio
 import inspect
+import signal
 
 import pytest
 
 from odeon.testing import TestSystem
+
+# A shell starts a background job with SIGINT ignored, and the programs under test would inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture
