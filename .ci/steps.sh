@@ -145,7 +145,8 @@ prepare_python() {
   python3 -c 'import ensurepip' 2>/dev/null || require '/usr/lib/python3*/ensurepip' python3-venv
   [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
   "$tools/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt
-  cargo build --quiet --lib
+  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the tests.
+  cargo build --quiet --workspace --exclude odeon-macros --lib
   ln -sf ../../target/debug/libodeon_python.so python/odeon/_native.abi3.so
   step_optimized
   export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
