@@ -125,7 +125,7 @@ impl ValueType {
 pub enum Value {
     /// Postcard of this type.
     Typed(&'static ValueType, Vec<u8>),
-    /// Bytes as they have arrived. Only their final reader knows its type, so [`WrittenAs::read`] leaves them unchanged.
+    /// Bytes as they have arrived. Only their final reader knows its type, so `WrittenAs::read` leaves them unchanged.
     #[expect(private_interfaces, reason = "only this crate creates and reads values")]
     Unread(WrittenAs, Vec<u8>),
 }
