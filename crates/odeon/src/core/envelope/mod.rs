@@ -6,6 +6,8 @@
 //! - **V-1.** `payload` holds a value of the type that `table` was made for. This is true from [`Envelope::pack`] until the table's
 //!   `start` or `drop`, or [`Envelope::into_message`], has taken the value. The envelope is then forgotten rather than dropped.
 
+mod origin;
+
 use super::{
     activity::HandlerKey,
     cell::Cell,
@@ -23,7 +25,8 @@ use crate::{
     supervision::{ChildExited, Returned},
 };
 use bytes::BytesMut;
-use odeon_protocol::{Address, Serial, frame::Codec, limits::FORWARDED_MAX, shape::NamedShape};
+use odeon_protocol::{frame::Codec, limits::FORWARDED_MAX, shape::NamedShape};
+pub(crate) use origin::{MessageOrigin, RemoteFlow, RemoteOrigin, Settle};
 use std::{
     any::TypeId,
     fmt,
@@ -75,138 +78,6 @@ impl MailboxEntry {
 
 const _: () = assert!(size_of::<Envelope>() == 88, "this size determines the memory use of every mailbox");
 const _: () = assert!(size_of::<MailboxEntry>() == 88, "this size determines the memory use of every mailbox");
-
-/// The sender of a message. For a local message, it also records whether to start the receiver if no actor holds its name. Messages from
-/// other processes carry that flag in their flow.
-pub(crate) enum MessageOrigin {
-    /// No actor.
-    Outside { starts: bool },
-    /// An actor of this process.
-    Local(Local),
-    /// A sender in another process.
-    Remote(RemoteOrigin),
-}
-
-impl MessageOrigin {
-    /// A sender that is not an actor and does not start the receiver.
-    pub(crate) const NOBODY: Self = Self::Outside { starts: false };
-
-    /// Returns the origin for the given actor, or for a sender that is not an actor.
-    #[inline(always)]
-    pub(crate) const fn of(serial: Option<Serial>, starts: bool) -> Self {
-        match serial {
-            Some(serial) => Self::Local(Local::new(serial, starts)),
-            None => Self::Outside { starts },
-        }
-    }
-
-    /// The actor of this process that sends.
-    pub(crate) const fn local(&self) -> Option<Serial> {
-        match self {
-            Self::Local(sender) => Some(sender.serial()),
-            Self::Outside { .. } | Self::Remote(_) => None,
-        }
-    }
-
-    /// Returns whether a local message starts the receiver if no actor holds its name.
-    pub(crate) const fn starts(&self) -> bool {
-        match self {
-            Self::Outside { starts } => *starts,
-            Self::Local(sender) => sender.starts(),
-            Self::Remote(_) => false,
-        }
-    }
-}
-
-/// A local sending actor and [`MessageOrigin`]'s flag, packed into eight bytes. More would make every message larger.
-#[derive(Clone, Copy)]
-pub(crate) struct Local(u64);
-
-impl Local {
-    /// Serials are far below it: a process would have to start actors for thousands of years.
-    const STARTS: u64 = 1 << 63;
-
-    const fn new(serial: Serial, starts: bool) -> Self {
-        Self(serial.0 | if starts { Self::STARTS } else { 0 })
-    }
-
-    /// The sender.
-    pub(crate) const fn serial(self) -> Serial {
-        Serial(self.0 & !Self::STARTS)
-    }
-
-    const fn starts(self) -> bool {
-        self.0 & Self::STARTS != 0
-    }
-}
-
-impl Default for MessageOrigin {
-    fn default() -> Self {
-        Self::NOBODY
-    }
-}
-
-/// The sender of a message from another process, and the listener to notify when the message is settled.
-///
-/// It is dropped when the handler has finished or the message was returned, which settles the message. One thread creates it for every
-/// message and another drops it, so it is kept small enough to need no allocation.
-pub(crate) struct RemoteOrigin {
-    flow: Arc<RemoteFlow>,
-    ticket: u32,
-    /// A constant. Its unused values are the niche that distinguishes the other origins.
-    _niche: Niche,
-}
-
-#[derive(Clone, Copy)]
-#[repr(u8)]
-enum Niche {
-    Here = 1,
-}
-
-/// What the messages of one sender to one receiver have in common.
-pub(crate) struct RemoteFlow {
-    /// The sender's public address.
-    pub(crate) from: Address,
-    /// Whether the sender is HTTP or the command line, whose addresses tell an operator nothing.
-    pub(crate) is_external: bool,
-    pub(crate) settle: Arc<dyn Settle>,
-}
-
-/// Is notified exactly once for each message from another process that is settled.
-pub(crate) trait Settle: Send + Sync {
-    /// The handler has finished, or the message was returned.
-    fn settled(&self, ticket: u32);
-    /// Returns the message to its sender. `settled` is called afterwards.
-    fn give_back(&self, ticket: u32, returned: Returned);
-}
-
-impl RemoteOrigin {
-    /// The origin of a message with that number.
-    pub(crate) const fn new(flow: Arc<RemoteFlow>, ticket: u32) -> Self {
-        Self { flow, ticket, _niche: Niche::Here }
-    }
-
-    /// Returns the sender's public address.
-    pub(crate) fn from(&self) -> &Address {
-        &self.flow.from
-    }
-
-    /// See [`RemoteFlow::is_external`].
-    pub(crate) fn is_external(&self) -> bool {
-        self.flow.is_external
-    }
-
-    /// Returns the message to its sender.
-    pub(crate) fn give_back(&self, returned: Returned) {
-        self.flow.settle.give_back(self.ticket, returned);
-    }
-}
-
-impl Drop for RemoteOrigin {
-    fn drop(&mut self) {
-        self.flow.settle.settled(self.ticket);
-    }
-}
 
 /// The functions of one message type for one actor type.
 pub(crate) struct MessageTable {
