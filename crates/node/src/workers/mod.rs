@@ -236,7 +236,12 @@ impl UnitTask {
             let _ = done.send(admitted);
         });
         let started = Instant::now();
-        let terminated = |cause| format!("it terminated before the handshake: {cause}. Run it manually to see why");
+        let terminated = |cause| {
+            format!(
+                "it terminated before the handshake: {cause}. Run it manually to see why. A worker has to call \
+                 `Worker::run`, or in Python `odeon.run`"
+            )
+        };
         tokio::select! {
             result = &mut result => match result.map_err(|_| "the agent is stopping".to_owned())? {
                 Err(why) if why == CLOSED_EARLY => {

@@ -222,7 +222,8 @@ impl<A: 'static> Durable<A> {
             }
             let why = first_error.unwrap_or_default();
             let why = format_args!(
-                "{why}. Run the version that saved the state, or declare a conversion with `upgrade_from`"
+                "{why}. Run the version that saved the state, or declare a conversion with `upgrade_from`, or in \
+                 Python with `@odeon.upgrades`"
             );
             Err(unreadable(self.access.type_name(), "be loaded", &why))
         })?;
@@ -243,7 +244,8 @@ impl<A: 'static> Durable<A> {
             self.has_warned.store(true, Ordering::Relaxed);
             tracing::warn!(
                 state = self.access.type_name(),
-                "a saved state has the unknown field `{}`, and `{}` gets its default. If the field was renamed, add `#[data(was = ..)]`",
+                "a saved state has the unknown field `{}`, and `{}` gets its default. If the field was renamed, add \
+                 `#[data(was = ..)]`, or in Python `odeon.Was`",
                 rename.from,
                 rename.to.join("`, `")
             );
