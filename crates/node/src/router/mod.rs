@@ -147,6 +147,14 @@ impl Drop for Thread {
     }
 }
 
+/// The process at the other end of a link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LinkedProcess {
+    pub(crate) id: WorkerId,
+    /// Whether it has connected with a token, instead of the agent's socket.
+    pub(crate) is_remote: bool,
+}
+
 impl RouterHandle {
     /// Creates an in-process link that is served on the router's thread. The first socket is the router's end.
     pub(crate) fn link_inside(&self) -> (Socket, Socket) {
@@ -174,14 +182,22 @@ impl RouterHandle {
     }
 
     /// Attaches an admitted process. Frames can be queued for it before `then` runs, but its own frames are read only afterwards.
-    pub(crate) fn attach(&self, (id, name): (WorkerId, &str), socket: Socket, blocks: &[u64], then: impl FnOnce()) {
+    pub(crate) fn attach(
+        &self,
+        process: LinkedProcess,
+        name: &str,
+        socket: Socket,
+        blocks: &[u64],
+        then: impl FnOnce(),
+    ) {
+        let id = process.id;
         let outbox = Outbox::with_urgent_limit(HELD_BYTES, UNREAD_BYTES);
         let (pace, deaf) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
         let gate = self.with(|router| router.budget.processes.clone());
         then();
         let (state, events) = (self.state.clone(), self.events.clone());
         self.spawn(async move {
-            let why = serve(&state, (id, pace), socket, (&outbox, gate), &deaf).await;
+            let why = serve(&state, (process, pace), socket, (&outbox, gate), &deaf).await;
             let mut router = state.lock();
             router.now = crate::convention::now();
             router.lost(id, outbox.take_unsent());
@@ -433,7 +449,7 @@ impl RouterHandle {
 /// Reads and writes a process's link until it closes. Returns the cause if the link failed.
 async fn serve(
     state: &Mutex<Router>,
-    (id, pace): (WorkerId, Arc<Pace>),
+    (process, pace): (LinkedProcess, Arc<Pace>),
     socket: Socket,
     (outbox, gate): (&Outbox, FrameGate),
     deaf: &Notify,
@@ -443,7 +459,7 @@ async fn serve(
         Err(error) => return Some(format!("socket error: {error}")),
     };
     let inlet = Inlet::new(outbox.clone(), gate);
-    let mut reading = Box::pin(read(state, id, Paced { reader, pace }, inlet));
+    let mut reading = Box::pin(read(state, process, Paced { reader, pace }, inlet));
     tokio::select! {
         why = &mut reading => return why,
         () = deaf.notified() => {
@@ -455,13 +471,21 @@ async fn serve(
     time::timeout(LAST_WORDS, reading).await.unwrap_or(None)
 }
 
-async fn read(state: &Mutex<Router>, id: WorkerId, reader: Paced<SocketReader>, inlet: Inlet) -> Option<String> {
+async fn read(
+    state: &Mutex<Router>,
+    process: LinkedProcess,
+    reader: Paced<SocketReader>,
+    inlet: Inlet,
+) -> Option<String> {
     let (fault, stop) = (Mutex::new(None), Notify::new());
-    let reading = read_frames(reader, inlet, |frames| {
+    let reading = read_frames(reader, inlet, |mut frames| {
         busy_poll::runtime_worked();
         let mut router = state.lock();
         router.now = crate::convention::now();
-        if let Err(why) = router.take(id, frames) {
+        if process.is_remote {
+            router.refuse_pickles(process.id, &mut frames);
+        }
+        if let Err(why) = router.take(process.id, frames) {
             *fault.lock() = Some(why);
             stop.notify_one();
         }

@@ -364,6 +364,7 @@ async fn admit(
     (hello, memory): (ProcessHello, Option<OwnedFd>),
     mut socket: Socket,
 ) -> Result<(), String> {
+    let process = router::LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
     let (reply, answer) = oneshot::channel();
     kit.events.push(ControllerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
@@ -388,7 +389,7 @@ async fn admit(
     };
     // The controller has already admitted the process, and there is no link that would report its exit.
     sent.inspect_err(|_| kit.events.push(ControllerEvent::Closed { process: id, why: None }))?;
-    kit.router.attach((id, &name), socket, &blocks, || kit.events.push(ControllerEvent::Admitted { process: id }));
+    kit.router.attach(process, &name, socket, &blocks, || kit.events.push(ControllerEvent::Admitted { process: id }));
     Ok(())
 }
 

@@ -16,6 +16,7 @@ mod letters;
 mod loss;
 mod members;
 mod names;
+mod remote;
 mod runs;
 mod saves;
 mod topics;
