@@ -136,7 +136,7 @@ class System(Access):
 
     def returned(self) -> AsyncIterator[Returned]:
         """Yields the tells that are returned from now on, and that no actor has sent."""
-        returns = self._system.returned()
+        returns = self._system.returned(None)
 
         async def messages() -> AsyncIterator[Returned]:
             while (back := await wait(returns.next())) is not None:

@@ -79,6 +79,17 @@ pub(crate) struct Returns(
 
 #[pymethods]
 impl Returns {
+    /// Returns the next message if there is one and no call of `next` is waiting.
+    fn try_next(&self) -> PyResult<Option<Returned>> {
+        let back = self.0.get()?.try_lock().ok().and_then(|mut returns| returns.try_next());
+        Ok(back.map(|back| Returned(back.into(), self.1.clone())))
+    }
+
+    fn missed(&self) -> PyResult<Operation> {
+        let returns = self.0.get()?.clone();
+        Ok(Operation::new(None, async move { Ok(returns.lock().await.missed()) }))
+    }
+
     fn next(&self) -> PyResult<Operation> {
         let (returns, connection) = (self.0.get()?.clone(), self.1.clone());
         Ok(Operation::new(None, async move {

@@ -13,7 +13,7 @@ use crate::{
 };
 use odeon::{Address, dynamic::CreateOptions};
 use pyo3::{exceptions::PyValueError, prelude::*};
-use std::{os::fd::IntoRawFd, path::PathBuf, sync::Arc};
+use std::{num::NonZeroUsize, os::fd::IntoRawFd, path::PathBuf, sync::Arc};
 
 #[pyclass(frozen)]
 pub(crate) struct System(pub(crate) Arc<Connection>);
@@ -113,8 +113,8 @@ impl System {
         Ok(Keys(ProcessLocal::new(Arc::new(self.0.get(py)?.keys(actor.kind).into())), self.0.clone()))
     }
 
-    fn returned(&self, py: Python<'_>) -> PyResult<Returns> {
-        let returns = self.0.get(py)?.0.returned().map_err(exception)?;
+    fn returned(&self, py: Python<'_>, capacity: Option<NonZeroUsize>) -> PyResult<Returns> {
+        let returns = self.0.get(py)?.returned(capacity).map_err(exception)?;
         Ok(Returns(ProcessLocal::new(Arc::new(returns.into())), self.0.clone()))
     }
 

@@ -11,11 +11,11 @@ use crate::{
     live::Members,
     reference::{ActorRef, RawRef},
     supervision::OnStop,
-    system::{Creation, Keys, System, end_all},
+    system::{Creation, Keys, ReturnedMessages, System, end_all},
     testing::TestSystem,
 };
 use odeon_protocol::Address;
-use std::{net::TcpListener, task::Waker, time::Duration};
+use std::{net::TcpListener, num::NonZeroUsize, task::Waker, time::Duration};
 
 #[derive(Clone, Debug)]
 pub struct DynamicSystem(pub System);
@@ -98,6 +98,10 @@ impl DynamicSystem {
     pub fn publish(&self, topic: &str, message: &DynamicMessage) -> Result {
         Scope::check_sender()?;
         self.0.inner.topics.publish(&self.0.inner, &topic.into(), message, message.kind.table())
+    }
+
+    pub fn returned(&self, capacity: Option<NonZeroUsize>) -> Result<ReturnedMessages> {
+        capacity.map_or_else(|| self.0.returned(), |capacity| self.0.returned_with_capacity(capacity.get()))
     }
 
     pub fn take_listener(&self, name: &str) -> Option<TcpListener> {

@@ -70,13 +70,17 @@ impl System {
     /// # }
     /// ```
     pub fn returned(&self) -> Result<ReturnedMessages> {
+        self.returned_with_capacity(RETURNED_KEPT)
+    }
+
+    pub(crate) fn returned_with_capacity(&self, capacity: usize) -> Result<ReturnedMessages> {
         let mut program = self.inner.returns.program.lock();
         if program.as_ref().is_some_and(|taken| !taken.sender.is_closed()) {
             let text = "this system's returned messages already have a receiver. Drop the result of the earlier \
                         `returned()` call first";
             return Err(Error::other(text));
         }
-        let (sender, receiver) = mpsc::channel(RETURNED_KEPT);
+        let (sender, receiver) = mpsc::channel(capacity);
         let missed = Arc::new(AtomicU64::new(0));
         *program = Some(ProgramReturns { sender, missed: missed.clone() });
         Ok(ReturnedMessages { receiver, missed })
