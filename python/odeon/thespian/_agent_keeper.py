@@ -1,0 +1,50 @@
+"""A script that runs the private agent in the background, and stops it after its last user.
+
+It closes its output when the agent is ready or has failed.
+"""
+
+import fcntl
+import os
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+
+def _wait_until_ready(agent: "subprocess.Popen[bytes]", path: Path, timeout: float) -> None:
+    deadline = time.monotonic() + timeout
+    while agent.poll() is None and time.monotonic() < deadline:
+        with socket.socket(socket.AF_UNIX) as probe:
+            if probe.connect_ex(path.name) == 0:
+                return
+        time.sleep(0.005)
+    last_lines = Path("agent.log").read_text(errors="replace").splitlines()[-5:]
+    raise SystemExit("\n".join(last_lines) or "it has logged nothing. Check that the disk is not full")
+
+
+def main(odeon: str, path: Path, timeout: float) -> None:
+    if os.fork():
+        return
+    os.chdir(path.parent)
+    nothing = os.open(os.devnull, os.O_RDWR)
+    os.dup2(nothing, 0)
+    command = [odeon, "agent", "--bootstrap", "--name=local", "--listen=127.0.0.1:0", "--http=off", "--log=warn"]
+    command += [f"--data={path.with_name('data')}", f"--socket={path}"]
+    with (
+        open("users.lock") as users,
+        open("agent.log", "w") as log,
+        subprocess.Popen(command, stdout=log, stderr=log) as agent,
+    ):
+        try:
+            _wait_until_ready(agent, path, timeout)
+            print("ready", flush=True)
+            os.dup2(nothing, 1)
+            os.dup2(nothing, 2)
+            fcntl.flock(users, fcntl.LOCK_EX)
+        finally:
+            agent.terminate()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]), float(sys.argv[3]))

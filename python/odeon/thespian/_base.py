@@ -1,0 +1,181 @@
+"""The system base, which implements `ActorSystem` in a program."""
+
+import contextlib
+import os
+import pickle
+import sys
+import time
+from datetime import timedelta
+from pathlib import Path
+from typing import Any, ClassVar, NoReturn, Self
+
+from thespian import actors
+from thespian.system import isInternalActorSystemMessage
+
+from .._errors import Error, Full, TooBig
+from . import _agent, _classes, _launch, _locations
+from ._limits import FLUSH_TIMEOUT, SHUTDOWN_TIMEOUT, TELL_TIMEOUT
+from ._link import link_to, log
+from ._mailbox import Closed, Mailbox
+from ._participant import UNPICKLING_ADVICE, Participant, seconds, text_of
+from ._protocol import Create, DeadLetter, Failure, FindAdmin, Pickled, Reason, Shutdown, control
+from ._settings import Settings
+
+DEFAULT_PORTS = {"odeon": 1900, "multiprocTCPBase": 1900, "multiprocUDPBase": 1029, "multiprocQueueBase": 0}
+
+_RETURN_CHECK_SECONDS = 0.2
+_SYSTEM_GONE = "the actor system has shut down, or its agent has stopped. Call `shutdown`, and start a new ActorSystem"
+
+
+class Endpoint(Participant):
+    """A program's own address, from which it sends to actors and at which it gets their replies."""
+
+    def __init__(self, agent: Path, admin: str, default_port: int) -> None:
+        self._agent, self._admin, self._default_port = agent, admin, default_port
+        self._pid = 0
+        self._returned: Pickled | None = None
+        self._open()
+
+    def _open(self) -> Mailbox:
+        """Gives the child of a fork its own address, as a preloading web server needs."""
+        if self._pid != os.getpid():
+            try:
+                self._link = link_to(self._agent)
+                self._mailbox = Mailbox(self._link)
+            except Error as error:
+                raise actors.ActorSystemFailure(str(error)) from None
+            self._link.on_returned[self._mailbox.address] = self._report_dead
+            self._pid = os.getpid()
+        return self._mailbox
+
+    def _report_dead(self, letter: Pickled) -> None:
+        self._returned = letter
+        self._link.post(control(self._admin, DeadLetter(letter.receiver, letter.body)))
+
+    def _call(self, request: object) -> Any:
+        self._open()
+        try:
+            return self._link.submit(self._link.call(self._admin, request)).result()
+        except Failure as failure:
+            raise _exception(failure, request) from None
+
+    def newPrimaryActor(self, cls: Any, requirements: Any, name: Any, digest: str | None = None) -> actors.ActorAddress:
+        create = Create(_classes.name_of(cls), pickle.dumps(requirements), name, digest)
+        return actors.ActorAddress(self._call(create).address)
+
+    def tell(self, receiver: actors.ActorAddress, message: object) -> Pickled:
+        mailbox = self._open()
+        letter = Pickled(mailbox.address, text_of(receiver), pickle.dumps(message))
+        try:
+            mailbox.send(letter, TELL_TIMEOUT)
+        except Full:
+            raise actors.ActorSystemRequestTimeout(f"{receiver} took no message for {TELL_TIMEOUT:.0f} s") from None
+        except TooBig as error:
+            raise actors.ActorSystemFailure(str(error)) from None
+        return letter
+
+    def ask(self, receiver: actors.ActorAddress, message: object, timeout: timedelta | float | None) -> Any:
+        self._returned = None
+        letter = self.tell(receiver, message)
+        if timeout is not None:
+            return self.listen(timeout)
+        while self._returned != letter:
+            if received := self._receive(time.monotonic() + _RETURN_CHECK_SECONDS):
+                return received[0]
+        return None
+
+    def listen(self, timeout: timedelta | float | None) -> Any:
+        received = self._receive(None if timeout is None else time.monotonic() + seconds(timeout))
+        return received and received[0]
+
+    def _receive(self, deadline: float | None) -> tuple[object] | None:
+        mailbox = self._open()
+        try:
+            while (letter := mailbox.receive(deadline)) is not None:
+                try:
+                    message = pickle.loads(letter.body)
+                except Exception as error:
+                    log.error("dropped a message from %s: %r. %s", letter.sender, error, UNPICKLING_ADVICE)
+                    continue
+                if not isInternalActorSystemMessage(message):
+                    return (message,)
+        except Closed:
+            raise actors.ActorSystemFailure(_SYSTEM_GONE) from None
+        return None
+
+    def external_clone(self) -> "Endpoint":
+        return Endpoint(self._agent, self._admin, self._default_port)
+
+    def exit_context(self) -> None:
+        self._link.on_returned.pop(self._mailbox.address, None)
+        self._mailbox.close()
+
+    def shutdown(self) -> None:
+        self._open()
+        self._link.post_soon(control(self._admin, Shutdown()))
+        exited = self._link.submit(self._link.exit_of(self._admin))
+        deadline = time.monotonic() + SHUTDOWN_TIMEOUT + 3 * FLUSH_TIMEOUT
+        # Replies are discarded, because an actor that waits to send one cannot exit.
+        with contextlib.suppress(Closed):
+            while not exited.done() and time.monotonic() < deadline:
+                self._mailbox.receive(time.monotonic() + 0.005)
+        exited.cancel()
+        self.exit_context()
+
+    def __getstate__(self) -> NoReturn:
+        raise TypeError("an ActorSystem cannot be pickled. Send the addresses of actors instead")
+
+    # Thespian's shell and tests use these to reach an admin.
+
+    @property
+    def adminAddr(self) -> actors.ActorAddress:
+        return actors.ActorAddress(self._admin)
+
+    @property
+    def transport(self) -> Self:
+        return self
+
+    def getAddressFromString(self, location: Any) -> actors.ActorAddress:
+        return actors.ActorAddress(self._call(FindAdmin(_locations.parse(location, self._default_port))))
+
+
+class SystemBase(Endpoint):
+    """Connects to the system with this `Admin Port`, which it starts if necessary."""
+
+    name: ClassVar[str]
+
+    def __init__(self, system: actors.ActorSystem, logDefs: dict[str, Any] | None = None) -> None:
+        capabilities, default_port = system.capabilities, DEFAULT_PORTS[self.name]
+        capabilities |= {
+            "Python Version": tuple(sys.version_info),
+            "Thespian Generation": actors.ThespianGeneration,
+            "Thespian Version": str(int(time.time() * 1000)),
+            "Thespian ActorSystem Name": self.name,
+            "Thespian ActorSystem Version": 2,
+            "Thespian Watch Supported": True,
+        }
+        port, leaders = None, []
+        if default_port:
+            port = _locations.parse(("", capabilities.get("Admin Port", default_port)), default_port).port
+            given = capabilities.get("Convention Address.IPv4") or []
+            leaders = [_locations.parse(one, default_port) for one in (given if isinstance(given, list) else [given])]
+        agent = _agent.find_or_start()
+        settings = Settings(agent, port, default_port, tuple(leaders), dict(capabilities), logDefs or None)
+        super().__init__(agent, _launch.find_or_start(settings), default_port)
+
+
+def _exception(failure: Failure, request: object) -> Any:
+    match failure.reason, request:
+        case Reason.UNFIT, Create(cls=cls):
+            return actors.NoCompatibleSystemForActor(cls, failure.text)
+        case Reason.IMPORT, Create(cls=cls):
+            return ImportError(f"{cls}: {failure}")
+        case Reason.SPECIFICATION, Create(cls=cls):
+            return actors.InvalidActorSpecification(cls, failure.text)
+        case Reason.SOURCE, Create(digest=digest):
+            return actors.InvalidActorSourceHash(digest)
+        case Reason.TIMEOUT, _:
+            return actors.ActorSystemRequestTimeout(failure.text)
+        case Reason.GONE, _:
+            return actors.ActorSystemFailure(_SYSTEM_GONE)
+    return actors.ActorSystemFailure(failure.text)

@@ -1,0 +1,191 @@
+"""The messages between the processes of actor systems.
+
+An address is a string such as `(O|web1:ADDRESS)`, with the machine's name and the Odeon address of an inbox.
+"""
+
+import pickle
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, Literal
+
+from .._message import Message
+from ._classes import ClassName
+from ._locations import Location
+
+_OVERHEAD_BYTES = 400
+
+
+class Pickled(Message[None], name="odeon.Pickled", internal=True):
+    """The one message that Odeon sees. Agents recognize its name, and refuse it from remote clients."""
+
+    sender: str
+    """It is empty if the body is one of the control messages below, and not a message of the program."""
+    receiver: str
+    body: bytes
+
+    def memory(self) -> int:
+        return len(self.body) + _OVERHEAD_BYTES
+
+
+def control(receiver: str, message: object) -> Pickled:
+    return Pickled("", receiver, pickle.dumps(message))
+
+
+class Reason(Enum):
+    UNFIT = auto()
+    IMPORT = auto()
+    SPECIFICATION = auto()
+    SOURCE = auto()
+    TIMEOUT = auto()
+    GONE = auto()
+    SYSTEM = auto()
+
+
+class Failure(Exception):
+    """The reply to a request that has failed."""
+
+    def __init__(self, reason: Reason, text: str) -> None:
+        super().__init__(reason, text)
+        self.reason, self.text = reason, text
+
+    def __str__(self) -> str:
+        return self.text
+
+
+@dataclass(frozen=True)
+class Request:
+    """Wraps a control message whose sender waits for the result."""
+
+    reply_to: str
+    message: object
+
+
+@dataclass(frozen=True)
+class Source:
+    digest: str
+    original: bytes
+    """The file that was loaded, which may be signed or encrypted."""
+    archive: bytes
+    """The zip file that the source authority has made of it."""
+    info: str
+
+
+# To an admin.
+
+
+class Hello:
+    """Checks that the system is running and is not shutting down."""
+
+
+@dataclass(frozen=True)
+class Create:
+    """The reply is a `Created`."""
+
+    cls: ClassName
+    requirements: bytes
+    global_name: Any
+    digest: str | None
+    creator: str | None = None
+    """The creating actor, or `None` for a program."""
+    creators_worker: int | None = None
+    origin: str | None = None
+    """The admin that has forwarded this request."""
+    may_forward: bool = True
+
+
+@dataclass(frozen=True)
+class Created:
+    address: str
+    is_new: bool = True
+
+
+@dataclass(frozen=True)
+class SetCapability:
+    name: Any
+    value: Any
+
+
+Role = Literal["dead letters", "source authority", "source changes", "convention changes"]
+
+
+@dataclass(frozen=True)
+class SetRole:
+    role: Role
+    actor: str
+    is_enabled: bool
+
+
+@dataclass(frozen=True)
+class Invite:
+    system: Location | str
+    """Its location, or the address of its admin."""
+    is_invited: bool
+
+
+@dataclass(frozen=True)
+class FindAdmin:
+    location: Location
+
+
+@dataclass(frozen=True)
+class LoadSource:
+    digest: str
+    original: bytes
+    info: str
+
+
+@dataclass(frozen=True)
+class FetchSource:
+    digest: str
+
+
+@dataclass(frozen=True)
+class UnloadSource:
+    """As a request, it applies to the whole convention."""
+
+    digest: str
+
+
+@dataclass(frozen=True)
+class DeadLetter:
+    """The admin passes it on to the dead letter handler."""
+
+    receiver: str
+    body: bytes
+
+
+@dataclass(frozen=True)
+class WorkerReady:
+    number: int
+    address: str
+
+
+class Shutdown:
+    """Stops a system, or a worker."""
+
+
+# To a worker or an actor.
+
+
+@dataclass(frozen=True)
+class Start:
+    """The reply is a `Created`. If this system is unfit, it is the list of the `others` that are fit."""
+
+    create: Create
+    capabilities: bytes
+    others: dict[str, bytes]
+    """The capabilities of the other systems in the convention, by admin."""
+
+
+@dataclass(frozen=True)
+class CapabilitiesChanged:
+    capabilities: bytes
+
+
+@dataclass(frozen=True)
+class ChildExited:
+    child: str
+
+
+class Interrupt:
+    """Wakes an actor's thread, because another thread has given it work."""

@@ -1,0 +1,286 @@
+"""The behavior of Thespian actors that Thespian's own suite does not check, on three real hosts."""
+
+import contextlib
+import io
+import itertools
+import json
+import os
+import pickle
+import signal
+import sys
+import threading
+import urllib.error
+import urllib.request
+import zipfile
+
+import pytest
+from thespian import actors
+from thespian.actors import Actor, ActorExitRequest, ActorSystem, ChildActorExited
+
+import odeon
+from hosts import dev_cluster, until
+from odeon.thespian import _base
+from odeon.thespian._protocol import Pickled
+from thespian_actors import (
+    WAIT,
+    Call,
+    Echo,
+    Puppet,
+    block_until,
+    call,
+    is_running,
+    pid,
+    received,
+    send_numbers,
+    variable,
+)
+
+PORTS = itertools.count(2000)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with dev_cluster(hosts=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def start(cluster, monkeypatch):
+    """Starts a system. All systems of one test have the first one as their leader."""
+    ports = []
+
+    def start(host="h1", processes="2", cluster=cluster, **capabilities):
+        monkeypatch.setenv("ODEON_AGENT", cluster.socket.replace("/h1/", f"/{host}/"))
+        monkeypatch.setenv("ODEON_THESPIAN_PROCESSES", processes)
+        monkeypatch.setenv("HOST", host)
+        ports.append(next(PORTS))
+        capabilities |= {"Admin Port": ports[-1], "Convention Address.IPv4": ("127.0.0.1", ports[0])}
+        system = ActorSystem("multiprocTCPBase", capabilities, transientUnique=True)
+        stack.callback(system.shutdown)
+        until(lambda: len(ports) == 1 or status(system).conventionLeader)
+        return system
+
+    with contextlib.ExitStack() as stack:
+        yield start
+
+
+def status(system):
+    return system.ask(system._systemBase.adminAddr, actors.Thespian_StatusReq(), WAIT)
+
+
+def exited_children(system, parent):
+    return sorted(str(exit.childAddress) for exit in call(system, parent, received, ChildActorExited))
+
+
+@pytest.mark.parametrize("processes", ["2", "each"])
+def test_a_parent_is_notified_once_of_each_child_of_a_killed_worker(start, processes):
+    system = start(processes=processes)
+    parent = system.createActor(Puppet)
+    children = [call(system, parent, Actor.createActor, Puppet, None, name) for name in ("named", None, None, None)]
+    victim = call(system, children[0], pid)
+    lost = sorted(str(child) for child in children if call(system, child, pid) == victim)
+    assert len(lost) == (1 if processes == "each" else 2)
+    os.kill(victim, signal.SIGKILL)
+    until(lambda: exited_children(system, parent) == lost)
+    successor = call(system, parent, Actor.createActor, Puppet, None, "named")
+    assert call(system, successor, pid) != victim
+    assert all(call(system, child, pid) for child in children if str(child) not in lost)
+    assert exited_children(system, parent) == lost
+
+
+def test_a_terminated_worker_lets_its_actors_exit(start, tmp_path):
+    system = start()
+    actor = system.createActor(Puppet)
+    call(system, actor, setattr, "farewell", tmp_path / "exited")
+    os.kill(worker := call(system, actor, pid), signal.SIGTERM)
+    until(lambda: not is_running(worker))
+    assert (tmp_path / "exited").exists()
+    assert system.ask(actor, "anyone?") is None
+
+
+def own_the_process(_, folder):
+    signal.signal(signal.SIGALRM, signal.SIG_IGN)  # It fails outside the main thread.
+    before = os.getcwd()
+    os.chdir(folder)
+    return before
+
+
+def test_each_actor_can_have_its_own_process_and_main_thread(start, tmp_path):
+    system = start(processes="each")
+    created = [system.createActor(Puppet) for _ in range(5)]
+    assert {call(system, actor, own_the_process, tmp_path) for actor in created} == {os.getcwd()}
+    assert len({call(system, actor, pid) for actor in created}) == 5
+    process = call(system, created[0], pid)
+    system.tell(created[0], ActorExitRequest())
+    until(lambda: not is_running(process))
+
+
+def send_and_exit(actor, receiver, count):
+    send_numbers(actor, receiver, count)
+    sys.exit()
+
+
+@pytest.mark.parametrize("processes", ["1", "each"])
+def test_the_last_messages_of_a_child_come_before_its_exit(start, processes):
+    system = start(processes=processes)
+    parent = system.createActor(Puppet)
+    child = call(system, parent, Actor.createActor, Puppet)
+    system.tell(child, Call(send_and_exit, parent, 6000))
+    until(lambda: exited_children(system, parent))
+    assert call(system, parent, received) == [*range(6000), ChildActorExited(child)]
+
+
+def test_a_sender_waits_for_a_slow_actor_and_loses_nothing(start, tmp_path, monkeypatch):
+    system = start()
+    actor = system.createActor(Puppet)
+    system.tell(actor, Call(block_until, tmp_path / "go"))
+    with monkeypatch.context() as patch, pytest.raises(actors.ActorSystemRequestTimeout):
+        patch.setattr(_base, "TELL_TIMEOUT", 1)
+        for accepted in range(10_000):
+            system.tell(actor, accepted)
+    (tmp_path / "go").touch()
+    assert system.listen(WAIT) == [None]
+    assert call(system, actor, received) == list(range(accepted))
+
+
+@pytest.mark.parametrize("processes", ["1", "each"])
+@pytest.mark.parametrize("to_itself", [False, True])
+def test_a_burst_that_fills_the_senders_own_mailbox_does_not_deadlock(start, processes, to_itself):
+    system = start(processes=processes)
+    sender = system.createActor(Puppet)
+    call(system, sender, send_numbers, sender if to_itself else system.createActor(Echo), 12_000)
+    until(lambda: call(system, sender, received) == list(range(12_000)))
+
+
+@pytest.mark.parametrize("is_queued", [True, False])
+def test_every_message_behind_an_exit_request_is_a_dead_letter(start, tmp_path, is_queued):
+    system = start()
+    handler, actor = system.createActor(Puppet), system.createActor(Puppet)
+    call(system, handler, Actor.handleDeadLetters)
+    count = 200 if is_queued else 6000
+    with system.private() as sender:
+        for message in (*[Call(block_until, tmp_path / "go")] * is_queued, ActorExitRequest(), *range(count)):
+            sender.tell(actor, message)
+        (tmp_path / "go").touch()
+        until(lambda: len(call(system, handler, received)) >= count)
+    dead = call(system, handler, received)
+    assert sorted(letter.deadMessage for letter in dead) == list(range(count))
+    assert all(letter.deadAddress == actor for letter in dead)
+
+
+def create_local_class(actor):
+    class Local(Echo):
+        pass
+
+    return actor.createActor(Local)
+
+
+def test_an_actor_can_create_a_class_that_cannot_be_imported(start):
+    system = start()
+    assert system.ask(call(system, system.createActor(Puppet), create_local_class), "hello", WAIT) == "hello"
+    with pytest.raises(actors.InvalidActorSpecification, match="top level of a module"):
+        create_local_class(system)
+
+
+class Sleeper(Actor):
+    def receiveMessage(self, message, sender):
+        if message == "sleep":
+            threading.Timer(0.05, self.wakeupAfter, (0, sender)).start()
+        elif isinstance(message, actors.WakeupMessage):
+            self.send(message.payload, "awake")
+
+
+def test_another_thread_can_wake_an_idle_actor(start):
+    system = start()
+    assert system.ask(system.createActor(Sleeper), "sleep", WAIT) == "awake"
+
+
+def create_when_possible(system, *arguments, **keywords):
+    def attempt():
+        with contextlib.suppress(actors.NoCompatibleSystemForActor):
+            return system.createActor(*arguments, **keywords)
+
+    return until(attempt)
+
+
+def test_actors_are_placed_by_capability_across_three_hosts(start):
+    systems = [start("h1", role="web"), start("h2", role="gpu"), start("h3", role="disk")]
+    for system, (role, host) in itertools.product(systems, {"web": "h1", "gpu": "h2", "disk": "h3"}.items()):
+        assert call(system, create_when_possible(system, Puppet, {"role": role}), variable, "HOST") == host
+    web, _, disk = systems
+    parent = web.createActor(Puppet, {"role": "gpu"})
+    child = call(web, parent, Actor.createActor, Puppet, {"role": "disk"})
+    assert call(web, child, variable, "HOST") == "h3"
+    disk.updateCapability("role", None)
+    until(lambda: exited_children(web, parent) == [str(child)])
+    with pytest.raises(actors.NoCompatibleSystemForActor):
+        web.createActor(Puppet, {"role": "disk"})
+
+
+@pytest.mark.parametrize("scope", ["system", "convention"])
+def test_a_global_name_is_unique_in_its_scope(start, monkeypatch, scope):
+    monkeypatch.setenv("ODEON_THESPIAN_NAMES", scope)
+    systems = [start("h1"), start("h2"), start("h3")]
+    holders = {str(system.createActor(Puppet, globalName="one")) for system in systems * 2}
+    assert len(holders) == (3 if scope == "system" else 1)
+
+
+class Authority(Puppet):
+    def receiveMessage(self, message, sender):
+        if isinstance(message, actors.ValidateSource):
+            self.send(sender, actors.ValidatedSource(message.sourceHash, message.sourceData))
+        super().receiveMessage(message, sender)
+
+
+def test_a_loaded_source_runs_on_another_host(start):
+    system, _ = start("h1"), start("h2", role="gpu")
+    call(system, system.createActor(Authority), Actor.registerSourceAuthority)
+    with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
+        archive.writestr("zipped.py", "from thespian_actors import Puppet\nclass Zipped(Puppet): pass")
+    digest = system.loadActorSource(io.BytesIO(file.getvalue()))
+    actor = create_when_possible(system, "zipped.Zipped", {"role": "gpu"}, sourceHash=digest)
+    assert call(system, actor, variable, "HOST") == "h2"
+
+
+@pytest.mark.long
+def test_a_lost_host_ends_its_system_and_notifies_parents_and_the_leader(start):
+    with dev_cluster(hosts=3) as own:
+        until(lambda: own.run("doctor").returncode == 0)
+        system, lost = start("h1", cluster=own), start("h3", cluster=own, role="gpu")
+        parent = system.createActor(Puppet)
+        call(system, parent, Actor.notifyOnSystemRegistrationChanges)
+        until(lambda: call(system, parent, received))
+        child = call(system, parent, Actor.createActor, Puppet, {"role": "gpu"})
+        worker = call(system, child, pid)
+        own.odeon("dev", "--kill", "h3")
+        until(lambda: not is_running(worker))
+        with pytest.raises(actors.ActorSystemFailure, match="agent"):
+            lost.createActor(Puppet)
+        until(lambda: exited_children(system, parent) == [str(child)], 60)
+        updates = until(lambda: call(system, parent, received, actors.ActorSystemConventionUpdate)[1:])
+        assert [update.remoteAdded for update in updates] == [False]
+
+
+def test_pickles_are_refused_from_http_the_command_line_and_a_client_token(start, cluster):
+    system = start()
+    actor = system.createActor(Puppet)
+    text = actor.addressDetails
+    address, letter = text.partition(":")[2][:-1], Pickled(text, text, pickle.dumps("from outside"))
+    body = odeon.to_json(letter)
+    assert "is internal" in cluster.run("ask", address, "odeon.Pickled", body).stderr
+    url = f"{cluster.hosts[0]['http']}/v1/ask/{address}/odeon.Pickled"
+    with pytest.raises(urllib.error.HTTPError) as refusal:
+        urllib.request.urlopen(urllib.request.Request(url, body, {"Content-Type": "application/json"}))
+    assert "is internal" in json.load(refusal.value)["error"]["message"]
+    token = cluster.odeon("token", "create", "--role", "client")["token"]
+    for host in cluster.odeon("hosts")[:2]:
+        remote = odeon.connect_remote(host["address"], token)
+        with pytest.raises(odeon.Unsupported, match="pickle can run code"):
+            remote.reference(address).blocking.ask(letter)
+        with pytest.raises(odeon.Unsupported, match="durable"):
+            remote.reference(address).blocking.ask(letter, idempotency_key="inside another message")
+        odeon.block(remote.stop())
+    assert call(system, actor, received) == []
+    # The same message is accepted from the agent's socket.
+    cluster.system.reference(address).blocking.ask(letter)
+    assert call(system, actor, received) == ["from outside"]

@@ -1,0 +1,55 @@
+"""The pure decisions of an admin: conventions, and the choice of a worker."""
+
+from collections import Counter
+
+from odeon.thespian._convention import Announcement, Convention
+from odeon.thespian._limits import ACTORS_PER_WORKER
+from odeon.thespian._locations import Location, parse
+from odeon.thespian._pool import Worker, choose
+from odeon.thespian._protocol import Source
+
+
+def system(name, leaders="", invited=""):
+    """The first letter of a name is its host. All systems have the same port."""
+    here, leaders, invited = ([Location(host, 1900) for host in hosts] for hosts in (name[0], leaders, invited))
+    return Announcement(name, "", b"", frozenset(here), tuple(leaders), frozenset(invited))
+
+
+def change(convention, *joining, leaving=""):
+    convention.systems |= {one.admin: one for one in joining}
+    convention.systems.pop(leaving, None)
+    return ["-+"[has_joined] + one.admin for one, has_joined in convention.update()]
+
+
+def test_a_leader_sees_its_members_and_no_other_convention():
+    view = Convention(system("a", "a"))
+    assert change(view, system("b", "a"), system("c"), system("d", "c")) == ["+b"]
+    assert change(view, system("a", "a", invited="ac")) == ["+c"]
+    assert change(view, leaving="b") == ["-b"]
+    assert not view.lacks_leader
+
+
+def test_a_member_follows_the_first_running_leader():
+    view = Convention(system("c", "ab"))
+    assert change(view, system("d", "ab")) == [] and view.lacks_leader and not view.others
+    assert change(view, system("b", "ab")) == ["+b"]
+    assert change(view, system("a", "ab")) == ["-b", "+a"]
+    assert [one.admin for one in view.others] == ["a", "d", "b"]
+    assert change(view, system("a again", "ab")) == ["-a", "+a again"]
+    assert change(view, leaving="a") == []
+
+
+def test_every_spelling_of_loopback_is_one_location():
+    assert len({parse(given, 1900) for given in ("localhost", "127.0.0.2:1900", ("", 1900), (None, "1900"))}) == 1
+    assert parse("192.0.2.1", 1029) == ("192.0.2.1", 1029)
+
+
+def test_the_actors_of_a_class_are_spread_over_the_workers_with_room():
+    light, heavy = Worker(1, actors=Counter(a=1)), Worker(2, actors=Counter(b=9))
+    full, retired = Worker(3, actors=Counter(b=ACTORS_PER_WORKER)), Worker(4, is_retired=True)
+    loaded = Worker(5, Source("digest", b"", b"", ""))
+    workers = [light, heavy, full, retired, loaded]
+    assert choose(workers, 2, "a", None) is heavy
+    assert choose(workers, 2, "c", None) is light
+    assert choose(workers, 3, "c", None) is None
+    assert choose(workers, 2, "a", "digest") is loaded

@@ -1,0 +1,225 @@
+"""Whole Thespian programs under `python -m odeon.thespian`, which start their own agent."""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from hosts import BIN, ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, until
+
+PRELUDE = """
+import logging, os, sys
+from thespian.actors import *
+from thespian.troupe import troupe
+
+class Counter(Actor):
+    count = 0
+    def receiveMessage(self, message, sender):
+        self.count += 1
+        self.send(sender, self.count)
+"""
+
+
+class Machine:
+    def __init__(self, folder):
+        self.folder = Path(folder)
+        self.variables = {**ENVIRONMENT, "XDG_STATE_HOME": folder, "PATH": f"{BIN}:{os.environ['PATH']}"}
+        self.variables.pop("ODEON_AGENT", None)
+
+    def write(self, code, name="app.py"):
+        (self.folder / name).write_text(PRELUDE + textwrap.dedent(code))
+        return name
+
+    def start(self, *arguments, **variables):
+        # It is not a pipe, because a system that outlives its program keeps the program's output open.
+        with open(self.folder / "output", "a") as output:
+            command, environment = [sys.executable, "-m", "odeon.thespian", *arguments], self.variables | variables
+            return subprocess.Popen(command, cwd=self.folder, env=environment, stdout=output, stderr=output)
+
+    def output(self):
+        return (self.folder / "output").read_text()
+
+    def run(self, *arguments, code=0, **variables):
+        (self.folder / "output").write_text("")
+        assert self.start(*arguments, **variables).wait() == code, self.output()
+        return self.output()
+
+    def processes(self):
+        """Returns the processes that the programs have started, which all work in this folder."""
+        found = []
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if (process / "cwd").readlink().is_relative_to(self.folder):
+                    found.append(int(process.name))
+        return found
+
+
+@pytest.fixture
+def machine():
+    with tempfile.TemporaryDirectory() as folder:
+        yield (machine := Machine(folder))
+        try:
+            until(lambda: not machine.processes())
+        finally:
+            for process in machine.processes():
+                os.kill(process, signal.SIGKILL)
+
+
+@pytest.mark.parametrize("base", ["multiprocTCPBase", "multiprocUDPBase", "multiprocQueueBase", "odeon"])
+def test_classes_in_main_work_and_the_script_runs_once(machine, base):
+    program = """
+        class Job:
+            number = 6
+
+        @troupe()
+        class Squarer(ActorTypeDispatcher):
+            def receiveMsg_Job(self, job, sender):
+                print("working for", sys.argv[1])
+                job.number **= 2
+                self.send(sender, job)
+
+        print("starting")
+        system = ActorSystem(sys.argv[1])
+        squarer = system.createActor(Squarer)
+        print(system.ask(squarer, Job(), 30).number, "(O|" in str(squarer))
+        ActorSystem().shutdown()
+    """
+    assert machine.run(machine.write(program), base) == f"starting\nworking for {base}\n36 True\n"
+
+
+def test_logging_reaches_the_terminal_or_the_handlers_of_log_defs(machine):
+    program = """
+        early = logging.getLogger("early")
+
+        class Talker(Actor):
+            def receiveMessage(self, message, sender):
+                early.debug("too low")
+                early.info("got %s", message, extra={"unpicklable": sys.stdout})
+                1 / 0
+
+        definitions = {
+            "version": 1,
+            "formatters": {"actor": {"format": "%(actorAddress)s %(message)s"}},
+            "handlers": {"file": {"class": "logging.FileHandler", "filename": "log", "formatter": "actor"}},
+            "root": {"handlers": ["file"], "level": "INFO"},
+        }
+        system = ActorSystem("multiprocTCPBase", logDefs=definitions if sys.argv[1:] else None)
+        print(system.createActor(Talker))
+        system.shutdown()
+    """
+    output = machine.run(machine.write(program))
+    assert "ZeroDivisionError" in output and "got" not in output
+    [address] = machine.run("app.py", "with definitions").splitlines()
+    log = (machine.folder / "log").read_text()
+    assert log.startswith(f"{address} got ActorExitRequest\n") and "ZeroDivisionError" in log
+
+
+COUNT = """
+    system = ActorSystem(sys.argv[1])
+    os.write(1, b"%d " % system.ask(system.createActor(Counter, globalName="counter"), "", 30))
+"""
+STOP = "ActorSystem('multiprocTCPBase').shutdown()"
+
+
+def test_programs_that_start_together_share_one_system_which_outlives_them(machine):
+    machine.write(COUNT)
+    assert [program.wait() for program in [machine.start("app.py", "multiprocTCPBase") for _ in range(3)]] == [0] * 3
+    assert sorted(machine.output().split()) == ["1", "2", "3"]
+    assert machine.run("app.py", "multiprocTCPBase") == "4 "
+    machine.run(machine.write(STOP, "stop.py"))
+    assert machine.run("app.py", "multiprocTCPBase") == "1 "
+    machine.run("stop.py")
+
+
+def test_a_queue_system_ends_with_its_program(machine):
+    assert machine.run(machine.write(COUNT), "multiprocQueueBase") == "1 "
+    until(lambda: not machine.processes())
+
+
+def parent_of(process):
+    return int(Path(f"/proc/{process}/stat").read_text().rpartition(") ")[2].split()[1])
+
+
+@pytest.mark.parametrize("victim", ["agent", "supervisor", "admin"])
+def test_a_system_leaves_nothing_behind_when_a_vital_process_is_killed(machine, victim):
+    program = """
+        class Reporter(Actor):
+            def receiveMessage(self, message, sender):
+                self.send(sender, os.getpid())
+
+        system = ActorSystem("multiprocTCPBase")
+        print(system.ask(system.createActor(Reporter), "", 30))
+    """
+    worker = int(machine.run(machine.write(program)))
+    [admin] = [one for one in machine.processes() if one != worker and parent_of(one) == parent_of(worker)]
+    [agent] = [one for one in machine.processes() if Path(f"/proc/{one}/exe").readlink().name == "odeon"]
+    os.kill({"agent": agent, "supervisor": parent_of(worker), "admin": admin}[victim], signal.SIGKILL)
+    until(lambda: not machine.processes())
+    assert machine.run(machine.write(COUNT + "    system.shutdown()"), "multiprocTCPBase") == "1 "
+
+
+def test_ctrl_c_interrupts_a_listen(machine):
+    program = """
+        system = ActorSystem("multiprocTCPBase")
+        try:
+            print("listening", flush=True)
+            system.listen()
+        finally:
+            system.shutdown()
+    """
+    running = machine.start(machine.write(program))
+    until(machine.output)
+    running.send_signal(signal.SIGINT)
+    assert running.wait() == -signal.SIGINT
+
+
+@pytest.mark.parametrize("preload", [[], ["--preload"]])
+def test_a_web_app_can_start_the_system_while_it_is_imported(machine, preload):
+    program = """
+        system = ActorSystem("multiprocTCPBase")
+        counter = system.createActor(Counter, globalName="counter")
+
+        def application(request, start_response):
+            start_response("200 OK", [])
+            return [b"%d" % system.ask(counter, "", 30)]
+    """
+    machine.write(program)
+    port = free_port()
+    server = machine.start("-m", "gunicorn", "--workers=2", f"--bind=127.0.0.1:{port}", *preload, "app")
+    until(lambda: is_listening(port))
+    counts = [int(urllib.request.urlopen(f"http://127.0.0.1:{port}").read()) for _ in range(10)]
+    server.terminate()
+    server.wait()
+    machine.run(machine.write(STOP, "stop.py"))
+    assert counts == list(range(1, 11))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "variables", "explanation"),
+    [
+        ("logDefs={'version': 1, 'root': {'handlers': ['nope']}}", {}, "`logDefs` is not valid"),
+        ("{'Convention Address.IPv4': 'localhost:x'}", {}, "localhost:x is not the `host:port`"),
+        ("", {"ODEON_THESPIAN_PROCESSES": "0"}, "must be `each`, `cores` or a number"),
+        ("", {"ODEON_AGENT": "missing/agent.sock"}, "no agent is listening at"),
+    ],
+)
+def test_a_wrong_setting_is_explained(machine, arguments, variables, explanation):
+    output = machine.run(machine.write(f"ActorSystem('multiprocTCPBase', {arguments})"), code=1, **variables)
+    assert explanation in output.splitlines()[-1]
+
+
+def test_the_programs_of_the_migration_page_run(machine):
+    for code in re.findall(r"```python\n(.*?)```", (ROOT / "docs/thespian.md").read_text(), re.DOTALL):
+        (machine.folder / re.match(r"# (\w+\.py)\n", code)[1]).write_text(code)
+    assert machine.run("app.py") == "1\n"
+    (machine.folder / "adapter.py").replace(machine.folder / "visits.py")
+    with dev_cluster(machine.folder / "pages.py") as cluster:
+        assert [machine.run("app.py", ODEON_AGENT=cluster.socket) for _ in range(2)] == ["1\n", "2\n"]
