@@ -200,3 +200,9 @@ def test_a_missing_script_a_cycle_of_links_and_a_huge_file_are_refused(space: Wo
     assert not space.output.exists()
     (space.app / "up").symlink_to("..")
     assert "links to a folder that contains it" in space.attempt(".").stderr
+
+
+def test_a_folder_with_the_name_of_a_standard_module_is_not_packed(space: Workspace) -> None:
+    write(space.app, {"app.py": "import secrets\n" + RUN, "secrets/key.pem": "", "secrets/rotate.py": ""})
+    space.build("app.py")
+    assert space.names("app/") == {"app.py"}

@@ -1,6 +1,7 @@
 """Finds the files of a folder, and those that a script imports."""
 
 import ast
+import sys
 from collections.abc import Callable, Iterator
 from importlib.machinery import EXTENSION_SUFFIXES
 from itertools import islice
@@ -50,7 +51,9 @@ def imported_by(script: Path, is_excluded: Filter) -> Files:
 def _module_files(folder: Path, name: str, is_excluded: Filter) -> Files:
     modules = [folder / (name + suffix) for suffix in [".py", *EXTENSION_SUFFIXES]]
     found = {path.name: path for path in modules if path.is_file() and not is_excluded(path)}
-    if (folder / name).is_dir() and not is_excluded(folder / name):
+    # Python prefers its own module to a folder without `__init__.py`.
+    is_hidden = name in sys.stdlib_module_names and not (folder / name / "__init__.py").exists()
+    if (folder / name).is_dir() and not is_hidden and not is_excluded(folder / name):
         package = walk(folder / name, is_excluded)
         # A folder without code only happens to have the name of a module, such as `secrets` or `ssl`.
         if any(path.suffix in (".py", ".so") for path in package.values()):
