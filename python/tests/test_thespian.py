@@ -1,6 +1,8 @@
 """The behavior of Thespian actors that Thespian's own suite does not check, on three real hosts."""
 
+import atexit
 import contextlib
+import decimal
 import io
 import itertools
 import json
@@ -9,6 +11,7 @@ import pickle
 import signal
 import sys
 import threading
+import time
 import urllib.error
 import urllib.request
 import zipfile
@@ -166,6 +169,51 @@ def test_every_message_behind_an_exit_request_is_a_dead_letter(start, tmp_path, 
     dead = call(system, handler, received)
     assert sorted(letter.deadMessage for letter in dead) == list(range(count))
     assert all(letter.deadAddress == actor for letter in dead)
+
+
+class Unconstructible(Actor):
+    def __init__(self):
+        time.sleep(0.2)  # The first ask is queued meanwhile, and the second one is returned.
+        raise ValueError
+
+
+class Unreadable:
+    def __reduce__(self):
+        return int, ("not a number",)
+
+
+@pytest.mark.parametrize("timeout", [None, 3600])
+def test_an_ask_that_no_actor_will_handle_does_not_wait(start, timeout):
+    system = start()
+    dead, echo = system.createActor(Unconstructible), system.createActor(Echo)
+    assert [system.ask(dead, number, timeout) for number in range(2)] == [None, None]
+    with pytest.raises(actors.ActorSystemFailure, match="cannot unpickle"):
+        system.ask(echo, Unreadable(), timeout)
+    assert system.ask(echo, "next", timeout) == "next"
+
+
+def leave_work_behind(_, folder):
+    threading.Timer(0.5, (folder / "thread").touch).start()
+    atexit.register((folder / "handler").touch)
+
+
+@pytest.mark.parametrize("processes", ["1", "each"])
+def test_shutdown_waits_for_the_threads_and_exit_handlers_of_actors(start, tmp_path, processes):
+    system = start(processes=processes)
+    call(system, system.createActor(Puppet), leave_work_behind, tmp_path)
+    system.shutdown()
+    assert {path.name for path in tmp_path.iterdir()} == {"thread", "handler"}
+
+
+def raise_precision(_):
+    decimal.getcontext().prec += 1
+    return decimal.getcontext().prec
+
+
+def test_each_actor_has_a_copy_of_the_programs_context(start):
+    with decimal.localcontext(prec=5):
+        system = start(processes="1")
+    assert [call(system, system.createActor(Puppet), raise_precision) for _ in range(2)] == [6, 6]
 
 
 def create_local_class(actor):

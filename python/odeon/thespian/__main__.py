@@ -49,7 +49,7 @@ def main() -> None:
             del sys.argv[0]
             _run_script(script)
         case _:
-            _usage_error("give a script, or `-m` and a module")
+            _usage_error("give a script, or `-m` and a module. Options for Python go before `-m odeon.thespian`")
 
 
 if __name__ == "__main__":

@@ -39,6 +39,7 @@ class ActorRef(Participant):
         self._default_port, self._thread = home.default_port, threading.get_ident()
         self.address, self.globalName = ActorAddress(mailbox.address), create.global_name
         self.is_exiting = False
+        self._watching = threading.Lock()
         self.wakeups = Wakeups()
         self.notices: deque[tuple[object, ActorAddress]] = deque()
         """Messages for the actor that cannot be pickled, with their senders."""
@@ -104,8 +105,16 @@ class ActorRef(Participant):
         if not name:
             self.children.add(created.address)
         if created.is_new:
-            self.watches[created.address] = self._home.link.submit(self._watch(created.address))
+            with self._watching:
+                self.watches[created.address] = self._home.link.submit(self._watch(created.address))
         return ActorAddress(created.address)
+
+    def unwatch(self, child: str) -> bool:
+        """Returns whether this is the first notice of the child's exit."""
+        with self._watching:
+            if watch := self.watches.pop(child, None):
+                watch.cancel()
+        return watch is not None
 
     async def _watch(self, child: str) -> None:
         """Reports the exit of a child whose process or host has died, because it cannot do that itself."""

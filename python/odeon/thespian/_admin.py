@@ -1,7 +1,6 @@
 """The admin of an actor system, which serves the requests of programs, actors and other admins."""
 
 import asyncio
-import contextlib
 import pickle
 import socket
 from typing import Any
@@ -50,7 +49,7 @@ class Admin:
             self._link.spawn(vital).add_done_callback(lambda _: self.is_closing.set())
         await self.is_closing.wait()
         if not self._has_agent:
-            return log.error("the actor system has ended with all its actors, because its agent has stopped")
+            return log.error("the actor system has ended, because its agent has stopped or its host was declared dead")
         await self._stop_actors()
         await self._stop_workers()
 
@@ -183,10 +182,12 @@ class Admin:
         """The supervisor kills those that remain."""
         for worker in self._pool.workers.values():
             self._pool.retire(worker)
-        with contextlib.suppress(TimeoutError):
+        try:
             async with asyncio.timeout(FLUSH_TIMEOUT):
                 while any(not worker.actors for worker in self._pool.workers.values()):
                     await asyncio.sleep(_SHUTDOWN_CHECK_SECONDS)
+        except TimeoutError:
+            log.error("killing the threads that actors have left running for %.0f s", FLUSH_TIMEOUT)
 
 
 def _convention_update(system: Announcement, has_joined: bool) -> object:

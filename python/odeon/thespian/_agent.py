@@ -27,14 +27,8 @@ def find_or_start() -> Path:
         hosts.parent.mkdir(0o700, parents=True, exist_ok=True)
         private.parent.mkdir(0o700, exist_ok=True)
         _register_as_user(private.parent)
-        with open(private.with_name("start.lock"), "w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            try:
-                if not _is_listening(private):
-                    _start(private)
-            finally:
-                # Closing is not enough if another thread has forked.
-                fcntl.flock(lock, fcntl.LOCK_UN)
+        if not _is_listening(private):
+            _start(private)
     except OSError as error:
         advice = "Set XDG_STATE_HOME to a writable folder, or ODEON_AGENT to the socket of a running agent"
         raise ActorSystemStartupFailure(f"cannot start an agent in {private.parent}: {error}. {advice}") from None

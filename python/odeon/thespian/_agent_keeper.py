@@ -3,6 +3,7 @@
 It closes its output when the agent is ready or has failed.
 """
 
+import contextlib
 import fcntl
 import os
 import socket
@@ -12,12 +13,22 @@ import time
 from pathlib import Path
 
 
+def _is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(path.name) == 0
+
+
+def _report_ready() -> None:
+    # The program may have been interrupted, and the next one may be using the agent already.
+    with contextlib.suppress(BrokenPipeError):
+        os.write(1, b"ready")
+
+
 def _wait_until_ready(agent: "subprocess.Popen[bytes]", path: Path, timeout: float) -> None:
     deadline = time.monotonic() + timeout
     while agent.poll() is None and time.monotonic() < deadline:
-        with socket.socket(socket.AF_UNIX) as probe:
-            if probe.connect_ex(path.name) == 0:
-                return
+        if _is_listening(path):
+            return
         time.sleep(0.005)
     last_lines = Path("agent.log").read_text(errors="replace").splitlines()[-5:]
     raise SystemExit("\n".join(last_lines) or "it has logged nothing. Check that the disk is not full")
@@ -27,6 +38,9 @@ def main(odeon: str, path: Path, timeout: float) -> None:
     if os.fork():
         return
     os.chdir(path.parent)
+    fcntl.flock(starting := os.open("start.lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX)
+    if _is_listening(path):
+        return _report_ready()
     nothing = os.open(os.devnull, os.O_RDWR)
     os.dup2(nothing, 0)
     command = [odeon, "agent", "--bootstrap", "--name=local", "--listen=127.0.0.1:0", "--http=off", "--log=warn"]
@@ -38,7 +52,8 @@ def main(odeon: str, path: Path, timeout: float) -> None:
     ):
         try:
             _wait_until_ready(agent, path, timeout)
-            print("ready", flush=True)
+            os.close(starting)
+            _report_ready()
             os.dup2(nothing, 1)
             os.dup2(nothing, 2)
             fcntl.flock(users, fcntl.LOCK_EX)

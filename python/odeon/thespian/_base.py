@@ -1,6 +1,7 @@
 """The system base, which implements `ActorSystem` in a program."""
 
 import contextlib
+import itertools
 import os
 import pickle
 import sys
@@ -18,12 +19,11 @@ from ._limits import FLUSH_TIMEOUT, SHUTDOWN_TIMEOUT, TELL_TIMEOUT
 from ._link import link_to, log
 from ._mailbox import Closed, Mailbox
 from ._participant import UNPICKLING_ADVICE, Participant, seconds, text_of
-from ._protocol import Create, DeadLetter, Failure, FindAdmin, Pickled, Reason, Shutdown, control
+from ._protocol import Create, DeadLetter, Failure, FindAdmin, Pickled, Reason, Shutdown, Unhandled, control
 from ._settings import Settings
 
 DEFAULT_PORTS = {"odeon": 1900, "multiprocTCPBase": 1900, "multiprocUDPBase": 1029, "multiprocQueueBase": 0}
 
-_RETURN_CHECK_SECONDS = 0.2
 _SYSTEM_GONE = "the actor system has shut down, or its agent has stopped. Call `shutdown`, and start a new ActorSystem"
 
 
@@ -33,7 +33,7 @@ class Endpoint(Participant):
     def __init__(self, agent: Path, admin: str, default_port: int) -> None:
         self._agent, self._admin, self._default_port = agent, admin, default_port
         self._pid = 0
-        self._returned: Pickled | None = None
+        self._asks = itertools.count(1)
         self._open()
 
     def _open(self) -> Mailbox:
@@ -49,8 +49,9 @@ class Endpoint(Participant):
         return self._mailbox
 
     def _report_dead(self, letter: Pickled) -> None:
-        self._returned = letter
         self._link.post(control(self._admin, DeadLetter(letter.receiver, letter.body)))
+        if letter.ask:
+            self._link.post(control(letter.sender, Unhandled(letter.ask)))
 
     def _call(self, request: object) -> Any:
         self._open()
@@ -63,32 +64,22 @@ class Endpoint(Participant):
         create = Create(_classes.name_of(cls), pickle.dumps(requirements), name, digest)
         return actors.ActorAddress(self._call(create).address)
 
-    def tell(self, receiver: actors.ActorAddress, message: object) -> Pickled:
+    def tell(self, receiver: actors.ActorAddress, message: object, ask: int = 0) -> None:
         mailbox = self._open()
-        letter = Pickled(mailbox.address, text_of(receiver), pickle.dumps(message))
+        letter = Pickled(mailbox.address, text_of(receiver), pickle.dumps(message), ask)
         try:
             mailbox.send(letter, TELL_TIMEOUT)
         except Full:
             raise actors.ActorSystemRequestTimeout(f"{receiver} took no message for {TELL_TIMEOUT:.0f} s") from None
         except TooBig as error:
             raise actors.ActorSystemFailure(str(error)) from None
-        return letter
 
     def ask(self, receiver: actors.ActorAddress, message: object, timeout: timedelta | float | None) -> Any:
-        self._returned = None
-        letter = self.tell(receiver, message)
-        if timeout is not None:
-            return self.listen(timeout)
-        while self._returned != letter:
-            if received := self._receive(time.monotonic() + _RETURN_CHECK_SECONDS):
-                return received[0]
-        return None
+        self.tell(receiver, message, ask := next(self._asks))
+        return self.listen(timeout, ask)
 
-    def listen(self, timeout: timedelta | float | None) -> Any:
-        received = self._receive(None if timeout is None else time.monotonic() + seconds(timeout))
-        return received and received[0]
-
-    def _receive(self, deadline: float | None) -> tuple[object] | None:
+    def listen(self, timeout: timedelta | float | None, ask: int = 0) -> Any:
+        deadline = None if timeout is None else time.monotonic() + seconds(timeout)
         mailbox = self._open()
         try:
             while (letter := mailbox.receive(deadline)) is not None:
@@ -97,8 +88,12 @@ class Endpoint(Participant):
                 except Exception as error:
                     log.error("dropped a message from %s: %r. %s", letter.sender, error, UNPICKLING_ADVICE)
                     continue
-                if not isInternalActorSystemMessage(message):
-                    return (message,)
+                if letter.sender and not isInternalActorSystemMessage(message):
+                    return message
+                if isinstance(message, Unhandled) and message.ask == ask:
+                    if message.error:
+                        raise actors.ActorSystemFailure(message.error)
+                    return None
         except Closed:
             raise actors.ActorSystemFailure(_SYSTEM_GONE) from None
         return None
@@ -156,7 +151,9 @@ class SystemBase(Endpoint):
         }
         port, leaders = None, []
         if default_port:
-            port = _locations.parse(("", capabilities.get("Admin Port", default_port)), default_port).port
+            if not (text := str(capabilities.get("Admin Port", default_port))).isdecimal():
+                raise actors.ActorSystemStartupFailure(f"`Admin Port` must be a number, not {text!r}")
+            port = int(text)
             given = capabilities.get("Convention Address.IPv4") or []
             leaders = [_locations.parse(one, default_port) for one in (given if isinstance(given, list) else [given])]
         agent = _agent.find_or_start()

@@ -1,14 +1,13 @@
 """Exchanges announcements with the other admins of the cluster, over a topic."""
 
 import asyncio
-import contextlib
 import dataclasses
 import pickle
 import time
 from collections.abc import Callable
 from typing import Any
 
-from .._errors import Unreachable
+from .._errors import TooBig, Unreachable
 from .._events import Missed
 from .._live import Receiver
 from ._convention import Announcement, Convention
@@ -43,8 +42,12 @@ class Discovery:
         """Raises `TooBig` and changes nothing if the capabilities do not fit into a publication."""
         own = dataclasses.replace(self.convention.own, **changes)
         if self._port is not None:
-            with contextlib.suppress(Unreachable):
+            try:
                 self._topic.publish(control("", own))
+            except Unreachable:
+                pass  # The admin notices that its agent has stopped.
+            except TooBig as error:
+                raise TooBig(f"the capabilities are too large: {error}") from None
         if changes:
             self._record(own)
 
@@ -93,8 +96,11 @@ class Discovery:
 
     async def _listen(self, announcements: Receiver[Pickled | Missed]) -> None:
         async for letter in announcements:
-            if isinstance(letter, Pickled):
-                self._note(pickle.loads(letter.body))
+            try:
+                if isinstance(letter, Pickled):
+                    self._note(pickle.loads(letter.body))
+            except Exception as error:
+                log.error("ignored the announcement of a system that may run another release of Odeon: %r", error)
 
     async def _repeat(self) -> None:
         """Repairs missed announcements, and shows the others that this host is reachable."""
@@ -105,7 +111,8 @@ class Discovery:
             if self.convention.lacks_leader and not lacked_leader:
                 log.warning(
                     "no convention leader is running at %s. This system joins it when it appears. The leader has to "
-                    "run on Odeon too, and `odeon hosts` has to list the agents of both machines",
+                    "run on Odeon too, and `odeon hosts` has to list the agents of both machines. A system that "
+                    "was started before its host's agent has a private agent, and has to be restarted",
                     " or ".join(map(str, self.convention.own.leaders)),
                 )
             lacked_leader = self.convention.lacks_leader

@@ -1,5 +1,6 @@
 """Takes the log records of actors to the admin, which is the only process with the handlers of `logDefs`."""
 
+import asyncio
 import logging
 import logging.config
 import pickle
@@ -51,6 +52,11 @@ class Forwarder(logging.Handler):
         logging.root.setLevel(self.level)
         logging.root.addHandler(self)
 
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Takes no lock, because the link's thread must not wait behind an actor that waits for the collector."""
+        self.emit(record)
+        return True
+
     def emit(self, record: logging.LogRecord) -> None:
         try:
             fields = {
@@ -60,7 +66,11 @@ class Forwarder(logging.Handler):
             fields["actorAddress"] = f"ActorAddr-{current_actor.get(self.default_actor)}"
             if record.exc_info:
                 fields["exc_text"] = "".join(traceback.format_exception(*record.exc_info)).rstrip()
-            send(self._link, control(self._collector, (fields, True)), LOG_TIMEOUT)
+            letter = control(self._collector, (fields, True))
+            if asyncio._get_running_loop() is self._link.loop:
+                self._link.post(letter)
+            else:
+                send(self._link, letter, LOG_TIMEOUT)
         except Exception:
             self.handleError(record)
 

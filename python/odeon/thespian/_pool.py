@@ -108,5 +108,6 @@ class Pool:
             worker.is_settled.set()
             if has_failed:
                 log.error("%s. Its actors and their queued messages are lost", text)
+        log.error("the actor system is shutting down, because its supervisor process was killed")
         self.broadcast(Shutdown())
         self.workers.clear()

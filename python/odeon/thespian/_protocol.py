@@ -22,6 +22,8 @@ class Pickled(Message[None], name="odeon.Pickled", internal=True):
     """It is empty if the body is one of the control messages below, and not a message of the program."""
     receiver: str
     body: bytes
+    ask: int = 0
+    """The number of a program's `ask`, which gets an `Unhandled` if no actor will see the message."""
 
     def memory(self) -> int:
         return len(self.body) + _OVERHEAD_BYTES
@@ -189,3 +191,13 @@ class ChildExited:
 
 class Interrupt:
     """Wakes an actor's thread, because another thread has given it work."""
+
+
+# To a program.
+
+
+@dataclass(frozen=True)
+class Unhandled:
+    ask: int
+    error: str = ""
+    """It is empty if the message has become a dead letter."""

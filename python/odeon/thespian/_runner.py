@@ -17,7 +17,7 @@ from thespian.system.utilis import checkActorCapabilities, withPossibleInitArgs
 from ._actor_ref import ActorRef, Home
 from ._mailbox import Closed, Mailbox
 from ._participant import UNPICKLING_ADVICE, FailedChild
-from ._protocol import CapabilitiesChanged, ChildExited, Create, DeadLetter, Pickled, control
+from ._protocol import CapabilitiesChanged, ChildExited, Create, DeadLetter, Pickled, Unhandled, control
 
 _FAILED = object()
 
@@ -64,18 +64,25 @@ class Runner:
         try:
             message = pickle.loads(letter.body)
         except Exception as error:
+            if letter.ask:
+                text = f"{self._create.cls} cannot unpickle the message: {error!r}. {UNPICKLING_ADVICE}"
+                self._ref.send_letter(control(letter.sender, Unhandled(letter.ask, text)))
             return self._log.error("dropped a message from %s: %r. %s", letter.sender, error, UNPICKLING_ADVICE)
         if not letter.sender:
             self._control(message)
         elif isinstance(message, actors.Thespian_StatusReq):
             self._ref.actor_send(ActorAddress(letter.sender), self._status())
         elif not self._deliver(message, ActorAddress(letter.sender)):
-            self._ref.tell_admin(DeadLetter(letter.receiver, letter.body))
+            self._report_dead(letter)
+
+    def _report_dead(self, letter: Pickled) -> None:
+        self._ref.tell_admin(DeadLetter(letter.receiver, letter.body))
+        if letter.ask:
+            self._ref.send_letter(control(letter.sender, Unhandled(letter.ask)))
 
     def _control(self, message: object) -> None:
         match message:
-            case ChildExited(child) if child in self._ref.watches:
-                self._ref.watches.pop(child).cancel()
+            case ChildExited(child) if self._ref.unwatch(child):
                 if child not in self._ref.children:
                     # Its global name has to be free, because this actor may react by creating it again.
                     self._ref.tell_admin(message)
@@ -168,4 +175,4 @@ class Runner:
         self._mailbox.stop()
         for letter in self._mailbox:
             if letter.sender:
-                self._ref.tell_admin(DeadLetter(letter.receiver, letter.body))
+                self._report_dead(letter)

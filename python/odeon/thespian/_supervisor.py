@@ -4,6 +4,7 @@ It has one thread, no connection to the agent, and runs none of the program's co
 copy of the program at its call of `ActorSystem`, with the classes of `__main__` and the program's terminal.
 """
 
+import atexit
 import contextlib
 import fcntl
 import gc
@@ -42,6 +43,7 @@ def run(settings: Settings, path: Path, claim: int, report: int) -> None:
 def _leave_program() -> None:
     # The collector would write to every inherited object, so that no memory stayed shared.
     gc.freeze()
+    atexit._clear()
     _reset_signals()
     os.dup2(nothing := os.open(os.devnull, os.O_RDONLY), 0)
     if nothing != 0:

@@ -1,6 +1,9 @@
 """A process that runs actors, each on its own thread."""
 
+import atexit
 import contextlib
+import contextvars
+import decimal
 import functools
 import pickle
 import queue
@@ -48,6 +51,7 @@ class _Worker:
         self._address, self._inbox = self._link.open_inbox()
         self._forwarder = Forwarder(self._link, logger, self._address, settings.log_defs)
         self._archive = b""
+        self._programs_context = contextvars.copy_context()
         self._loading = threading.Lock()
         self._actors: set[str] = set()
         self._is_retiring = False
@@ -62,11 +66,14 @@ class _Worker:
         for number in (signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
             signal.signal(number, lambda *_: None)
         # Without its agent or its admin, the system is over.
-        vital = [self._link.submit(self._serve()), self._link.submit(self._link.exit_of(self._home.admin))]
+        vital = (self._link.submit(self._serve()), self._link.submit(self._link.exit_of(self._home.admin)))
         for task in vital:
             task.add_done_callback(lambda task: task.cancelled() or exit_now(1))
         while (work := self._main_thread.get()) is not None:
             work()
+        # The threads and exit handlers of actors finish, as in a process of `multiprocessing`.
+        threading._shutdown()  # type: ignore[attr-defined]
+        atexit._run_exitfuncs()
         for task in vital:
             task.cancel()
         self._link.submit(self._link.close()).result()
@@ -74,7 +81,7 @@ class _Worker:
     def _report_dead(self, letter: Pickled) -> None:
         self._link.post(control(self._home.admin, DeadLetter(letter.receiver, letter.body)))
 
-    async def _serve(self) -> str:
+    async def _serve(self) -> None:
         self._link.post(control(self._home.admin, WorkerReady(self._home.worker, self._address)))
         async for letter in self._inbox:
             match pickle.loads(letter.body):
@@ -87,7 +94,6 @@ class _Worker:
                         self._link.post(control(actor, changed))
                 case Shutdown():
                     self._retire()
-        return "the agent has stopped"
 
     def _terminate(self) -> None:
         for actor in self._actors:
@@ -104,20 +110,21 @@ class _Worker:
             return self._link.post(control(reply_to, Failure(Reason.GONE, "its worker process is exiting")))
         try:
             mailbox = Mailbox(self._link)
-            work = functools.partial(self._run_actor, start, reply_to, mailbox)
+            work = functools.partial(self._programs_context.copy().run, self._run_actor, start, reply_to, mailbox)
             if self._offers_main_thread:
                 self._offers_main_thread = False
                 self._forwarder.default_actor = mailbox.address
                 setProcName(start.create.cls.name.rpartition(".")[2], f"ActorAddr-{mailbox.address}")
                 self._main_thread.put(work)
             else:
-                threading.Thread(target=work, name=str(start.create.cls), daemon=True).start()
+                threading.Thread(target=work, name=str(start.create.cls), daemon=False).start()
             self._actors.add(mailbox.address)
         except (OSError, RuntimeError) as error:
             self._link.post(control(reply_to, Failure(Reason.SYSTEM, f"cannot start another actor: {error}")))
 
     def _run_actor(self, start: Start, reply_to: str, mailbox: Mailbox) -> None:
         current_actor.set(mailbox.address)
+        decimal.setcontext(decimal.getcontext().copy())
         try:
             cls, requirements = self._load(start)
             if _fits(cls, start.capabilities, requirements):
