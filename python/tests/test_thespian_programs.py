@@ -148,6 +148,7 @@ def parent_of(process):
     return int(Path(f"/proc/{process}/stat").read_text().rpartition(") ")[2].split()[1])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victim", ["agent", "supervisor", "admin"])
 def test_a_system_leaves_nothing_behind_when_a_vital_process_is_killed(machine, victim):
     program = """
@@ -181,6 +182,7 @@ def test_ctrl_c_interrupts_a_listen(machine):
     assert running.wait() == -signal.SIGINT
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("preload", [[], ["--preload"]])
 def test_a_web_app_can_start_the_system_while_it_is_imported(machine, preload):
     program = """
