@@ -184,8 +184,7 @@ impl RouterHandle {
     /// Attaches an admitted process. Frames can be queued for it before `then` runs, but its own frames are read only afterwards.
     pub(crate) fn attach(
         &self,
-        process: LinkedProcess,
-        name: &str,
+        (process, name): (LinkedProcess, &str),
         socket: Socket,
         blocks: &[u64],
         then: impl FnOnce(),

@@ -389,7 +389,7 @@ async fn admit(
     };
     // The controller has already admitted the process, and there is no link that would report its exit.
     sent.inspect_err(|_| kit.events.push(ControllerEvent::Closed { process: id, why: None }))?;
-    kit.router.attach(process, &name, socket, &blocks, || kit.events.push(ControllerEvent::Admitted { process: id }));
+    kit.router.attach((process, &name), socket, &blocks, || kit.events.push(ControllerEvent::Admitted { process: id }));
     Ok(())
 }
 
