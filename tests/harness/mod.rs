@@ -211,6 +211,8 @@ impl Agent {
         // The capabilities must not depend on the interpreters of this machine. `--python` overrides the variable.
         let child = command
             .env("ODEON_PYTHON", "off")
+            // A panic is reported after its backtrace is printed, which in a debug build can take longer than `odeon tell` waits.
+            .env("RUST_BACKTRACE", "0")
             .env_remove("ODEON_AGENT")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
