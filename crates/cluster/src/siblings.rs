@@ -4,7 +4,8 @@
 //! that first unit also identifies the group, for example in a [rollout](crate::rollout).
 //!
 //! - **SI-1.** Siblings that start together take actors together, because otherwise the fastest one would get all names.
-//! - **SI-2.** A sibling that fails does not hold the others back, and restarts alone.
+//! - **SI-2.** A sibling that fails does not hold the others back, and restarts alone. If it is launched again before the group runs,
+//!   SI-1 applies to that attempt, so that siblings that have crashed together also resume together.
 //! - **SI-3.** A rollout sees one process. It runs while the group takes actors, and it crashes whenever a sibling does.
 
 use crate::rollout::ProcessState;
@@ -154,6 +155,17 @@ mod tests {
         assert_eq!(group.changed(1, crashed()), [crashed(), Running]);
         assert_eq!(group.changed(3, crashed()), [crashed()]);
         assert!(!group.is_running());
+    }
+
+    #[test]
+    fn a_sibling_that_is_launched_again_before_the_group_runs_is_awaited_for_one_attempt() {
+        for outcome in [Running, crashed()] {
+            let mut group = three();
+            group.changed(2, crashed());
+            group.launched(2);
+            assert_eq!([1, 3].map(|unit| group.changed(unit, Running)), [[Starting], [Starting]]);
+            assert_eq!(group.changed(2, outcome).last(), Some(&Running));
+        }
     }
 
     #[test]
