@@ -50,11 +50,13 @@ class Workspace:
     def run(self, *arguments: str, **env: str) -> str:
         return self.start(*arguments, **env).communicate("", TIMEOUT)[0].strip()
 
-    def publish(self, name: str, metadata: str = "") -> str:
-        """Offers a wheel to pip, and returns its hash."""
+    def publish(self, name: str, metadata: str = "", folder: str = "") -> str:
+        """Offers a wheel to pip, and returns its hash. A `.pth` file adds the module's folder to the path."""
         path, info = self.root / f"{name}-1-py3-none-any.whl", f"{name}-1.dist-info"
         with zipfile.ZipFile(path, "w") as wheel:
-            wheel.writestr(f"{name}.py", "BUNDLED = True\n")
+            wheel.writestr(f"{folder}{name}.py", "BUNDLED = True\n")
+            if folder:
+                wheel.writestr(f"{name}.pth", folder)
             wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n{metadata}")
             wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
             wheel.writestr(f"{info}/entry_points.txt", f"[console_scripts]\n{name} = {name}:main\n")
@@ -127,6 +129,13 @@ def test_dependencies_are_bundled_reproducibly_and_odeon_is_not_fetched(space: W
     assert not space.names("site/bin/")
     space.build("app.py", "--no-dependencies")
     assert {name.partition("/")[0] for name in space.names("site/")} == {"odeon", "odeon_actors-7.dist-info"}
+
+
+def test_a_folder_from_a_bundled_pth_file_precedes_the_hosts_packages(space: Workspace) -> None:
+    space.publish("pytest", folder="vendored/")
+    write(space.app, {"app.py": "import pytest; print(pytest.BUNDLED)", "requirements.txt": "pytest"})
+    space.build("app.py")
+    assert space.run() == "True"
 
 
 def test_a_locked_requirements_file_keeps_the_extras_of_odeon(space: Workspace) -> None:

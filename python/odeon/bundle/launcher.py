@@ -78,8 +78,12 @@ def run(folder: Path) -> None:
     script = folder / "app" / (folder / "script").read_text(encoding="utf-8")
     sys.argv[0], sys.path[0] = str(script), str(script.parent)
     hosts_packages = [index for index, path in enumerate(sys.path) if path in site.getsitepackages()]
-    sys.path.insert(min(hosts_packages, default=len(sys.path)), str(folder / "site"))
+    position = min(hosts_packages, default=len(sys.path))
+    hosts_paths = sys.path[position:]
+    sys.path.insert(position, str(folder / "site"))
     site.addsitedir(str(folder / "site"))
+    # `addsitedir` has appended the folders that `.pth` files list.
+    sys.path.sort(key=lambda path: path in hosts_paths)
     # `runpy` would restore the previous `__main__` before other threads and exit handlers have finished.
     module = sys.modules["__main__"] = types.ModuleType("__main__")
     module.__file__ = str(script)
