@@ -22,7 +22,7 @@ from thespian.actors import Actor, ActorExitRequest, ActorSystem, ChildActorExit
 
 import odeon
 from hosts import dev_cluster, until
-from odeon.thespian import _base
+from odeon.thespian import _admin, _base, _link
 from odeon.thespian._protocol import Pickled
 from thespian_actors import (
     WAIT,
@@ -169,6 +169,25 @@ def test_every_message_behind_an_exit_request_is_a_dead_letter(start, tmp_path, 
     dead = call(system, handler, received)
     assert sorted(letter.deadMessage for letter in dead) == list(range(count))
     assert all(letter.deadAddress == actor for letter in dead)
+
+
+@pytest.mark.parametrize("has_child", [True, False])
+def test_the_dead_letters_that_an_exiting_handler_has_queued_go_to_its_successor(start, tmp_path, has_child):
+    system = start()
+    old, new, dead = (system.createActor(Puppet) for _ in range(3))
+    system.tell(dead, ActorExitRequest())
+    call(system, old, Actor.handleDeadLetters)
+    until(lambda: status(system).deadLetterHandler == old)
+    if has_child:
+        call(system, old, Actor.createActor, Puppet)
+    system.tell(old, Call(block_until, tmp_path / "go"))
+    system.tell(old, ActorExitRequest())
+    assert [system.ask(dead, number) for number in range(3)] == [None] * 3
+    call(system, new, Actor.handleDeadLetters)
+    until(lambda: status(system).deadLetterHandler == new)
+    (tmp_path / "go").touch()
+    assert system.listen(WAIT) == [None]
+    until(lambda: sorted(letter.deadMessage for letter in call(system, new, received)) == [0, 1, 2])
 
 
 class Unconstructible(Actor):
@@ -332,3 +351,32 @@ def test_pickles_are_refused_from_http_the_command_line_and_a_client_token(start
     # The same message is accepted from the agent's socket.
     cluster.system.reference(address).blocking.ask(letter)
     assert call(system, actor, received) == ["from outside"]
+
+
+@pytest.mark.parametrize("name", [None, "named"])
+def test_an_actor_whose_import_outlasts_the_request_exits_unless_it_has_a_name(start, tmp_path, monkeypatch, name):
+    module = """
+from thespian_actors import Path, Puppet, block_until, time
+folder = Path(__file__).parent
+block_until(None, folder / "go")
+time.sleep(0.6)  # The admin has begun to wait later than the program.
+
+class Late(Puppet):
+    def __init__(self):
+        self.received, self.farewell = [], folder / "exited"
+"""
+    (tmp_path / "late.py").write_text(module)
+    monkeypatch.syspath_prepend(tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr(_admin, "REQUEST_TIMEOUT", 0)
+        patch.setattr(_link, "REQUEST_TIMEOUT", 0.5)
+        system = start()
+        with pytest.raises(actors.ActorSystemRequestTimeout):
+            system.createActor("late.Late", globalName=name)
+    (tmp_path / "go").touch()
+    if name:
+        holder = until(lambda: status(system).globalActors.get(name))
+        assert system.createActor("late.Late", globalName=name) == holder
+        assert call(system, holder, received) == []
+        system.shutdown()
+    until((tmp_path / "exited").exists)

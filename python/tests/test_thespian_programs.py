@@ -1,6 +1,7 @@
 """Whole Thespian programs under `python -m odeon.thespian`, which start their own agent."""
 
 import contextlib
+import fcntl
 import os
 import re
 import signal
@@ -14,9 +15,10 @@ from pathlib import Path
 import pytest
 
 from hosts import BIN, ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, until
+from odeon.thespian import _agent_keeper
 
 PRELUDE = """
-import logging, os, sys
+import logging, os, sys, time
 from thespian.actors import *
 from thespian.troupe import troupe
 
@@ -60,6 +62,10 @@ class Machine:
                 if (process / "cwd").readlink().is_relative_to(self.folder):
                     found.append(int(process.name))
         return found
+
+    def agent(self):
+        [agent] = [one for one in self.processes() if Path(f"/proc/{one}/exe").readlink().name == "odeon"]
+        return agent
 
 
 @pytest.fixture
@@ -144,6 +150,14 @@ def test_a_queue_system_ends_with_its_program(machine):
     until(lambda: not machine.processes())
 
 
+def test_a_program_uses_the_agent_at_the_default_socket(machine):
+    (state := machine.folder / "odeon").mkdir()
+    with dev_cluster() as cluster:
+        (state / "agent.sock").symlink_to(cluster.socket)
+        assert machine.run(machine.write(COUNT + "    system.shutdown()"), "multiprocTCPBase") == "1 "
+    assert not (state / "thespian").exists()
+
+
 def parent_of(process):
     return int(Path(f"/proc/{process}/stat").read_text().rpartition(") ")[2].split()[1])
 
@@ -161,10 +175,44 @@ def test_a_system_leaves_nothing_behind_when_a_vital_process_is_killed(machine, 
     """
     worker = int(machine.run(machine.write(program)))
     [admin] = [one for one in machine.processes() if one != worker and parent_of(one) == parent_of(worker)]
-    [agent] = [one for one in machine.processes() if Path(f"/proc/{one}/exe").readlink().name == "odeon"]
-    os.kill({"agent": agent, "supervisor": parent_of(worker), "admin": admin}[victim], signal.SIGKILL)
+    os.kill({"agent": machine.agent(), "supervisor": parent_of(worker), "admin": admin}[victim], signal.SIGKILL)
     until(lambda: not machine.processes())
     assert machine.run(machine.write(COUNT + "    system.shutdown()"), "multiprocTCPBase") == "1 "
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("shuts_down", [True, False])
+def test_a_program_can_start_a_new_system_after_its_agent_has_stopped(machine, how, shuts_down):
+    program = f"""
+        system = ActorSystem("multiprocTCPBase", transientUnique=True)
+        system.ask(system.createActor(Counter, globalName="counter"), "", 30)
+        print("listening", flush=True)
+        try:
+            system.listen()
+        except ActorSystemFailure:
+            if {shuts_down}:
+                system.shutdown()
+                time.sleep(2)  # The client's backoff grows meanwhile.
+        system = ActorSystem("multiprocTCPBase", transientUnique=True)
+        print("count", system.ask(system.createActor(Counter, globalName="counter"), "", 30))
+        system.shutdown()
+    """
+    running = machine.start(machine.write(program))
+    until(machine.output)
+    os.kill(machine.agent(), how)
+    assert running.wait() == 0 and "count 1\n" in machine.output(), machine.output()
+
+
+def test_a_private_agent_serves_other_users_if_its_program_is_interrupted_while_it_starts(machine):
+    socket = machine.folder / "agent.sock"
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(machine.folder / "users.lock", "w") as user, open(writer, "w") as broken:
+        fcntl.flock(user, fcntl.LOCK_SH)
+        command = [sys.executable, "-I", _agent_keeper.__file__, BIN / "odeon", socket, "30"]
+        assert subprocess.run(command, stdout=broken, stderr=subprocess.PIPE).stderr == b""
+        assert machine.run(machine.write(COUNT), "multiprocQueueBase", ODEON_AGENT=str(socket)) == "1 "
 
 
 def test_ctrl_c_interrupts_a_listen(machine):
@@ -209,6 +257,7 @@ def test_a_web_app_can_start_the_system_while_it_is_imported(machine, preload):
     [
         ("logDefs={'version': 1, 'root': {'handlers': ['nope']}}", {}, "`logDefs` is not valid"),
         ("{'Convention Address.IPv4': 'localhost:x'}", {}, "localhost:x is not the `host:port`"),
+        ("{'output': sys.stdout}", {}, "the capability 'output' cannot be pickled"),
         ("", {"ODEON_THESPIAN_PROCESSES": "0"}, "must be `each`, `cores` or a number"),
         ("", {"ODEON_AGENT": "missing/agent.sock"}, "no agent is listening at"),
     ],

@@ -11,7 +11,7 @@ from thespian.actors import ActorAddress
 from . import _protocol as protocol
 from ._convention import Announcement
 from ._discovery import Discovery
-from ._limits import FLUSH_TIMEOUT, SHUTDOWN_TIMEOUT
+from ._limits import FLUSH_TIMEOUT, REQUEST_TIMEOUT, SHUTDOWN_TIMEOUT
 from ._link import Link, log
 from ._locations import Location, this_machine
 from ._logging import Collector
@@ -105,7 +105,7 @@ class Admin:
             case protocol.Hello() | protocol.Create() if self.is_closing.is_set():
                 raise Failure(Reason.GONE, "the actor system is shutting down")
             case protocol.Create():
-                return await self._placement.create(request, self._settings.shares_names)
+                return await self._create(request)
             case protocol.SetCapability(name, value):
                 self._set_capability(name, value)
             case protocol.Invite(system, is_invited):
@@ -123,6 +123,14 @@ class Admin:
                 for other in self._convention.others:
                     self._link.post(control(other.admin, request))
         return None
+
+    async def _create(self, request: protocol.Create) -> protocol.Created:
+        deadline = self._link.loop.time() + REQUEST_TIMEOUT
+        created = await self._placement.create(request, self._settings.shares_names)
+        if self._link.loop.time() > deadline and not request.global_name:
+            log.warning("stopping a new %s, because its createActor has timed out", request.cls)
+            self._roles.tell(created.address, actors.ActorExitRequest())
+        return created
 
     def _set_capability(self, name: Any, value: Any) -> None:
         changed = {**self._capabilities, name: value}

@@ -21,13 +21,13 @@ def find_or_start() -> Path:
     hosts = _native.System.default_socket().absolute()
     private = hosts.with_name("thespian") / "agent.sock"
     # A running private agent comes first, because it has the systems that earlier programs have started.
-    if os.environ.get("ODEON_AGENT") or (_is_listening(hosts) and not _is_listening(private)):
+    if os.environ.get("ODEON_AGENT") or (is_listening(hosts) and not is_listening(private)):
         return hosts
     try:
         hosts.parent.mkdir(0o700, parents=True, exist_ok=True)
         private.parent.mkdir(0o700, exist_ok=True)
         _register_as_user(private.parent)
-        if not _is_listening(private):
+        if not is_listening(private):
             _start(private)
     except OSError as error:
         advice = "Set XDG_STATE_HOME to a writable folder, or ODEON_AGENT to the socket of a running agent"
@@ -35,7 +35,7 @@ def find_or_start() -> Path:
     return private
 
 
-def _is_listening(path: Path) -> bool:
+def is_listening(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         try:
             probe.connect(str(path))

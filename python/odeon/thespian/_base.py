@@ -1,6 +1,7 @@
 """The system base, which implements `ActorSystem` in a program."""
 
 import contextlib
+import dataclasses
 import itertools
 import os
 import pickle
@@ -149,6 +150,7 @@ class SystemBase(Endpoint):
             "Thespian ActorSystem Version": 2,
             "Thespian Watch Supported": True,
         }
+        _check_capabilities(capabilities)
         port, leaders = None, []
         if default_port:
             if not (text := str(capabilities.get("Admin Port", default_port))).isdecimal():
@@ -158,7 +160,23 @@ class SystemBase(Endpoint):
             leaders = [_locations.parse(one, default_port) for one in (given if isinstance(given, list) else [given])]
         agent = _agent.find_or_start()
         settings = Settings(agent, port, default_port, tuple(leaders), dict(capabilities), logDefs or None)
-        super().__init__(agent, _launch.find_or_start(settings), default_port)
+        try:
+            admin = _launch.find_or_start(settings)
+        except actors.ActorSystemStartupFailure:
+            if _agent.is_listening(agent):
+                raise
+            # An agent that is exiting still listens for a moment after it has disconnected its clients.
+            agent = _agent.find_or_start()
+            admin = _launch.find_or_start(dataclasses.replace(settings, agent=agent))
+        super().__init__(agent, admin, default_port)
+
+
+def _check_capabilities(capabilities: dict[Any, Any]) -> None:
+    for name, value in capabilities.items():
+        try:
+            pickle.dumps((name, value))
+        except Exception as error:
+            raise actors.ActorSystemStartupFailure(f"the capability {name!r} cannot be pickled: {error}") from None
 
 
 def _exception(failure: Failure, request: object) -> Any:

@@ -32,7 +32,8 @@ def find_or_start(settings: Settings) -> str:
         if not settings.agent.exists():
             link_to(settings.agent)  # Its error explains what to do.
         while time.monotonic() < deadline:
-            if admin := _try_once(settings, path):
+            # Even a new system is checked, because after a restart of the agent this program may not have reconnected.
+            if (admin := _try_once(settings, path)) and _is_running(settings, admin):
                 return admin
             time.sleep(0.02)
     except (OSError, Error) as error:
@@ -47,7 +48,7 @@ def _try_once(settings: Settings, path: Path) -> str | None:
             fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             admin = os.read(claim, _REPORT_BYTES).decode()
-            return admin if admin.endswith(")") and _is_running(settings, admin) else None
+            return admin if admin.endswith(")") else None
         # A system deletes its file at its end, and a lock on a deleted file excludes no other process.
         return _start(settings, path, claim) if os.fstat(claim).st_nlink else None
     finally:

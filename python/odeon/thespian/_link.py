@@ -109,14 +109,14 @@ class Link:
             outbox.memory -= outbox.letters.popleft().memory()
         del self._outboxes[receiver]
 
-    async def call(self, receiver: str, message: object) -> Any:
+    async def call(self, receiver: str, message: object, *, has_timeout: bool = True) -> Any:
         """Sends a request and returns its reply. Raises `Failure`."""
         address, inbox = self.open_inbox()
         # Most replies come at once, and need no watch.
         watch = self.spawn(self._close_at_exit(receiver, inbox))
         try:
             self.post(control(receiver, Request(address, message)))
-            async with asyncio.timeout(REQUEST_TIMEOUT):
+            async with asyncio.timeout(REQUEST_TIMEOUT if has_timeout else None):
                 letter = await inbox.next()
         except TimeoutError:
             raise Failure(Reason.TIMEOUT, f"{receiver} has not replied within {REQUEST_TIMEOUT:.0f} s") from None

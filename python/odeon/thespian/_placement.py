@@ -124,7 +124,8 @@ class Placement:
         others = self._discovery.candidates() if create.may_forward else {}
         start = Start(create, self._convention.own.capabilities, others)
         try:
-            result: Created | list[str] = await self._link.call(worker.address, start)
+            # An import cannot be cancelled, so after a timeout the actor would start without being recorded.
+            result: Created | list[str] = await self._link.call(worker.address, start, has_timeout=False)
         except Failure:
             self._pool.release(worker, str(create.cls))
             raise

@@ -91,6 +91,8 @@ class Runner:
             case CapabilitiesChanged(capabilities) if not self._ref.is_exiting:
                 if not checkActorCapabilities(self._actor, pickle.loads(capabilities), self._requirements):
                     self._deliver(ActorExitRequest(), self._ref.address)
+            case DeadLetter() if self._ref.is_exiting:
+                self._pass_to_next_handler(message)
             case DeadLetter(receiver, body):
                 try:
                     dead = pickle.loads(body)
@@ -98,6 +100,10 @@ class Runner:
                     return self._log.error("dropped a dead letter for %s: %r. %s", receiver, error, UNPICKLING_ADVICE)
                 if not isinstance(dead, actors.DeadEnvelope | ChildActorExited):
                     self._deliver(actors.DeadEnvelope(ActorAddress(receiver), dead), ActorAddress(self._home.admin))
+
+    def _pass_to_next_handler(self, letter: DeadLetter) -> None:
+        self._ref.handleDeadLetters(self._ref.address, False)
+        self._ref.tell_admin(letter)
 
     def _deliver_notice(self, message: object, sender: ActorAddress) -> None:
         if isinstance(sender.addressDetails, FailedChild):
@@ -176,3 +182,5 @@ class Runner:
         for letter in self._mailbox:
             if letter.sender:
                 self._report_dead(letter)
+            elif isinstance(message := pickle.loads(letter.body), DeadLetter):
+                self._pass_to_next_handler(message)
