@@ -6,6 +6,9 @@
 use crate::{Deferred, prelude::*};
 use std::future::IntoFuture as _;
 
+/// Miri interprets all threads on one core while the clock runs at its normal speed, so one ask takes several seconds.
+const TIMEOUT: Duration = Duration::from_secs(if cfg!(miri) { 120 } else { 5 });
+
 /// With something to be dropped once.
 #[message(reply = String)]
 #[derive(Debug)]
@@ -43,7 +46,7 @@ impl Speaker {
 
     async fn pass(&mut self, pass: Pass, ctx: &mut Context<Self>) -> odeon::Result<String> {
         ctx.yield_now().await;
-        pass.to.ask(Say { text: pass.text }).await
+        pass.to.ask(Say { text: pass.text }).timeout(TIMEOUT).await
     }
 
     fn fail(&mut self, _: Fail) {
@@ -71,7 +74,8 @@ async fn mailbox_messages_of_several_threads_are_handled_and_dropped_once() {
             for number in 0..4 {
                 let text = format!("{sender}.{number}");
                 one.tell(Say { text: text.clone() }).await.unwrap();
-                assert_eq!(one.ask(Pass { text: text.clone(), to: other.clone() }).await.unwrap(), text);
+                let reply = one.ask(Pass { text: text.clone(), to: other.clone() }).timeout(TIMEOUT).await;
+                assert_eq!(reply.unwrap(), text);
             }
         })
     });
