@@ -137,6 +137,11 @@ scenarios() {
   cargo test --profile optimized --test scenarios -- "$@"
 }
 
+build_extension() {
+  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the tests.
+  cargo build --quiet --workspace --exclude odeon-macros --lib
+}
+
 # Puts the Python tools on the PATH, and the debug build of the extension into python/odeon.
 prepare_python() {
   local tools=$PWD/target/python
@@ -145,8 +150,7 @@ prepare_python() {
   python3 -c 'import ensurepip' 2>/dev/null || require '/usr/lib/python3*/ensurepip' python3-venv
   [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
   "$tools/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt
-  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the tests.
-  cargo build --quiet --workspace --exclude odeon-macros --lib
+  build_extension
   ln -sf ../../target/debug/libodeon_python.so python/odeon/_native.abi3.so
   step_optimized
   export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
