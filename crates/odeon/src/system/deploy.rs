@@ -9,7 +9,7 @@ use odeon_protocol::{
     Reason,
     api::Deployment,
     deployment::DeployRequest,
-    limits::{BUILD_BYTES_MAX, BUILD_CHUNK_BYTES},
+    limits::{BUILD_BYTES_MAX, LARGE_FRAME_BYTES},
     operator::OperatorCommand,
     rollout::{PlanItem, Severity},
     state::hex,
@@ -26,6 +26,9 @@ use std::{
 
 /// The interval at which a rollout's status is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The bytes in one request of an upload. With two hexadecimal digits for each, the request just avoids being a large frame, which
+/// would need a round trip for every 16 KiB.
+const UPLOAD_CHUNK_BYTES: usize = (LARGE_FRAME_BYTES - 1024) / 2;
 
 impl System {
     /// Returns a builder that deploys the executable at `path` under the given name. The file may also be a Python program
@@ -67,11 +70,11 @@ impl System {
             return Err(Error::new(Reason::TooBig, text));
         }
         loop {
-            let mut chunk = Vec::new();
-            file.by_ref().take(BUILD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map_err(wrong)?;
+            let mut chunk = Vec::with_capacity(UPLOAD_CHUNK_BYTES);
+            file.by_ref().take(UPLOAD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map_err(wrong)?;
             let taken = self.operate(OperatorCommand::Upload { upload, bytes: hex(&chunk) }).await?;
             upload = Some(u32::deserialize(&taken["upload"]).map_err(Error::other)?);
-            if chunk.len() < BUILD_CHUNK_BYTES {
+            if chunk.len() < UPLOAD_CHUNK_BYTES {
                 return Ok(upload);
             }
         }
