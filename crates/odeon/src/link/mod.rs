@@ -361,9 +361,7 @@ impl Link {
     /// Handles the loss of the link, and notifies everything that is waiting for another process.
     fn lose(&self, why: &str) {
         self.outbox.close();
-        // Fail the asks before publishing the loss, because the loss may stop the system, which would also end them.
-        let lost = Error::from_wire(Reason::Unreachable, why, true);
-        self.asks.take_where(|_| true).into_iter().for_each(|ask| ask.slot.fail(lost.clone()));
+        self.fail_asks(why);
         self.say_lost(why);
         self.requests.lose();
         self.system().inspect(|system| system.close_inboxes());
@@ -384,6 +382,12 @@ impl Link {
         self.forget_large();
     }
 
+    /// Call this before [`Self::say_lost`], because the loss may stop the system, which would end the asks as timed out.
+    fn fail_asks(&self, why: &str) {
+        let lost = Error::from_wire(Reason::Unreachable, why, true);
+        self.asks.take_where(|_| true).into_iter().for_each(|ask| ask.slot.fail(lost.clone()));
+    }
+
     /// Sets the state of the link to lost. If it is already lost, the first reason is kept.
     fn say_lost(&self, why: &str) {
         self.state.send_if_modified(|state| {
@@ -395,9 +399,10 @@ impl Link {
         });
     }
 
-    /// Closes the link because the agent sent something that cannot be parsed. Later frames could not be parsed either.
+    /// Closes the link because the agent has refused this process, or has sent something that cannot be parsed.
     fn break_off(&self, why: &str) {
         tracing::error!("closing the connection to the agent: {why}");
+        self.fail_asks(why);
         self.say_lost(why);
         self.outbox.close();
         self.broken.notify_one();

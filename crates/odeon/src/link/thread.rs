@@ -1,7 +1,7 @@
 //! The link's own thread, which drives reading, writing and delayed reports independently of the runners and the program's tasks.
 
 use super::{
-    Link,
+    Link, LinkState,
     handshake::{Admitted, Introduction, handshake, offer_memory},
     reading::{self, BorrowedReader},
     receiving::LAZY,
@@ -163,7 +163,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
     };
     let why = tokio::select! {
         end = &mut reading => said(end),
-        () = link.broken.notified() => "the agent violated the protocol".to_owned(),
+        () = link.broken.notified() => CLOSED.to_owned(),
         _ = &mut writing => {
             // The link was closed from this side or is no longer writable. Still read what the agent has already sent.
             link.say_lost(CLOSED);
@@ -172,6 +172,11 @@ async fn serve(link: Arc<Link>, socket: Socket) {
                 Err(_) => CLOSED.to_owned(),
             }
         }
+    };
+    // `break_off` can end the wait in any of these ways, and has recorded the real cause, such as a revoked token.
+    let why = match &*link.state.borrow() {
+        LinkState::Lost(cause) if cause != CLOSED => cause.clone(),
+        _ => why,
     };
     reporting.abort();
     weighing.abort();

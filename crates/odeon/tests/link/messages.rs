@@ -332,6 +332,19 @@ async fn without_its_agent_a_process_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_ask_in_flight_reports_why_the_agent_has_refused_its_process() {
+    let pair = pair().await;
+    pair.agent.place_at(1);
+    let gated = pair.one.named::<Gated>("revocation");
+    let ask = tokio::spawn(async move { gated.ask(Wait).timeout(LONG).await });
+    until("the ask is in flight", || pair.agent.frames(Kind::Ask) == 1).await;
+    pair.agent.say(0, &FromAgent::Refused { text: "the token was revoked".to_owned() });
+    let error = ask.await.unwrap().unwrap_err();
+    assert!(matches!(error, AskError::Unreachable { may_have_run: true, .. }), "{error:?}");
+    assert!(error.to_string().contains("the token was revoked"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn names_that_flip_keep_each_senders_order() {
     let pair = pair().await;
     let gated = pair.one.named::<Gated>("flip");
