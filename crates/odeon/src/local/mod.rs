@@ -199,9 +199,7 @@ impl Backend for LocalSystem {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
             Address::Named { name, starts, .. } => {
-                // An actor that has a state is dormant, even if it has never run in this program.
-                let starts = *starts || self.names.find(name).is_none() && self.states.contains(name);
-                self.names.send(system, (name, starts), (envelope, force), waker)
+                self.names.send(system, &self.states, (name, *starts), (envelope, force), waker)
             }
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));
@@ -326,11 +324,7 @@ impl Backend for LocalSystem {
     }
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
-        let is_free = self.names.forget(&name);
-        if is_free {
-            self.states.forget(&name);
-        }
-        Box::pin(ready(Ok(is_free)))
+        Box::pin(ready(Ok(self.names.forget(&self.states, &name))))
     }
 
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {

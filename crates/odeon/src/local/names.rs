@@ -3,8 +3,10 @@
 //! - **N-1.** A name has at most one cell with an open mailbox.
 //! - **N-2.** If a name has no such cell but is about to get one, its messages are buffered in order. They are delivered to the new cell
 //!   before any sender can reach that cell directly.
+//! - **N-3.** The table's lock is held while a state is looked up for a missing name, and while a dormant actor's state is removed.
+//!   Otherwise a message could find the state just before its deletion, and create the actor again. The store is locked after the table.
 
-use super::{LocalDeclaration, nobody, push, sleeps, troupe::LocalTroupe};
+use super::{LocalDeclaration, nobody, push, sleeps, states::LocalStates, troupe::LocalTroupe};
 use crate::{
     backend::SendOutcome,
     core::{
@@ -215,6 +217,7 @@ impl LocalNames {
     pub(super) fn send(
         &self,
         system: &Arc<SystemInner>,
+        states: &LocalStates,
         (name, starts): (&Arc<str>, bool),
         message: (Envelope, bool),
         waker: Option<&Waker>,
@@ -224,7 +227,8 @@ impl LocalNames {
             let mut table = self.table.lock();
             let closed = table.closed;
             let Some(found) = table.names.get_mut(name) else {
-                if !starts || closed {
+                // An actor that has a state is dormant, even if it has never run in this program (N-3).
+                if closed || !(starts || states.contains(name)) {
                     return SendOutcome::Refused(nobody(name), envelope);
                 }
                 let declaration = match LocalDeclaration::by_key(system, name) {
@@ -344,12 +348,13 @@ impl LocalNames {
         }
     }
 
-    /// Frees a dormant name. Returns whether the name is free now.
-    pub(super) fn forget(&self, name: &str) -> bool {
+    /// Frees a dormant name and removes its state (N-3). Returns whether the name is free now.
+    pub(super) fn forget(&self, states: &LocalStates, name: &Arc<str>) -> bool {
         let mut table = self.table.lock();
         let is_held = table.names.get(name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant));
         if !is_held {
             table.names.remove(name);
+            states.forget(name);
         }
         !is_held
     }

@@ -59,8 +59,11 @@ impl LocalSystem {
         let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: Builtin::NAME };
         let asker = ReplyHandle::new(SlotOf::<Builtin>::new(facts, false, Waker::noop().clone()));
         let envelope = AskPath::to_any().envelope(Builtin(WorkflowRequest::Wake), asker, MessageOrigin::NOBODY);
-        let starts = self.states.contains(name);
-        if let SendOutcome::Refused(error, _) = self.names.send(system, (name, starts), (envelope, true), None) {
+        let outcome = self.names.send(system, &self.states, (name, false), (envelope, true), None);
+        // An actor without a state was deleted after it became due.
+        if let SendOutcome::Refused(error, _) = outcome
+            && self.states.contains(name)
+        {
             tracing::warn!(actor = &**name, %error, "cannot wake an actor whose reminder or delivery is due; retrying");
         }
     }

@@ -4,6 +4,7 @@
 use odeon::{prelude::*, testing::TestSystem};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
+const RACE_ROUNDS: usize = 500;
 
 #[message(reply = u64)]
 struct Visit;
@@ -11,6 +12,8 @@ struct Visit;
 struct Leave;
 #[message]
 struct Plan;
+#[message]
+struct Book(Duration);
 
 #[data]
 #[derive(Default)]
@@ -28,6 +31,10 @@ impl Guest {
     fn plan(&mut self, _: Plan, ctx: &mut Context<Self>) {
         ctx.remind("once", 30 * DAY, Visit);
         ctx.remind_every("always", 4 * DAY, Visit);
+    }
+
+    fn book(&mut self, Book(delay): Book, ctx: &mut Context<Self>) {
+        ctx.remind("once", delay, Visit);
     }
 
     fn leave(&mut self, _: Leave, ctx: &mut Context<Self>) {
@@ -131,4 +138,29 @@ async fn only_a_reminder_that_fires_once_postpones_the_expiry() {
     assert_eq!(keys(&system).await, ["a"]);
     system.advance(2 * DAY).await;
     assert!(keys(&system).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_wake_does_not_create_an_actor_that_is_expiring() {
+    let system = TestSystem::new();
+    for round in 0..RACE_ROUNDS {
+        // After the reminder, the expiry is overdue. The actor deletes itself while the store wakes it for the same reason.
+        system.named::<Guest>("a").ask(Book(11 * DAY)).await.unwrap();
+        system.advance(12 * DAY).await;
+        assert!(keys(&system).await.is_empty(), "round {round}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_wake_does_not_create_an_actor_that_a_caller_is_deleting() {
+    let system = TestSystem::new();
+    for round in 0..RACE_ROUNDS {
+        let (guest, caller) = (system.named::<Guest>("a"), System::clone(&system));
+        guest.ask(Book(DAY)).await.unwrap();
+        system.advance(DAY / 2).await;
+        let deletion = tokio::spawn(async move { caller.delete(&guest).await });
+        system.advance(DAY).await;
+        assert!(deletion.await.unwrap().unwrap());
+        assert!(keys(&system).await.is_empty(), "round {round}");
+    }
 }
