@@ -263,6 +263,16 @@ fn from_agent(message: &FromAgent) -> Frame {
     Frame::new(header, NONE, &control::encode(message))
 }
 
+/// Sorts the frames of each flow by sequence number, within the positions that the flow has. The real router does the same (H-1), because
+/// frames arrive from the sender and from several earlier holders at once.
+fn sort_each_flow(mut held: Vec<BytesMut>) -> Vec<BytesMut> {
+    let header = |frame: &BytesMut| Header::read(frame).unwrap().0;
+    let flow = |frame: &BytesMut| (header(frame).from, header(frame).flow);
+    let positions: Vec<_> = held.iter().map(flow).collect();
+    held.sort_by_key(|frame| header(frame).sequence);
+    positions.into_iter().map(|next| held.remove(held.iter().position(|frame| flow(frame) == next).unwrap())).collect()
+}
+
 impl State {
     fn say(&self, process: usize, message: &FromAgent) {
         let _ = self.processes[process].outbox.try_push_bytes(Class::Urgent, from_agent(message).bytes());
@@ -428,7 +438,7 @@ impl State {
         }
         self.say(process, &FromAgent::Start(start));
         let held = spec.global_name.as_ref().and_then(|name| self.names.get_mut(&**name)).map(|name| &mut name.held);
-        for mut bytes in held.map(std::mem::take).unwrap_or_default() {
+        for mut bytes in sort_each_flow(held.map(std::mem::take).unwrap_or_default()) {
             frame::set_to(&mut bytes, place, epoch);
             self.push(process, &bytes);
         }

@@ -354,6 +354,8 @@ async fn names_that_flip_keep_each_senders_order() {
         pair.agent.place_at(round % 2);
         teller.tell(TellGated { to: gated.clone(), count: 300 }).await.unwrap();
         gated.stop();
+        // Without a pause, most stops would reach the same instance.
+        tokio::time::sleep(Duration::from_micros(500)).await;
     }
     let accepted = accepted("flip");
     until("all is accepted", || accepted.load(Ordering::SeqCst) == 1800).await;
