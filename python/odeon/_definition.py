@@ -10,7 +10,8 @@ from . import _hints, _native
 from ._actor import Actor, options_of
 from ._description import Description
 from ._message import TYPES, Message, is_message
-from ._state import Method, State, defaults, hint_of, methods, parameters
+from ._methods import Method, methods, parameters
+from ._state import State, defaults, hint_of
 
 if TYPE_CHECKING:
     from ._instance import Instance

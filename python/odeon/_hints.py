@@ -13,6 +13,7 @@ from typing import Annotated, Any, Literal, TypeAlias, get_args, get_origin
 
 from . import _native
 from ._description import JSON, SIMPLE, Description, Label, converted
+from ._methods import assigned_attributes
 
 
 class _As:
@@ -63,6 +64,13 @@ def annotations(cls: type) -> dict[str, tuple[object, type]]:
     """Returns the annotated attributes of a class and its bases, each with the class that declares it."""
     bases = reversed(cls.__mro__)
     return {name: (hint, base) for base in bases for name, hint in inspect.get_annotations(base).items()}
+
+
+def unhinted_attributes(cls: type) -> set[str]:
+    """Returns the class attributes that look like state but lack a type hint, such as `count = 0`."""
+    members = ((name, value) for base in cls.__mro__ for name, value in vars(base).items() if name[0].islower())
+    values = {name for name, value in members if not callable(value) and not hasattr(value, "__get__")}
+    return values - {*annotations(cls)}
 
 
 def codec(hint: Any, where: str) -> _native.Codec:
@@ -152,10 +160,22 @@ def _class(cls: Any, where: str, outer: tuple[type, ...]) -> Description | None:
         return converted(named, cls, lambda value: SimpleNamespace(**value._asdict()), lambda read: cls(**vars(read)))
     if not hasattr(cls, "__dataclass_fields__"):
         return None
+    _refuse_undeclared_attributes(cls)
     fields = dataclasses.fields(cls)
     defaults = {field.name: value for field in fields if (value := default_of(field)) is not dataclasses.MISSING}
     setter = [] if cls.__setattr__ is object.__setattr__ else [object.__setattr__]
     return record(cls, [field.name for field in fields], defaults, [cls, partial(object.__new__, cls), *setter], outer)
+
+
+def _refuse_undeclared_attributes(cls: type) -> None:
+    """Refuses a dataclass whose copies would lack an attribute. A cache with a default in the class body is allowed."""
+    fields = {field.name for field in dataclasses.fields(cls)}
+    for name in sorted({*assigned_attributes(cls), *unhinted_attributes(cls)} - fields):
+        if not (name.startswith("_") and hasattr(cls, name)):
+            raise TypeError(
+                f"{cls.__name__}.{name} would not be sent or saved. Declare its type in the class body, as in "
+                f"`{name}: int = 0`. Use `functools.cached_property` for a derived value, and `ClassVar` for a constant"
+            )
 
 
 def _from_dict(keys: Mapping[str, object], value: dict[str, object]) -> SimpleNamespace:

@@ -12,8 +12,8 @@ from ._context import Context
 from ._definition import Definition
 from ._errors import NotFound
 from ._events import ChildExited, ExitCause, Returned
+from ._methods import Method
 from ._reference import Ref
-from ._state import Method
 from ._system import System
 
 _log = logging.getLogger("odeon")

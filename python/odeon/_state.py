@@ -2,30 +2,16 @@
 
 import copy
 import dataclasses
-import dis
 import inspect
-import itertools
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 from . import _hints, _native
 from ._actor import Actor
-
-Method = Callable[..., Any]
-
-
-def methods(cls: type) -> dict[str, Method]:
-    """Returns the ordinary methods of a class and its bases."""
-    members = {name: member for base in reversed(cls.__mro__) for name, member in vars(base).items()}
-    return {name: member for name, member in members.items() if inspect.isfunction(member)}
-
-
-def parameters(method: Method) -> list[inspect.Parameter]:
-    """Returns the parameters after `self`."""
-    return list(inspect.signature(method).parameters.values())[1:]
+from ._methods import Method, assigned_attributes, methods, parameters
 
 
 def hint_of(method: Method, parameter: inspect.Parameter) -> Any:
@@ -52,29 +38,16 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
     return {name: factory(value) for name, value in values.items() if not inspect.isdatadescriptor(value)}
 
 
-def _assigned_attributes(cls: type) -> Iterator[str]:
-    """Yields each `x` for which a method contains `self.x = ...`."""
-    for method in (method for base in cls.__mro__ for method in methods(base).values()):
-        code = inspect.unwrap(method).__code__
-        for load, store in itertools.pairwise(dis.get_instructions(code)):
-            # Since Python 3.13, one instruction can load two variables.
-            target = load.argval[-1:] if isinstance(load.argval, tuple) else (load.argval,)
-            is_assignment = store.opname == "STORE_ATTR" and target == code.co_varnames[:1]
-            if is_assignment and not isinstance(getattr(cls, store.argval, None), property):
-                yield store.argval
-
-
 class State:
     """The durable part of an actor class: one attribute, or else all declared attributes without an underscore."""
 
     def __init__(self, cls: type[Actor], attribute: str | None) -> None:
         declared, self._attribute = declared_attributes(cls), attribute
         self.saved = [name for name in declared if not name.startswith("_")] if attribute is None else [attribute]
-        unsaved = {*declared, *_assigned_attributes(cls)} - {*self.saved}
+        unsaved = {*declared, *assigned_attributes(cls)} - {*self.saved}
         self.has_unsaved_fields = bool(unsaved)
         if attribute is None:
-            constants = {name for base in cls.__mro__ for name, value in vars(base).items() if _is_state(name, value)}
-            undeclared = {name for name in unsaved if not name.startswith("_")} | constants - {*_hints.annotations(cls)}
+            undeclared = {name for name in unsaved if not name.startswith("_")} | _hints.unhinted_attributes(cls)
             if undeclared:
                 name = min(undeclared)
                 raise TypeError(
@@ -118,11 +91,6 @@ def _refuse_defaultdict(value: object, where: str) -> None:
         )
     for field in dataclasses.fields(value) if dataclasses.is_dataclass(value) else ():
         _refuse_defaultdict(getattr(value, field.name), f"{where}.{field.name}")
-
-
-def _is_state(name: str, value: object) -> bool:
-    """Returns whether a class attribute looks like state that lacks its type hint, such as `count = 0`."""
-    return name[0].islower() and not callable(value) and not hasattr(value, "__get__")
 
 
 def _earlier_type(upgrade: Method) -> _native.Codec:

@@ -6,7 +6,8 @@ from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, Literal, NamedTuple, NewType, TypedDict
+from functools import cached_property
+from typing import Any, ClassVar, Literal, NamedTuple, NewType, TypedDict
 from uuid import UUID
 
 import pytest
@@ -136,6 +137,44 @@ def test_an_unsupported_hint_is_refused_with_its_field(hint):
 def test_a_recursive_type_is_refused():
     with pytest.raises(TypeError, match=r"Tree\.children: .* contains itself"):
         odeon.to_json(Tree([]))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "def __post_init__(self): self.seen = set()",
+        "def __post_init__(self): self._seen = set()",
+        "seen = 0\n def add(self): self.seen += 1",
+        "seen = []",
+    ],
+)
+def test_a_dataclass_with_an_undeclared_attribute_is_refused(body):
+    scope = dict(globals())
+    exec(f"@dataclass\nclass Tally:\n {body}", scope)
+    with pytest.raises(TypeError, match=r"^Tally\._?seen would not be sent or saved"):
+        odeon.to_json(order_with(scope["Tally"] | None)(None))
+
+
+def test_a_dataclass_may_have_derived_fields_constants_and_caches():
+    @dataclass
+    class Square:
+        side: int
+        area: int = field(init=False)
+        corners: ClassVar[int] = 4
+        _label = None
+
+        def __post_init__(self):
+            self.area = self.side**2
+
+        @cached_property
+        def perimeter(self):
+            return self.corners * self.side
+
+        def label(self):
+            self._label = self._label or f"{self.area} {self.perimeter}"
+            return self._label
+
+    assert odeon.from_json(Square, odeon.to_json(Square(3))).label() == "9 12"
 
 
 def test_json_may_omit_defaults_but_no_other_field():

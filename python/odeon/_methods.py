@@ -1,0 +1,33 @@
+"""Inspects the methods of a class."""
+
+import dis
+import inspect
+import itertools
+from collections.abc import Callable, Iterator
+from typing import Any
+
+Method = Callable[..., Any]
+
+
+def methods(cls: type) -> dict[str, Method]:
+    """Returns the ordinary methods of a class and its bases."""
+    members = {name: member for base in reversed(cls.__mro__) for name, member in vars(base).items()}
+    return {name: member for name, member in members.items() if inspect.isfunction(member)}
+
+
+def parameters(method: Method) -> list[inspect.Parameter]:
+    """Returns the parameters after `self`."""
+    return list(inspect.signature(method).parameters.values())[1:]
+
+
+def assigned_attributes(cls: type) -> Iterator[str]:
+    """Yields each `x` for which a method contains `self.x = ...`."""
+    for method in (method for base in cls.__mro__ for method in methods(base).values()):
+        # A method can wrap a built-in function, which has no code.
+        code = getattr(inspect.unwrap(method), "__code__", method.__code__)
+        for load, store in itertools.pairwise(dis.get_instructions(code)):
+            # Since Python 3.13, one instruction can load two variables.
+            target = load.argval[-1:] if isinstance(load.argval, tuple) else (load.argval,)
+            is_assignment = store.opname == "STORE_ATTR" and target == code.co_varnames[:1]
+            if is_assignment and not isinstance(getattr(cls, store.argval, None), property):
+                yield store.argval
