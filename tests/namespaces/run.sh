@@ -8,7 +8,7 @@ form=short
 case ${1:-} in short | full) form=$1; shift ;; esac
 
 if [ $form = short ]; then
-  built=$(cargo build --profile optimized --quiet --bins --test namespaces --message-format=json)
+  built=$(cargo build --profile optimized --quiet --bin odeon --bin probe --test namespaces --message-format=json)
 else
   # The full form measures, so it uses the programs with the features that ship.
   cargo build --release --quiet -p odeon-cli
