@@ -63,7 +63,7 @@ fn tokens_that_are_over_and_an_address_of_another_convention() {
     refused(&convention, &["--join", &here, "--token", &once], &["has no uses left"]);
     let list = || convention.agents[0].odeon(&["token", "list"]).out;
     wait_for("the brief token to be over", || list().contains("expired").then_some(()));
-    refused(&convention, &["--join", &here, "--token", &brief], &["expired"]);
+    refused(&convention, &["--join", &here, "--token", &brief], &["has expired"]);
 }
 
 #[test]

@@ -150,14 +150,19 @@ fn only_a_valid_token_of_this_cluster_connects_and_a_member_host_creates_no_admi
     let (revoked, expired) = (made(&[]), made(&["--ttl", "1s"]));
     assert_eq!(status(&revoked).code, 0, "a host without the secrets asks the leader");
     convention.agents[0].json(&["token", "revoke", revoked.split('-').nth(3).unwrap()]);
+    let wait_for_refusal = |token: &str, text: &str| {
+        wait_for(text, || Some(status(token)).filter(|ran| ran.code == 6 && ran.err.contains(text)));
+    };
+    // This comes first, because creating the next token removes the expired one.
+    wait_for_refusal(&expired, "has expired");
     let refused = [
         (revoked, "revoked"),
-        (expired, "expired"),
+        (expired, "expired and was removed"),
         (made(&["--uses", "1"]), "--uses"),
         (other.token("admin"), "different cluster"),
     ];
     for (token, text) in refused {
-        wait_for(text, || Some(status(&token)).filter(|ran| ran.code == 6 && ran.err.contains(text)));
+        wait_for_refusal(&token, text);
     }
     assert_eq!(status("secret").code, 2);
     let escalated = convention.agents[1].odeon(&["token", "create", "--role", "admin"]);

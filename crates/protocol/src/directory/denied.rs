@@ -18,8 +18,10 @@ pub enum Denied {
     /// The cluster has not been bootstrapped yet.
     #[error("the name directory is empty. Start one agent with --bootstrap")]
     NotFounded,
-    /// The token is not known, or was revoked.
-    #[error("the token {0} is unknown or was revoked. Create a new one with `odeon token create`")]
+    /// The token is not known, was revoked, or was removed after it had expired.
+    #[error(
+        "the token {0} is unknown, was revoked, or expired and was removed. Create a new one with `odeon token create`"
+    )]
     TokenUnknown(TokenId),
     /// The token is too old.
     #[error("the token {0} has expired. Create a new one with `odeon token create`")]

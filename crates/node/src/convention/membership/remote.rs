@@ -38,7 +38,8 @@ pub struct RemoteClient {
 
 /// Returns the rights of a token, or the reason why it admits no client now.
 pub(crate) fn access_of(directory: &Directory, id: TokenId) -> Result<Access, String> {
-    let token = directory.token(id).ok_or_else(|| format!("token {id} is unknown or was revoked"))?;
+    let token =
+        directory.token(id).ok_or_else(|| format!("token {id} is unknown, was revoked, or expired and was removed"))?;
     if unix_now() >= token.expires {
         return Err(format!("token {id} has expired. Create another one with a longer --ttl"));
     }
