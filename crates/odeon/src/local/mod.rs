@@ -199,7 +199,7 @@ impl Backend for LocalSystem {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
             Address::Named { name, starts, .. } => {
-                self.names.send(system, &self.states, (name, *starts), (envelope, force), waker)
+                self.names.send((system, &self.states), (name, *starts), (envelope, force), waker)
             }
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));

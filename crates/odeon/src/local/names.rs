@@ -216,8 +216,7 @@ impl LocalNames {
 
     pub(super) fn send(
         &self,
-        system: &Arc<SystemInner>,
-        states: &LocalStates,
+        (system, states): (&Arc<SystemInner>, &LocalStates),
         (name, starts): (&Arc<str>, bool),
         message: (Envelope, bool),
         waker: Option<&Waker>,

@@ -59,7 +59,7 @@ impl LocalSystem {
         let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: Builtin::NAME };
         let asker = ReplyHandle::new(SlotOf::<Builtin>::new(facts, false, Waker::noop().clone()));
         let envelope = AskPath::to_any().envelope(Builtin(WorkflowRequest::Wake), asker, MessageOrigin::NOBODY);
-        let outcome = self.names.send(system, &self.states, (name, false), (envelope, true), None);
+        let outcome = self.names.send((system, &self.states), (name, false), (envelope, true), None);
         // An actor without a state was deleted after it became due.
         if let SendOutcome::Refused(error, _) = outcome
             && self.states.contains(name)
