@@ -9,6 +9,8 @@ mod client;
 mod commits;
 mod counts;
 mod lease;
+mod life_cycle;
 mod messages;
+mod pair;
 mod shared_saves;
 mod slow_handlers;
