@@ -38,7 +38,7 @@ use odeon_protocol::{
     state::{StateBytes, StateSave},
 };
 use parking_lot::Mutex;
-use states::LocalStates;
+use states::{LocalStates, StoredCreation};
 use std::{
     collections::HashMap,
     future::ready,
@@ -100,6 +100,24 @@ impl LocalDeclaration {
         Ok(Self { kind, args, codec: WireCodec::Key, policy: kind.policy(), parent: Serial::default() })
     }
 
+    fn from_stored(
+        system: &SystemInner,
+        StoredCreation { type_name, args, codec, policy }: StoredCreation,
+    ) -> Result<Self> {
+        let kind = system.kind(&type_name).ok_or_else(|| not_listed(&type_name))?;
+        Ok(Self { kind, args, codec, policy: policy.unwrap_or_else(|| kind.policy()), parent: Serial::default() })
+    }
+
+    /// Returns the form in which the declaration outlives the program, if it has to.
+    fn to_stored(&self) -> Option<StoredCreation> {
+        (self.codec != WireCodec::Key && self.kind.durable().is_some()).then(|| StoredCreation {
+            type_name: self.kind.name.into(),
+            args: self.args.clone(),
+            codec: self.codec,
+            policy: Some(self.policy.clone()).filter(|policy| *policy != self.kind.policy()),
+        })
+    }
+
     fn make(&self, system: &Arc<SystemInner>, birth: Birth) -> Result<Arc<dyn AnyCell>> {
         self.kind.make(system, self.codec, &self.args, birth)
     }
@@ -107,12 +125,13 @@ impl LocalDeclaration {
 
 impl LocalSystem {
     pub(crate) fn new(system: &Arc<SystemInner>) -> Arc<Self> {
+        let states = LocalStates::default();
         Arc::new_cyclic(|me| Self {
             me: me.clone(),
             system: Arc::downgrade(system),
             wake_alarm: Mutex::default(),
-            names: LocalNames::default(),
-            states: LocalStates::default(),
+            names: LocalNames::new(states.clone()),
+            states,
             troupes: Mutex::default(),
         })
     }
@@ -198,9 +217,7 @@ impl Backend for LocalSystem {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
-            Address::Named { name, starts, .. } => {
-                self.names.send((system, &self.states), (name, *starts), (envelope, force), waker)
-            }
+            Address::Named { name, starts, .. } => self.names.send(system, (name, *starts), (envelope, force), waker),
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));
                 match found {
@@ -228,8 +245,8 @@ impl Backend for LocalSystem {
             return Box::pin(ready(Ok(Some(placed(address)))));
         }
         // An actor that has a state is dormant, even if it has never run in this program.
-        let state = self.states.read(name.clone());
-        Box::pin(async move { Ok(state.await?.map(|_| placed(Address::named(name, true)))) })
+        let (state, is_stored) = (self.states.read(name.clone()), self.states.contains(&name));
+        Box::pin(async move { Ok((state.await?.is_some() || is_stored).then(|| placed(Address::named(name, true)))) })
     }
 
     fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
@@ -324,7 +341,7 @@ impl Backend for LocalSystem {
     }
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
-        Box::pin(ready(Ok(self.names.forget(&self.states, &name))))
+        self.names.forget(name)
     }
 
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {
@@ -339,7 +356,7 @@ impl Backend for LocalSystem {
     }
 
     fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
-        self.states.load(name, epoch)
+        self.names.load(name, epoch)
     }
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {

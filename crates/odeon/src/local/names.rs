@@ -5,10 +5,11 @@
 //!   before any sender can reach that cell directly.
 //! - **N-3.** The table's lock is held while a state is looked up for a missing name, and while a dormant actor's state is removed.
 //!   Otherwise a message could find the state just before its deletion, and create the actor again. The store is locked after the table.
+//! - **N-4.** The declaration of a durable actor is stored before the actor handles a message, and outlives the program like its state.
 
 use super::{LocalDeclaration, nobody, push, sleeps, states::LocalStates, troupe::LocalTroupe};
 use crate::{
-    backend::SendOutcome,
+    backend::{BoxFuture, SendOutcome},
     core::{
         AnyCell, Envelope,
         cell::{self, Birth, Extra, HeldName},
@@ -19,10 +20,15 @@ use crate::{
     error::{Error, Result},
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct, ExitCause, Serial, control::Placed};
+use odeon_protocol::{
+    Address, Direct, ExitCause, Serial,
+    control::{Placed, Refusal},
+    state::StateBytes,
+};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, VecDeque},
+    future::ready,
     mem,
     ops::Bound,
     sync::{
@@ -38,15 +44,7 @@ pub(super) struct LocalNames {
     table: Arc<Mutex<LocalNameTable>>,
     epoch: Arc<AtomicU64>,
     blocks: AtomicU64,
-}
-
-impl Default for LocalNames {
-    /// Epochs protect state that outlives the process, so a later process must start above them. The time in microseconds is ahead of all
-    /// earlier epochs, because no process grants a million names per second for long.
-    fn default() -> Self {
-        let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64);
-        Self { table: Arc::default(), epoch: Arc::new(AtomicU64::new(now)), blocks: AtomicU64::default() }
-    }
+    states: LocalStates,
 }
 
 #[derive(Default)]
@@ -161,6 +159,27 @@ impl Aftermath {
 }
 
 impl LocalNames {
+    /// Epochs protect state that outlives the process, so a later process must start above them. The time in microseconds is ahead of all
+    /// earlier epochs, because no process grants a million names per second for long.
+    pub(super) fn new(states: LocalStates) -> Self {
+        let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64);
+        Self { table: Arc::default(), epoch: Arc::new(AtomicU64::new(now)), blocks: AtomicU64::default(), states }
+    }
+
+    /// Returns the dormant entry of an actor that an earlier run of the program created (N-4).
+    fn restore(&self, system: &SystemInner, name: &str) -> Result<Option<LocalName>> {
+        let Some(creation) = self.states.creation(name)? else { return Ok(None) };
+        let declaration = LocalDeclaration::from_stored(system, creation)?;
+        Ok(Some(LocalName { state: LocalNameState::Dormant, proven: true, ..LocalName::new(declaration) }))
+    }
+
+    /// Reads the state for a new instance, and stores its declaration (N-4).
+    pub(super) fn load(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
+        let table = self.table.lock();
+        let creation = table.names.get(&name).and_then(|found| found.declaration.to_stored());
+        self.states.load(name, epoch, creation)
+    }
+
     pub(super) fn next_block(&self) -> u64 {
         self.blocks.fetch_add(1, Ordering::Relaxed) + 2
     }
@@ -189,10 +208,10 @@ impl LocalNames {
         self.table.lock().names.get(name).map(|found| found.address(name))
     }
 
-    /// Returns up to `most` names that follow `after`.
-    pub(super) fn names_after(&self, after: &str, most: usize) -> Vec<Arc<str>> {
+    /// Returns up to `most` names from `start` on.
+    pub(super) fn names_from(&self, start: Bound<&str>, most: usize) -> Vec<Arc<str>> {
         let table = self.table.lock();
-        let names = table.names.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        let names = table.names.range::<str, _>((start, Bound::Unbounded));
         names.take(most).map(|(name, _)| name.clone()).collect()
     }
 
@@ -216,7 +235,7 @@ impl LocalNames {
 
     pub(super) fn send(
         &self,
-        (system, states): (&Arc<SystemInner>, &LocalStates),
+        system: &Arc<SystemInner>,
         (name, starts): (&Arc<str>, bool),
         message: (Envelope, bool),
         waker: Option<&Waker>,
@@ -227,14 +246,14 @@ impl LocalNames {
             let closed = table.closed;
             let Some(found) = table.names.get_mut(name) else {
                 // An actor that has a state is dormant, even if it has never run in this program (N-3).
-                if closed || !(starts || states.contains(name)) {
+                if closed || !(starts || self.states.contains(name)) {
                     return SendOutcome::Refused(nobody(name), envelope);
                 }
-                let declaration = match LocalDeclaration::by_key(system, name) {
-                    Ok(declaration) => declaration,
+                let by_key = || LocalDeclaration::by_key(system, name).map(LocalName::new);
+                let mut made = match self.restore(system, name).transpose().unwrap_or_else(by_key) {
+                    Ok(made) => LocalName { state: LocalNameState::Starting, ..made },
                     Err(error) => return SendOutcome::Refused(error, envelope),
                 };
-                let mut made = LocalName::new(declaration);
                 let sent = made.hold(envelope, starts, true, None);
                 table.names.insert(name.clone(), made);
                 drop(table);
@@ -283,7 +302,9 @@ impl LocalNames {
         }
         let mut created = true;
         let mut start = true;
-        let found = table.names.entry(name.clone()).or_insert_with(|| LocalName::new(declaration.clone()));
+        // A stored declaration that cannot be used is replaced.
+        let first = || self.restore(system, name).ok().flatten().unwrap_or_else(|| LocalName::new(declaration.clone()));
+        let found = table.names.entry(name.clone()).or_insert_with(first);
         if found.declaration.kind.name != declaration.kind.name {
             let text = format!("the global name {name} is held by an actor of type {}", found.declaration.kind.name);
             return Err(Error::Unsupported(text));
@@ -348,14 +369,14 @@ impl LocalNames {
     }
 
     /// Frees a dormant name and removes its state (N-3). Returns whether the name is free now.
-    pub(super) fn forget(&self, states: &LocalStates, name: &Arc<str>) -> bool {
+    pub(super) fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let mut table = self.table.lock();
-        let is_held = table.names.get(name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant));
-        if !is_held {
-            table.names.remove(name);
-            states.forget(name);
+        if table.names.get(&name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant)) {
+            return Box::pin(ready(Ok(false)));
         }
-        !is_held
+        table.names.remove(&name);
+        let removed = self.states.forget(name);
+        Box::pin(async move { removed.await.map(|()| true) })
     }
 
     pub(super) fn stopping(&self, name: &Arc<str>, cell: &Arc<dyn AnyCell>, close: &mut dyn FnMut() -> Vec<Envelope>) {
@@ -425,10 +446,15 @@ impl LocalNames {
         if failure.is_some() || closed || !stays {
             aftermath = Aftermath::of(found);
         }
+        // The end of the program alone does not free a stored name (N-4).
+        let ended = found.declaration.to_stored().filter(|_| !closed || failure.is_some());
         if stays {
             found.sleep_on();
         } else {
             table.names.remove(name);
+        }
+        if let Some(ended) = ended {
+            self.states.withdraw(name, &ended, table.names.get(name).and_then(|found| found.declaration.to_stored()));
         }
         drop(table);
         aftermath.settle(system, name, &error);

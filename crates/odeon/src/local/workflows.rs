@@ -22,7 +22,7 @@ use odeon_protocol::{
     limits::{DELETE_WAIT, KEYS_PAGE_ENTRIES},
     workflow::{WorkflowRecord, WorkflowRequest},
 };
-use std::{sync::Arc, task::Waker, time::Duration};
+use std::{ops::Bound, sync::Arc, task::Waker, time::Duration};
 
 /// The due index is checked at least this often, because the time of day may jump.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ impl LocalSystem {
         let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: Builtin::NAME };
         let asker = ReplyHandle::new(SlotOf::<Builtin>::new(facts, false, Waker::noop().clone()));
         let envelope = AskPath::to_any().envelope(Builtin(WorkflowRequest::Wake), asker, MessageOrigin::NOBODY);
-        let outcome = self.names.send((system, &self.states), (name, false), (envelope, true), None);
+        let outcome = self.names.send(system, (name, false), (envelope, true), None);
         // An actor without a state was deleted after it became due.
         if let SendOutcome::Refused(error, _) = outcome
             && self.states.contains(name)
@@ -70,9 +70,9 @@ impl LocalSystem {
 
     pub(super) fn page_of_keys(&self, type_name: &str, after: Option<&str>) -> Page<String> {
         let prefix = format!("{type_name}/");
-        let after = after.unwrap_or(&prefix);
-        let mut names = self.states.names_after(after, KEYS_PAGE_ENTRIES);
-        names.extend(self.names.names_after(after, KEYS_PAGE_ENTRIES));
+        let start = after.map_or(Bound::Included(&*prefix), Bound::Excluded);
+        let mut names = self.states.names_from(start, KEYS_PAGE_ENTRIES);
+        names.extend(self.names.names_from(start, KEYS_PAGE_ENTRIES));
         names.sort_unstable();
         names.dedup();
         let of_type = names.iter().take(KEYS_PAGE_ENTRIES).map_while(|name| name.strip_prefix(&prefix));
@@ -83,7 +83,9 @@ impl LocalSystem {
 
     pub(super) async fn delete_named(&self, name: Arc<str>) -> Result<bool> {
         let system = self.system()?;
-        if self.names.find(&name).is_none() && !self.states.contains(&name) {
+        // The read also waits for an earlier deletion that is not on disk yet.
+        let state = self.states.read(name.clone()).await?;
+        if state.is_none() && self.names.find(&name).is_none() && !self.states.contains(&name) {
             return Ok(false);
         }
         if self.names.is_troupe(&name) {
@@ -91,7 +93,6 @@ impl LocalSystem {
             return Ok(true);
         }
         // A dormant actor is woken only if it has deliveries to finish.
-        let state = self.states.read(name.clone()).await?;
         let record = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
         if record.is_none_or(|record| !record.has_deliveries()) && self.forget(name.clone()).await? {
             return Ok(true);

@@ -93,11 +93,11 @@ impl System {
 
     /// Persists the states of durable actors in `folder`, so that a later run of the program can load them.
     ///
-    /// Without a folder, states last only as long as this system.
+    /// Without a folder, states last only as long as this system. A damaged file is logged, and only its own actor fails to start.
     ///
     /// # Errors
     ///
-    /// Fails if the folder cannot be used, another program is using it, a file in it is damaged, or this system already has a folder.
+    /// Fails if the folder cannot be used, another program is using it, or this system already has a folder.
     /// Returns `Error::Unsupported` if the system is connected to an agent, because the agent stores the states.
     pub fn keep_states_in(self, folder: impl AsRef<Path>) -> Result<Self> {
         self.inner.backend().keep_states_in(folder.as_ref())?;

@@ -168,9 +168,6 @@ async fn states_in_a_folder_outlive_their_program() {
     assert!(system.forget_name("test.counter/a").await.unwrap());
     assert_eq!(system.named::<Counter>("a").ask(Get).await.unwrap().0, 0);
     system.stop().await;
-    std::fs::write(folder.path().join("x.state"), "no state").unwrap();
-    let damaged = System::local().keep_states_in(folder.path()).unwrap_err();
-    assert!(damaged.to_string().contains("x.state: the file is damaged"), "{damaged}");
 }
 
 #[tokio::test]

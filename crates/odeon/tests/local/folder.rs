@@ -61,17 +61,62 @@ fn rewrite_in_format_1(file: &Path, epoch: u64) {
 }
 
 #[tokio::test]
-async fn a_truncated_or_altered_file_is_refused() {
+async fn a_truncated_or_altered_file_stops_only_its_own_actor() {
     let (folder, file) = folder_with_state().await;
     let whole = fs::read(&file).unwrap();
     let without_fields = whole[..=state_offset(&whole)].to_vec();
     let mut other_value = whole.clone();
     *other_value.last_mut().unwrap() ^= 1;
-    for damaged in [without_fields, other_value] {
+    for (round, damaged) in (1..).zip([without_fields, other_value, Vec::new()]) {
         fs::write(&file, &damaged).unwrap();
-        let error = open(folder.path()).unwrap_err();
-        assert!(error.to_string().contains("folder.total%2fa.state: the file is damaged"), "{error}");
+        let system = open(folder.path()).unwrap();
+        for total in [system.existing::<Total>("a"), system.named::<Total>("a")] {
+            let error = total.ask(Add(1)).await.unwrap_err();
+            assert!(error.to_string().contains("folder.total%2fa.state: the file is damaged"), "{error}");
+        }
+        assert_eq!(system.named::<Total>("b").ask(Add(1)).await.unwrap(), round);
+        assert_eq!(system.keys::<Total>().all().await.unwrap(), ["a", "b"]);
+        system.stop().await;
         assert_eq!(fs::read(&file).unwrap(), damaged);
+    }
+}
+
+#[tokio::test]
+async fn the_file_of_a_dormant_actor_is_gone_when_its_deletion_returns() {
+    for round in 0..20 {
+        let (folder, file) = folder_with_state().await;
+        let system = open(folder.path()).unwrap();
+        let deleted = match round % 2 {
+            0 => system.delete(&system.named::<Total>("a")).await,
+            _ => system.forget_name(NAME).await,
+        };
+        assert!(deleted.unwrap() && !file.exists(), "round {round}");
+        system.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_removal_that_fails_is_reported_and_the_actor_stays() {
+    let (folder, file) = folder_with_state().await;
+    let (system, aside) = (open(folder.path()).unwrap(), folder.path().join("aside"));
+    fs::rename(&file, &aside).and_then(|()| fs::create_dir(&file)).unwrap();
+    system.forget_name(NAME).await.unwrap_err();
+    fs::remove_dir(&file).and_then(|()| fs::rename(&aside, &file)).unwrap();
+    assert_eq!(system.existing::<Total>("a").ask(Add(1)).await.unwrap(), 6);
+    system.stop().await;
+    system.forget_name(NAME).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn the_empty_key_is_listed() {
+    let (folder, _) = folder_with_state().await;
+    for is_running in [true, false] {
+        let system = open(folder.path()).unwrap();
+        if is_running {
+            system.named::<Total>("").ask(Add(1)).await.unwrap();
+        }
+        assert_eq!(system.keys::<Total>().all().await.unwrap(), ["", "a"]);
+        system.stop().await;
     }
 }
 
@@ -125,9 +170,14 @@ async fn a_state_is_read_from_its_file_when_the_actor_starts() {
 #[tokio::test]
 async fn a_renamed_file_is_refused() {
     let (folder, file) = folder_with_state().await;
-    fs::rename(file, folder.path().join("copy.state")).unwrap();
-    let error = open(folder.path()).unwrap_err();
+    let copy = folder.path().join("copy.state");
+    fs::rename(&file, &copy).unwrap();
+    let system = open(folder.path()).unwrap();
+    let error = system.named::<Total>("a").ask(Add(1)).await.unwrap_err();
     assert!(error.to_string().contains("Rename it to folder.total%2fa.state"), "{error}");
+    fs::rename(copy, file).unwrap();
+    assert_eq!(system.named::<Total>("a").ask(Add(1)).await.unwrap(), 6);
+    system.stop().await;
 }
 
 #[tokio::test]

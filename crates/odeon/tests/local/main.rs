@@ -2,6 +2,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod creations;
 mod data;
 mod deliveries;
 mod durable;

@@ -9,10 +9,14 @@
 //! ```
 //!
 //! Numbers are little-endian. Format 1 has the magic `"odeon state 1\n"` and no checksum. It is read but no longer written.
+//!
+//! An actor's creation has a second file of the same format. Releases that do not know its extension ignore it.
 
 use odeon_protocol::{
+    Reason,
+    control::Refusal,
     hash::{fnv1a, fnv1a_from},
-    state::{SaveId, StateBytes},
+    state::{SaveId, StateBytes, unhex},
 };
 use std::{
     fs::{self, OpenOptions},
@@ -21,6 +25,10 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+/// The extensions of an actor's two files.
+pub(super) const STATE: &str = "state";
+pub(super) const CREATION: &str = "creation";
 
 const MAGIC: &str = "odeon state 2\n";
 const MAGIC_1: &str = "odeon state 1\n";
@@ -36,23 +44,38 @@ pub(super) struct StateFile {
     pub(super) state: StateBytes,
 }
 
-impl StateFile {
-    /// Reads and verifies a file.
-    pub(super) fn read(path: &Path) -> io::Result<Self> {
-        let damaged = || io::Error::other("the file is damaged. Restore it from a backup, or remove it");
-        let file = Self::decode(&fs::read(path)?).ok_or_else(damaged)?;
-        let expected = path_of(Path::new(""), &file.name);
-        if !path.ends_with(&expected) {
-            let text =
-                format!("the file holds the state of {}. Rename it to {}, or remove it", file.name, expected.display());
-            return Err(io::Error::other(text));
-        }
-        Ok(file)
+/// Why a file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the file is damaged. Restore it from a backup, or remove it")]
+    Damaged,
+    #[error("the file belongs to {name}. Rename it to {}, or remove it", expected.display())]
+    Renamed { name: Arc<str>, expected: PathBuf },
+}
+
+impl FileError {
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Replaces the actor's file. The caller syncs the folder.
-    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
-        let path = path_of(folder, &self.name);
+    /// Returns the reason why the file's actor cannot start.
+    pub(super) fn at(&self, path: &Path) -> Refusal {
+        Refusal { reason: Reason::StartFailed, text: format!("{}: {self}", path.display()) }
+    }
+}
+
+impl StateFile {
+    /// Reads and verifies a file.
+    pub(super) fn read(path: &Path) -> Result<Self, FileError> {
+        let file = Self::decode(&fs::read(path)?).ok_or(FileError::Damaged)?;
+        let expected = path_of(Path::new(""), &file.name).with_extension(path.extension().unwrap_or_default());
+        if path.ends_with(&expected) { Ok(file) } else { Err(FileError::Renamed { name: file.name, expected }) }
+    }
+
+    /// Replaces the file. The caller syncs the folder.
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
         let temporary = path.with_extension("new");
         let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
         file.write_all(&self.encode())?;
@@ -102,6 +125,18 @@ pub(super) fn path_of(folder: &Path, name: &str) -> PathBuf {
     folder.join(file + ".state")
 }
 
+/// Reverses [`path_of`]. Returns `None` if the file name was truncated, or is not that of any actor.
+pub(super) fn name_of(path: &Path) -> Option<Arc<str>> {
+    let mut parts = path.file_stem()?.to_str()?.split('%');
+    let mut name = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (code, rest) = part.split_at_checked(2)?;
+        name.extend(unhex(code)?.into_iter().chain(rest.bytes()));
+    }
+    let name = String::from_utf8(name).ok()?;
+    (path_of(Path::new(""), &name).file_stem() == path.file_stem()).then(|| name.into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,14 +149,16 @@ mod tests {
         assert_ne!(path("a/é"), path("a/e"));
         let long = |last: &str| path(&("x".repeat(400) + last));
         assert!(long("a") != long("b") && long("a").len() < 255);
+        assert_eq!(name_of(path("a.b/é%").as_ref()).as_deref(), Some("a.b/é%"));
+        assert_eq!(name_of(long("a").as_ref()), None);
     }
 
     #[test]
     fn a_damaged_file_is_no_state() {
         let folder = tempfile::tempdir().unwrap();
         let file = StateFile { name: "a/b".into(), id: SaveId { epoch: 3, number: 4 }, state: vec![1, 2, 3].into() };
-        file.write(folder.path()).unwrap();
         let path = path_of(folder.path(), "a/b");
+        file.write(&path).unwrap();
         assert_eq!(StateFile::read(&path).unwrap(), file);
         let bytes = fs::read(path).unwrap();
         for end in 0..bytes.len() {

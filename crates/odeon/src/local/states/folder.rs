@@ -3,7 +3,11 @@
 //! Reads go through the same queue as writes, so an actor never starts from a state that is still being written. The file `.lock`
 //! is locked while a program uses the folder.
 
-use super::file::{StateFile, path_of};
+use super::{
+    creations::StoredCreation,
+    file::{CREATION, FileError, StateFile, path_of},
+    scan::{RenamedFiles, Scan},
+};
 use crate::{
     core::saves::SaveReceipt,
     error::{Error, Result},
@@ -14,7 +18,7 @@ use std::{
     collections::HashMap,
     fmt::Display,
     fs::{self, File, OpenOptions},
-    io, iter,
+    io, iter, mem,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
@@ -24,23 +28,30 @@ use tokio::sync::oneshot;
 
 pub(super) type Loaded = Result<Option<StateBytes>, Refusal>;
 
+/// Receives the result of a change once the change is on disk.
+pub(super) enum Receipt {
+    Save(SaveReceipt),
+    Caller(oneshot::Sender<Result<(), Refusal>>),
+}
+
 pub(super) enum Request {
-    Write(StateFile, Option<SaveReceipt>),
-    Remove(Arc<str>, Option<SaveReceipt>),
+    Write(StateFile, Option<Receipt>),
+    /// Writes or removes a name's creation.
+    SetCreation(Arc<str>, Option<StoredCreation>, Option<Receipt>),
+    /// Removes a name's state and its creation.
+    Remove(Arc<str>, Receipt),
     Read(Arc<str>, oneshot::Sender<Loaded>),
 }
 
 pub(super) struct StateFolder {
     pub(super) path: PathBuf,
-    /// The largest epoch in the files when the folder was opened.
-    pub(super) latest_epoch: u64,
     requests: mpsc::Sender<Request>,
     thread: thread::JoinHandle<()>,
 }
 
 impl StateFolder {
-    /// Locks the folder and verifies every file in it, one at a time. `found` is called for each.
-    pub(super) fn open(folder: &Path, mut found: impl FnMut(&StateFile)) -> Result<Self> {
+    /// Locks the folder and scans it. `found` is called for each intact state.
+    pub(super) fn open(folder: &Path, found: impl FnMut(&StateFile)) -> Result<(Self, Scan)> {
         let at = |path: &Path, error: &dyn Display| {
             Error::other(format!("cannot store states at {}: {error}", path.display()))
         };
@@ -50,21 +61,15 @@ impl StateFolder {
         let lock = lock.map_err(|error| at(&path, &error))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
             .map_err(|_| at(folder, &"the folder is in use by another program. Give each program its own folder"))?;
-        let mut latest_epoch = 0;
-        for entry in fs::read_dir(folder).map_err(|error| at(folder, &error))? {
-            let path = entry.map_err(|error| at(folder, &error))?.path();
-            if path.extension().is_some_and(|extension| extension == "state") {
-                let file = StateFile::read(&path).map_err(|error| at(&path, &error))?;
-                latest_epoch = latest_epoch.max(file.id.epoch);
-                found(&file);
-            }
-        }
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
+        let mut scan = Scan::of(&path, found).map_err(|error| at(folder, &error))?;
+        let renamed = mem::take(&mut scan.renamed);
         let ((requests, queue), served) = (mpsc::channel(), path.clone());
-        let thread =
-            thread::Builder::new().name("odeon-states".to_owned()).spawn(move || serve(&served, &queue, &lock))?;
-        Ok(Self { path, latest_epoch, requests, thread })
+        let thread = thread::Builder::new()
+            .name("odeon-states".to_owned())
+            .spawn(move || serve(&served, &renamed, &queue, &lock))?;
+        Ok((Self { path, requests, thread }, scan))
     }
 
     /// Queues a request. Returns it if the thread has ended. Dropping it then fails it.
@@ -86,25 +91,46 @@ impl StateFolder {
 /// The writes of one name in a batch. Only the last one reaches the disk.
 #[derive(Default)]
 struct Change {
-    /// `None` removes the file.
-    file: Option<StateFile>,
-    receipts: Vec<SaveReceipt>,
+    /// `Some(None)` removes the file.
+    state: Option<Option<StateFile>>,
+    creation: Option<Option<StoredCreation>>,
+    receipts: Vec<Receipt>,
 }
 
-fn serve(folder: &Path, queue: &mpsc::Receiver<Request>, _lock: &File) {
+impl Change {
+    /// The state comes first, so that an interrupted deletion leaves no state without its creation.
+    fn apply(&self, folder: &Path, name: &Arc<str>) -> io::Result<()> {
+        let path = path_of(folder, name);
+        if let Some(state) = &self.state {
+            state.as_ref().map_or_else(|| remove(&path), |file| file.write(&path))?;
+        }
+        let Some(creation) = &self.creation else { return Ok(()) };
+        let path = path.with_extension(CREATION);
+        let Some(creation) = creation else { return remove(&path) };
+        let file = creation.to_file(name.clone()).map_err(io::Error::other)?;
+        if StateFile::read(&path).is_ok_and(|stored| stored == file) { Ok(()) } else { file.write(&path) }
+    }
+}
+
+fn serve(folder: &Path, renamed: &RenamedFiles, queue: &mpsc::Receiver<Request>, _lock: &File) {
     while let Ok(first) = queue.recv() {
         let (mut changes, mut reads) = (HashMap::<_, Change>::new(), Vec::new());
         for request in iter::once(first).chain(queue.try_iter()) {
             match request {
                 Request::Write(file, receipt) => {
                     let change = changes.entry(file.name.clone()).or_default();
-                    change.file = Some(file);
+                    change.state = Some(Some(file));
+                    change.receipts.extend(receipt);
+                }
+                Request::SetCreation(name, creation, receipt) => {
+                    let change = changes.entry(name).or_default();
+                    change.creation = Some(creation);
                     change.receipts.extend(receipt);
                 }
                 Request::Remove(name, receipt) => {
                     let change = changes.entry(name).or_default();
-                    change.file = None;
-                    change.receipts.extend(receipt);
+                    (change.state, change.creation) = (Some(None), Some(None));
+                    change.receipts.push(receipt);
                 }
                 Request::Read(name, reply) => reads.push((name, reply)),
             }
@@ -114,7 +140,7 @@ fn serve(folder: &Path, queue: &mpsc::Receiver<Request>, _lock: &File) {
         }
         for (name, reply) in reads {
             // The actor may have been killed in the meantime.
-            drop(reply.send(read(&path_of(folder, &name))));
+            drop(reply.send(read(&path_of(folder, &name), renamed.get(&name))));
         }
     }
 }
@@ -126,7 +152,7 @@ fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>) {
         text: format!("{}: {error}. Check the folder's free space and permissions", folder.display()),
     };
     let apply = |(name, change): (Arc<str>, Change)| {
-        let result = change.file.map_or_else(|| remove(&path_of(folder, &name)), |file| file.write(folder));
+        let result = change.apply(folder, &name);
         (name, result.map_err(refusal), change.receipts)
     };
     let applied: Vec<_> = changes.into_iter().map(apply).collect();
@@ -136,7 +162,12 @@ fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>) {
         if let (Err(refusal), true) = (&result, receipts.is_empty()) {
             tracing::error!(actor = &*name, error = refusal.text, "a state file could not be written or removed");
         }
-        receipts.into_iter().for_each(|receipt| receipt.answer(result.clone()));
+        for receipt in receipts {
+            match receipt {
+                Receipt::Save(receipt) => receipt.answer(result.clone()),
+                Receipt::Caller(caller) => drop(caller.send(result.clone())),
+            }
+        }
     }
 }
 
@@ -147,11 +178,16 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn read(path: &Path) -> Loaded {
+fn read(path: &Path, renamed: Option<&PathBuf>) -> Loaded {
     match StateFile::read(path) {
         Ok(file) => Ok(Some(file.state)),
         // Without the folder, a missing file does not show that the actor is new.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && path.with_file_name(".lock").exists() => Ok(None),
-        Err(error) => Err(Refusal { reason: Reason::StartFailed, text: format!("{}: {error}", path.display()) }),
+        Err(error) if error.is_missing() && path.with_file_name(".lock").exists() => {
+            match renamed.map(|other| (other, StateFile::read(other))) {
+                Some((other, Err(error @ FileError::Renamed { .. }))) => Err(error.at(other)),
+                _ => Ok(None),
+            }
+        }
+        Err(error) => Err(error.at(path)),
     }
 }

@@ -32,18 +32,20 @@ impl StateIndex {
         }
     }
 
-    pub(super) fn remove(&mut self, name: &Arc<str>) {
-        self.insert(name, None);
-        self.names.remove(name);
+    /// Removes a name. Returns its due time if the name was there.
+    pub(super) fn remove(&mut self, name: &Arc<str>) -> Option<Option<UnixMillis>> {
+        self.woken.remove(name);
+        let times = self.names.remove(name)?;
+        Some(times.inspect(|(_, wake)| _ = self.wakes.remove(&(*wake, name.clone()))).map(|(due, _)| due))
     }
 
     pub(super) fn contains(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }
 
-    /// Returns the names after one, in order.
-    pub(super) fn names_after(&self, after: &str) -> impl Iterator<Item = &Arc<str>> {
-        self.names.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|(name, _)| name)
+    /// Returns the names from `start` on, in order.
+    pub(super) fn names_from(&self, start: Bound<&str>) -> impl Iterator<Item = &Arc<str>> {
+        self.names.range::<str, _>((start, Bound::Unbounded)).map(|(name, _)| name)
     }
 
     /// Returns when [`Self::take_due`] has something to do.

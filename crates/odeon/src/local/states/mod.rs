@@ -1,16 +1,20 @@
 //! The state store of a program without an agent. States are either in memory or in a folder, never in both.
 
+mod creations;
 mod file;
 mod folder;
 mod index;
+mod scan;
 
 use crate::{
     backend::BoxFuture,
     core::saves::SaveReceipt,
     error::{Error, Result},
 };
+use creations::Creations;
+pub(super) use creations::StoredCreation;
 use file::{StateFile, path_of};
-use folder::{Loaded, Request, StateFolder};
+use folder::{Loaded, Receipt, Request, StateFolder};
 use index::StateIndex;
 use odeon_protocol::{
     Reason,
@@ -19,17 +23,24 @@ use odeon_protocol::{
     workflow::{UnixMillis, due_of},
 };
 use parking_lot::Mutex;
-use std::{collections::HashMap, future::ready, mem, path::Path, sync::Arc};
+use std::{collections::HashMap, future::ready, mem, ops::Bound, path::Path, sync::Arc};
 use tokio::sync::oneshot;
 
-#[derive(Default)]
-pub(super) struct LocalStates(Mutex<Store>);
+#[derive(Clone, Default)]
+pub(super) struct LocalStates(Arc<Mutex<Store>>);
 
 #[derive(Default)]
 struct Store {
     order: SaveOrder,
     place: Place,
     index: StateIndex,
+    creations: Creations,
+}
+
+impl Store {
+    fn contains(&self, name: &str) -> bool {
+        self.index.contains(name) || self.creations.get(name) != Ok(None)
+    }
 }
 
 enum Place {
@@ -42,6 +53,19 @@ enum Place {
 impl Default for Place {
     fn default() -> Self {
         Self::Memory(HashMap::new())
+    }
+}
+
+impl Place {
+    /// Queues a change if there is a folder. The future completes when the change is on disk.
+    fn commit(&self, request: impl FnOnce(Receipt) -> Request) -> BoxFuture<'static, Result<(), Refusal>> {
+        let (caller, committed) = oneshot::channel();
+        match self {
+            Self::Memory(_) => drop(caller.send(Ok(()))),
+            Self::Folder(folder) => drop(folder.send(request(Receipt::Caller(caller)))),
+            Self::Closed => drop(caller),
+        }
+        Box::pin(async move { committed.await.unwrap_or_else(|_| Err(closed())) })
     }
 }
 
@@ -87,7 +111,7 @@ impl LocalStates {
     /// Stores states in the folder from now on. Returns the largest epoch in its files.
     pub(super) fn keep_in(&self, path: &Path) -> Result<u64> {
         let mut found = Vec::new();
-        let folder = StateFolder::open(path, |file| found.push((file.name.clone(), due_of(&file.state.0))))?;
+        let (folder, scan) = StateFolder::open(path, |file| found.push((file.name.clone(), due_of(&file.state.0))))?;
         let mut store = self.0.lock();
         let Place::Memory(states) = &mut store.place else {
             folder.close();
@@ -99,10 +123,14 @@ impl LocalStates {
         for file in mem::take(states).into_values().filter(|file| !path_of(&folder.path, &file.name).exists()) {
             folder.send(Request::Write(file, None));
         }
+        for (name, creation) in mem::replace(&mut store.creations, scan.creations).by_name {
+            store.creations.set(&name, Some(creation.clone()));
+            folder.send(Request::SetCreation(name, Some(creation), None));
+        }
+        scan.unreadable.iter().for_each(|name| store.index.insert(name, None));
         found.into_iter().for_each(|(name, due)| store.index.insert(&name, due));
-        let latest_epoch = folder.latest_epoch;
         store.place = Place::Folder(folder);
-        Ok(latest_epoch)
+        Ok(scan.latest_epoch)
     }
 
     /// Returns once everything is written and the folder is unlocked.
@@ -128,19 +156,52 @@ impl LocalStates {
         Box::pin(async move { loaded.await.unwrap_or_else(|_| Err(closed())) })
     }
 
-    /// Reads the state for a new instance, and refuses the saves of earlier instances from now on.
-    pub(super) fn load(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Loaded> {
-        self.0.lock().order.load(&name, epoch);
-        self.read(name)
+    /// Stores how a new instance was created and reads its state. The saves of earlier instances are refused from now on.
+    pub(super) fn load(
+        &self,
+        name: Arc<str>,
+        epoch: u64,
+        creation: Option<StoredCreation>,
+    ) -> BoxFuture<'static, Loaded> {
+        let mut store = self.0.lock();
+        store.order.load(&name, epoch);
+        if creation.is_none() {
+            drop(store);
+            return self.read(name);
+        }
+        store.creations.set(&name, creation.clone());
+        let stored = store.place.commit(|receipt| Request::SetCreation(name.clone(), creation, Some(receipt)));
+        drop(store);
+        let loaded = self.read(name);
+        Box::pin(async move { stored.await.and(loaded.await) })
+    }
+
+    /// Returns how the actor of a name was created, unless its key started it. Fails if that file could not be read.
+    pub(super) fn creation(&self, name: &str) -> Result<Option<StoredCreation>, Refusal> {
+        Ok(self.0.lock().creations.get(name)?.cloned())
+    }
+
+    /// Replaces or removes a creation that no longer applies, if it is the stored one.
+    pub(super) fn withdraw(&self, name: &Arc<str>, creation: &StoredCreation, instead: Option<StoredCreation>) {
+        let mut store = self.0.lock();
+        if store.creations.by_name.get(name) == Some(creation) && instead.as_ref() != Some(creation) {
+            store.creations.set(name, instead.clone());
+            if let Place::Folder(folder) = &store.place {
+                folder.send(Request::SetCreation(name.clone(), instead, None));
+            }
+        }
     }
 
     /// Saves or deletes a state.
     pub(super) fn save(&self, StateSave { name, id, state, .. }: StateSave, receipt: SaveReceipt) {
         let mut store = self.0.lock();
-        let Store { order, place, index } = &mut *store;
+        let Store { order, place, index, creations } = &mut *store;
         let accepted = order.save(&name, id).inspect(|()| match &state {
             Some(state) => index.insert(&name, due_of(&state.0)),
-            None => index.remove(&name),
+            None => {
+                index.remove(&name);
+                creations.set(&name, None);
+            }
         });
         let file = state.map(|state| StateFile { name: name.clone(), id, state });
         let result = match (accepted, place) {
@@ -155,8 +216,8 @@ impl LocalStates {
             }
             (Ok(()), Place::Folder(folder)) => {
                 let unsent = folder.send(match file {
-                    Some(file) => Request::Write(file, Some(receipt)),
-                    None => Request::Remove(name, Some(receipt)),
+                    Some(file) => Request::Write(file, Some(Receipt::Save(receipt))),
+                    None => Request::Remove(name, Receipt::Save(receipt)),
                 });
                 drop(store);
                 return drop(unsent);
@@ -167,15 +228,25 @@ impl LocalStates {
         receipt.answer(result);
     }
 
-    pub(super) fn forget(&self, name: &Arc<str>) {
+    /// Removes a name's state and creation at once. The future completes when the removal is on disk.
+    pub(super) fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
         let mut store = self.0.lock();
-        store.order.forget(name);
-        store.index.remove(name);
-        match &mut store.place {
-            Place::Memory(states) => drop(states.remove(name)),
-            Place::Folder(folder) => drop(folder.send(Request::Remove(name.clone(), None))),
-            Place::Closed => {}
+        store.order.forget(&name);
+        let (due, creation) = (store.index.remove(&name), store.creations.set(&name, None));
+        if let Place::Memory(states) = &mut store.place {
+            states.remove(&name);
         }
+        let (removed, states) = (store.place.commit(|receipt| Request::Remove(name.clone(), receipt)), self.clone());
+        Box::pin(async move {
+            removed.await.inspect_err(|_| {
+                // The files remain, so the actor still exists.
+                let mut store = states.0.lock();
+                if !store.contains(&name) {
+                    due.into_iter().for_each(|due| store.index.insert(&name, due));
+                    store.creations.set(&name, creation);
+                }
+            })
+        })
     }
 
     /// Frees the memory for a name whose state was deleted.
@@ -184,12 +255,13 @@ impl LocalStates {
     }
 
     pub(super) fn contains(&self, name: &str) -> bool {
-        self.0.lock().index.contains(name)
+        self.0.lock().contains(name)
     }
 
-    /// Returns up to `most` stored names that follow `after`.
-    pub(super) fn names_after(&self, after: &str, most: usize) -> Vec<Arc<str>> {
-        self.0.lock().index.names_after(after).take(most).cloned().collect()
+    /// Returns at least the first `most` stored names from `start` on. They are not sorted, and may repeat.
+    pub(super) fn names_from(&self, start: Bound<&str>, most: usize) -> Vec<Arc<str>> {
+        let store = self.0.lock();
+        store.index.names_from(start).take(most).chain(store.creations.names_from(start).take(most)).cloned().collect()
     }
 
     /// Returns when the next actor has to be woken.

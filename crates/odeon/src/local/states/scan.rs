@@ -1,0 +1,68 @@
+//! Reads a state folder when it is opened. A file that cannot be used is logged, and stops only its own actor.
+
+use super::{
+    creations::{Creations, StoredCreation},
+    file::{CREATION, FileError, STATE, StateFile, name_of},
+};
+use std::{
+    collections::HashMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// The state files that were found under another file name, by the name of their actor.
+pub(super) type RenamedFiles = HashMap<Arc<str>, PathBuf>;
+
+#[derive(Default)]
+pub(super) struct Scan {
+    /// The largest epoch in the files.
+    pub(super) latest_epoch: u64,
+    pub(super) creations: Creations,
+    /// The actors whose state files cannot be used.
+    pub(super) unreadable: Vec<Arc<str>>,
+    pub(super) renamed: RenamedFiles,
+}
+
+impl Scan {
+    /// Verifies the files one at a time, and calls `found` for each intact state.
+    pub(super) fn of(folder: &Path, mut found: impl FnMut(&StateFile)) -> io::Result<Self> {
+        let mut scan = Self::default();
+        for entry in fs::read_dir(folder)? {
+            let path = entry?.path();
+            let read = match path.extension().and_then(|extension| extension.to_str()) {
+                Some(STATE) => scan.read_state(&path).map(|file| found(&file)),
+                Some(CREATION) => scan.read_creation(&path),
+                _ => Ok(()),
+            };
+            if let Err(error) = read {
+                tracing::error!(file = %path.display(), %error, "a file in the state folder cannot be used");
+            }
+        }
+        Ok(scan)
+    }
+
+    fn read_state(&mut self, path: &Path) -> Result<StateFile, FileError> {
+        let read = StateFile::read(path);
+        match &read {
+            Ok(file) => self.latest_epoch = self.latest_epoch.max(file.id.epoch),
+            Err(FileError::Renamed { name, .. }) => {
+                self.unreadable.push(name.clone());
+                self.renamed.insert(name.clone(), path.to_owned());
+            }
+            Err(_) => self.unreadable.extend(name_of(path)),
+        }
+        read
+    }
+
+    fn read_creation(&mut self, path: &Path) -> Result<(), FileError> {
+        let read = StateFile::read(path).and_then(|file| Ok((StoredCreation::of_file(&file)?, file.name)));
+        let (creation, name) = read.inspect_err(|error| {
+            let expected = if let FileError::Renamed { expected, .. } = error { expected } else { path };
+            let state_file = Path::new(expected.file_name().unwrap_or_default()).with_extension(STATE);
+            self.creations.unreadable.insert(state_file, error.at(path));
+        })?;
+        self.creations.by_name.insert(name, creation);
+        Ok(())
+    }
+}
