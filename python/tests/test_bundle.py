@@ -22,6 +22,10 @@ def write(folder: Path, files: dict[str, str]) -> None:
         (folder / name).write_text(text)
 
 
+def inline(metadata: str) -> str:
+    return "".join(f"# {line}\n" for line in ["/// script", *metadata.splitlines(), "///"]) + "\n"
+
+
 @dataclass
 class Workspace:
     root: Path
@@ -30,6 +34,7 @@ class Workspace:
 
     def attempt(self, source: str, *options: str) -> subprocess.CompletedProcess[str]:
         index = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.root)}
+        index |= {"UV_OFFLINE": "1", "UV_CACHE_DIR": str(self.root / "cache")}
         command = [sys.executable, "-P", "-m", "odeon.bundle", source, str(self.output), *options]
         env = os.environ | index | {"PYTHONPATH": str(self.root / "lib")}
         return subprocess.run(command, cwd=self.app, env=env, capture_output=True, text=True, timeout=TIMEOUT)
@@ -50,14 +55,14 @@ class Workspace:
     def run(self, *arguments: str, **env: str) -> str:
         return self.start(*arguments, **env).communicate("", TIMEOUT)[0].strip()
 
-    def publish(self, name: str, metadata: str = "", folder: str = "") -> str:
+    def publish(self, name: str, metadata: str = "", folder: str = "", version: int = 1) -> str:
         """Offers a wheel to pip, and returns its hash. A `.pth` file adds the module's folder to the path."""
-        path, info = self.root / f"{name}-1-py3-none-any.whl", f"{name}-1.dist-info"
+        path, info = self.root / f"{name}-{version}-py3-none-any.whl", f"{name}-{version}.dist-info"
         with zipfile.ZipFile(path, "w") as wheel:
             wheel.writestr(f"{folder}{name}.py", "BUNDLED = True\n")
             if folder:
                 wheel.writestr(f"{name}.pth", folder)
-            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n{metadata}")
+            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{metadata}")
             wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
             wheel.writestr(f"{info}/entry_points.txt", f"[console_scripts]\n{name} = {name}:main\n")
             wheel.writestr(f"{info}/RECORD", "")
@@ -190,6 +195,13 @@ def test_processes_share_one_locked_folder_until_the_machine_restarts(space: Wor
         ({"requirements.txt": "-r requirements.txt"}, "includes itself"),
         ({"requirements.txt": "-r none.txt"}, "none.txt"),
         ({"requirements.txt": "unpublished"}, "cannot be installed"),
+        ({"app.py": RUN + inline("dependencies = [")}, "the script metadata of app.py: "),
+        ({"app.py": RUN + inline("dependencies = 'a'")}, "app.py: `dependencies` must be a list"),
+        ({"app.py": RUN + inline("requires-python = '>=3.8, <3.10'")}, "requires Python >=3.8, <3.10"),
+        ({"app.py": RUN + "# /// script\n# dependencies = []\n"}, "does not end"),
+        ({"app.py": RUN + inline("") + inline("")}, "more than one"),
+        ({"requirements.txt": "My.Lib>=1", "pyproject.toml": "tool.uv.sources.my_lib.path = 'a'"}, "has a source"),
+        ({"pyproject.toml": "project.dependencies = ['a']\ntool.poetry.dependencies.a.path = 'a'"}, "Export them"),
         ({"app.bundle": "precious"}, "is not a bundle"),
     ],
 )
@@ -215,3 +227,90 @@ def test_a_folder_with_the_name_of_a_standard_module_is_not_packed(space: Worksp
     write(space.app, {"app.py": "import secrets\n" + RUN, "secrets/key.pem": "", "secrets/rotate.py": ""})
     space.build("app.py")
     assert space.names("app/") == {"app.py"}
+
+
+# A package that uv can build by itself.
+LIBRARY = """
+project = { name = "helper", version = "1" }
+build-system = { requires = ["uv_build"], build-backend = "uv_build" }
+"""
+
+
+def uv_project(space: Workspace, dependencies: list[str], settings: str, *, is_inline: bool = False) -> None:
+    """Writes a program that prints `helper.BUNDLED`. The published wheels are its only index."""
+    text = f"requires-python = '>=3.11'\ndependencies = {dependencies}\n"
+    text += f"[tool.uv]\nno-index = true\nfind-links = ['{space.root}']\n{settings}"
+    script = "import helper; print(helper.BUNDLED)"
+    project = {"app.py": script, "pyproject.toml": f"[project]\nname = 'app'\nversion = '1'\n{text}"}
+    write(space.app, {"app.py": inline(text) + script} if is_inline else project)
+
+
+def lock(space: Workspace, *, is_inline: bool = False) -> None:
+    command = [sys.executable, "-m", "uv", "lock", "--offline", "--no-cache", "--python", sys.executable]
+    subprocess.run(command + ["--script", "app.py"] * is_inline, cwd=space.app, check=True, timeout=TIMEOUT)
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_a_uv_source_is_bundled_with_its_latest_code(space: Workspace, is_inline: bool, is_locked: bool) -> None:
+    space.publish("helper")
+    space.publish("server")
+    write(space.root, {"mine/pyproject.toml": LIBRARY})
+    source = "sources.helper = { path = '../mine', editable = true }"
+    uv_project(space, ["helper", "odeon-actors[asgi]"], source, is_inline=is_inline)
+    if is_locked:
+        space.publish("odeon_actors", 'Provides-Extra: asgi\nRequires-Dist: server; extra == "asgi"\n')
+        lock(space, is_inline=is_inline)
+    before = set(space.app.iterdir())
+    for value in (1, 2):
+        write(space.root, {"mine/src/helper/__init__.py": f"BUNDLED = {value}"})
+        assert space.build("app.py") == space.build("app.py")
+        shutil.rmtree(space.root / "mine" / "src")
+        assert space.run() == str(value)
+    expected = {"helper", "helper-1.dist-info", "server.py", "server-1.dist-info", "odeon", "odeon_actors-7.dist-info"}
+    assert {name.partition("/")[0] for name in space.names("site/")} == expected
+    assert set(space.app.iterdir()) == before | {space.output}
+
+
+def test_a_uv_lock_fixes_the_versions_and_must_be_current(space: Workspace) -> None:
+    space.publish("helper")
+    space.publish("linter")
+    uv_project(space, ["helper"], "[dependency-groups]\ndev = ['linter']")
+    lock(space)
+    space.publish("helper", version=2)
+    space.build("app.py")
+    assert space.names("site/helper-1.dist-info/") and not space.names("site/linter")
+    uv_project(space, ["helper>=2"], "")
+    refused = space.attempt("app.py")
+    assert refused.returncode == 2 and "uv lock" in refused.stderr
+
+
+def test_a_member_of_a_uv_workspace_uses_the_sources_and_the_lock_of_its_root(space: Workspace) -> None:
+    space.publish("helper")
+    root = "[tool.uv]\nno-index = true\nworkspace.members = ['my*', 'mine']\nsources.helper.workspace = true"
+    write(space.root, {"pyproject.toml": root, "mine/pyproject.toml": LIBRARY})
+    write(space.app, {"pyproject.toml": "project = { name = 'app', version = '1', dependencies = ['helper'] }"})
+    write(space.app, {"app.py": "import helper; print(helper.BUNDLED)"})
+    for value in (1, 2):
+        write(space.root, {"mine/src/helper/__init__.py": f"BUNDLED = {value}"})
+        space.build("app.py")
+        assert space.run() == str(value) and space.names("site/helper/")
+        lock(space)
+
+
+def test_a_uv_source_is_refused_without_uv(space: Workspace, monkeypatch: pytest.MonkeyPatch) -> None:
+    space.publish("helper")
+    uv_project(space, ["helper"], "sources.helper.path = '../mine'")
+    write(space.root, {"lib/uv.py": "raise ImportError"})
+    monkeypatch.setenv("PATH", "")
+    refused = space.attempt("app.py")
+    assert refused.returncode == 2 and "Install uv" in refused.stderr
+
+
+def test_the_metadata_of_a_script_replaces_that_of_its_folder(space: Workspace) -> None:
+    space.publish("helper")
+    script = inline("requires-python = '~=3.11, !=3.9.*'\n\ndependencies = ['helper']")
+    write(space.app, {"app.py": "\ufeff" + script.replace("\n", " \r\n"), "uv.lock": ""})
+    write(space.app, {"pyproject.toml": "project.dependencies = ['unpublished']"})
+    space.build("app.py")
+    assert "helper.py" in space.names("site/")

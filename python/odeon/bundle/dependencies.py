@@ -10,9 +10,10 @@ import shutil
 import subprocess
 import sys
 import zipfile
+from dataclasses import dataclass
 from pathlib import Path
 
-from . import requirements
+from . import requirements, uv
 from .errors import BundleError
 
 # The metadata of a source tree that was never installed.
@@ -21,17 +22,28 @@ UNINSTALLED = ("0", ["Provides-Extra: asgi", 'Requires-Dist: uvicorn; extra == "
 LOCAL_METADATA = ("direct_url.json", "INSTALLER", "REQUESTED", "uv_cache.json", "uv_build.json")
 
 
-def install(lines: list[str], project: Path, scratch: Path) -> Path:
+@dataclass(frozen=True)
+class Dependencies:
+    # The lines of a requirements file.
+    lines: list[str]
+    # Set if the lines alone do not determine the packages.
+    uv_project: uv.UvProject | None = None
+
+
+def install(dependencies: Dependencies, project: Path, scratch: Path) -> Path:
     """Installs requirements, whose paths are relative to `project`, and returns their folder in `scratch`."""
-    site, wheel = scratch / "site", _metadata_wheel(scratch)
+    lines, site, wheel = dependencies.lines, scratch / "site", _metadata_wheel(scratch)
     if not requirements.need_installer(lines):
         shutil.unpack_archive(wheel, site, "zip")
         return site
-    listed = scratch / "requirements.txt"
-    listed.write_text("\n".join(requirements.with_local_odeon(lines, wheel)) + "\n", encoding="utf-8")
-    command = [*_installer(), "--quiet", "--target", str(site), "--requirement", str(listed)]
-    if subprocess.run(command, cwd=project, stdin=subprocess.DEVNULL, check=False).returncode != 0:
-        raise BundleError(f"the dependencies of {project} cannot be installed. See the installer's output above")
+    if dependencies.uv_project:
+        dependencies.uv_project.install(lines, wheel, site)
+    else:
+        listed = scratch / "requirements.txt"
+        listed.write_text("\n".join(requirements.with_local_odeon(lines, wheel)) + "\n", encoding="utf-8")
+        command = [*_installer(), "--quiet", "--target", str(site), "--requirement", str(listed)]
+        if subprocess.run(command, cwd=project, stdin=subprocess.DEVNULL, check=False).returncode != 0:
+            raise BundleError(f"the dependencies of {project} cannot be installed. See the installer's output above")
     _remove_local_details(site)
     return site
 
@@ -40,8 +52,8 @@ def _installer() -> list[str]:
     if importlib.util.find_spec("pip"):
         options = ["--no-compile", "--no-warn-conflicts", "--disable-pip-version-check", "--root-user-action=ignore"]
         return [sys.executable, "-P", "-m", "pip", "install", *options]
-    if uv := shutil.which("uv"):
-        return [uv, "pip", "install", "--python", sys.executable, "--link-mode=copy"]
+    if program := uv.find():
+        return [program, "pip", "install", "--python", sys.executable, "--link-mode=copy"]
     raise BundleError(f"neither pip nor uv is installed. Run `{sys.executable} -m ensurepip`")
 
 

@@ -1,15 +1,17 @@
 """Decides which script, files and requirements make up a program."""
 
 import posixpath
-import tomllib
+import sys
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
-from . import requirements
+from . import metadata, requirements
+from .dependencies import Dependencies
 from .errors import BundleError
 from .files import Files, imported_by, walk
+from .uv import UvProject
 
 # A folder with one of these is a virtualenv, a conda environment, or a cache such as Cargo's `target`.
 FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
@@ -21,18 +23,18 @@ class Project:
     # One of the keys of `files`.
     script: str
     files: Files
-    pyproject: dict[str, Any]
+    pyproject: metadata.Table
 
     @classmethod
     def read(cls, source: Path) -> Self:
         if not (source.is_dir() or (source.is_file() and source.suffix == ".py")):
             raise BundleError(f"{source} is neither a Python script nor a folder")
         folder = (source if source.is_dir() else source.parent).resolve()
-        pyproject = _read_toml(folder / "pyproject.toml")
-        settings = _table(_table(pyproject, "tool"), "odeon")
-        if unknown := settings.keys() - {"script", "exclude"}:
+        pyproject = metadata.of_folder(folder)
+        settings = pyproject.table("tool.odeon")
+        if unknown := settings.values.keys() - {"script", "exclude"}:
             raise BundleError(f"pyproject.toml: [tool.odeon] has no key `{min(unknown)}`. Use `script` and `exclude`")
-        patterns = [posixpath.normpath(pattern).lstrip("/") for pattern in _strings(settings, "exclude")]
+        patterns = [posixpath.normpath(pattern).lstrip("/") for pattern in settings.strings("exclude")]
 
         def is_excluded(path: Path) -> bool:
             names = (path.name, path.relative_to(folder).as_posix())
@@ -45,18 +47,36 @@ class Project:
         if source.is_file():
             return cls(folder, source.name, imported_by(folder / source.name, is_excluded), pyproject)
         files = walk(folder, is_excluded)
-        return cls(folder, _script_of(folder, files, settings.get("script")), files, pyproject)
+        return cls(folder, _script_of(folder, files, settings.values.get("script")), files, pyproject)
 
-    def requirements(self) -> list[str]:
-        """Returns the dependencies as the lines of a requirements file."""
+    def dependencies(self) -> Dependencies:
+        """Reads the first of `requirements.txt`, the script's metadata and `pyproject.toml`."""
+        script = self.files[self.script]
+        inline = metadata.of_script(script)
+        uv = UvProject.of_script(script, inline) if inline else UvProject.of_folder(self.folder)
         if (self.folder / "requirements.txt").exists():
-            return requirements.read(self.folder / "requirements.txt")
-        project = _table(self.pyproject, "project")
-        poetry = _table(_table(self.pyproject, "tool"), "poetry")
-        is_elsewhere = "dependencies" in _strings(project, "dynamic") or "dependencies" in poetry
-        if is_elsewhere and "dependencies" not in project:
-            raise BundleError("pyproject.toml has no `dependencies` under [project]. Export them to requirements.txt")
-        return _strings(project, "dependencies")
+            lines = requirements.read(self.folder / "requirements.txt")
+            uv.check_export(lines)
+            if ignored := inline.origin if inline else uv.reason():
+                print(f"warning: {ignored} is not used, because requirements.txt takes precedence", file=sys.stderr)
+            return Dependencies(lines)
+        if inline:
+            metadata.check_python(inline)
+        lines = inline.strings("dependencies") if inline else _declared_in(self.pyproject)
+        return Dependencies(lines, uv if uv.reason() else None)
+
+
+def _declared_in(pyproject: metadata.Table) -> list[str]:
+    project, poetry = pyproject.table("project"), pyproject.table("tool.poetry.dependencies").values
+    if ("dependencies" in project.strings("dynamic") or poetry) and "dependencies" not in project.values:
+        raise BundleError("pyproject.toml has no `dependencies` under [project]. Export them to requirements.txt")
+    for name, source in poetry.items():
+        is_odeon = requirements.ODEON.match(name)
+        if isinstance(source, dict) and source.keys() & {"path", "git", "url", "source"} and not is_odeon:
+            raise BundleError(
+                f"pyproject.toml: the dependencies use a Poetry source for `{name}`. Export them to requirements.txt"
+            )
+    return project.strings("dependencies")
 
 
 def _script_of(folder: Path, files: Files, declared: object) -> str:
@@ -74,24 +94,3 @@ def _script_of(folder: Path, files: Files, declared: object) -> str:
             'Name one with `script = "app.py"` under [tool.odeon] in pyproject.toml'
         )
     return scripts[0]
-
-
-def _read_toml(path: Path) -> dict[str, Any]:
-    try:
-        return tomllib.loads(path.read_text(encoding="utf-8-sig")) if path.exists() else {}
-    except ValueError as error:
-        raise BundleError(f"{path}: {error}") from error
-
-
-def _table(parent: dict[str, Any], key: str) -> dict[str, Any]:
-    value = parent.get(key, {})
-    if not isinstance(value, dict):
-        raise BundleError(f"pyproject.toml: `{key}` must be a table")
-    return value
-
-
-def _strings(table: dict[str, Any], key: str) -> list[str]:
-    value = table.get(key, [])
-    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-        raise BundleError(f"pyproject.toml: `{key}` must be a list of strings")
-    return value

@@ -39,6 +39,11 @@ def read(path: Path, depth: int = 0) -> list[str]:
     return lines
 
 
+def name_of(line: str) -> str:
+    """Returns the normalized name with which a requirement begins."""
+    return re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", line)[0]).lower()
+
+
 def need_installer(lines: list[str]) -> bool:
     """Returns whether the lines ask for more than Odeon without extras."""
     return any(own is None or own["extras"] for own in map(ODEON.fullmatch, lines))
