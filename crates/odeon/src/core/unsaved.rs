@@ -39,4 +39,9 @@ impl UnsavedActors {
             self.0.lock().values().map(|(since, one)| UnsavedStates { seconds: seconds(*since), ..one.clone() }),
         )
     }
+
+    /// Records that the actor has ended with changes that could not be saved.
+    pub(crate) fn lose(&self, head: &Head) {
+        self.forget(head);
+    }
 }

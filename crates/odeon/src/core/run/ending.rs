@@ -7,6 +7,7 @@ use crate::{
         clock,
         envelope::{Envelope, MailboxEntry},
         handoff::{self, HANDS_OFF, HANDS_OFF_IF_FREE},
+        saves::SavePoint,
         scheduler,
         scratch::panic_text,
         timers::Later,
@@ -71,6 +72,14 @@ impl RunningCell<'_> {
             // The actor will have no next instance. It stops after its queued messages, as it was told to.
             self.body().looks &= !HANDS_OFF;
             return None;
+        }
+        if let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.has_unsent_changes()) {
+            // An actor that cannot be saved has to find that out while its mailbox is open, so that it can keep running.
+            // SAFETY: C-1; nothing is parked.
+            saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
+            if handoff::waits(self.task) {
+                return None;
+            }
         }
         Some(self.run_stopping())
     }

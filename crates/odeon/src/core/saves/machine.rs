@@ -233,6 +233,11 @@ impl SaveMachine {
         (!self.is_committed(self.version)).then_some(self.version)
     }
 
+    /// Returns whether the current version is neither committed nor in the save in flight.
+    pub(super) fn has_unsent_changes(&self) -> bool {
+        !self.is_committed(self.version) && self.in_flight().is_none_or(|save| save.version < self.version)
+    }
+
     /// Returns the number of the save that the store has, unless some change is not committed.
     pub(super) fn last_committed(&self) -> Option<u64> {
         (self.is_clean() && self.stored_hash.is_some()).then_some(self.number)

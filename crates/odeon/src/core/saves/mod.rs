@@ -333,8 +333,16 @@ impl ActorSaves {
         let error = Error::ActorStopped { text, may_have_run: true };
         self.workflow.close(&error);
         let mut state = self.lock();
+        if state.machine.is_failing() {
+            head.system.unsaved.lose(head);
+        }
         state.record(head, |machine| machine.end(error));
         self.release(state);
+    }
+
+    /// Returns whether some change is neither committed nor in the save in flight.
+    pub(crate) fn has_unsent_changes(&self) -> bool {
+        self.lock().machine.has_unsent_changes()
     }
 
     /// Returns whether the last attempt to save the actor failed.
