@@ -4,7 +4,7 @@ use super::{NextStep, RunningCell};
 use crate::{
     core::{
         envelope::Envelope,
-        saves::{ActorSaves, SAVE_DUE, SavePoint, WAITS_FOR_SAVES},
+        saves::{ActorSaves, SAVE_DUE, WAITS_FOR_SAVES},
         workflow::{self, DueWork, Request, Workflow},
     },
     error::Error,
@@ -86,21 +86,23 @@ impl RunningCell<'_> {
             }
             Some(DueWork::Reminder) => {
                 // SAFETY: C-1; nothing is parked.
-                let before = unsafe { self.task.state() };
+                let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
                 saves.may_change();
-                let envelope = Workflow::open(self.task, saves).begin_reminder(before.ok());
+                let envelope = Workflow::open(self.task, saves).begin_reminder(version, before.ok());
                 envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
             }
         }
     }
 
     /// Saves that a reminder's handler has panicked, so that the next instance waits before it tries again.
+    ///
+    /// The save has the state and the version from before the handler, so it releases none of the handler's replies.
     pub(super) fn note_workflow_panic(&self, error: &str) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_managed()) else { return };
         let state = Workflow::open(self.task, saves).abort_step(error);
-        if let Some(state) = state {
-            saves.save(self.task, Ok(state), SavePoint::AfterHandler, None);
+        if let Some((version, state)) = state {
+            saves.save_version(self.task, version, Ok(state), None);
         }
     }
 }

@@ -228,7 +228,7 @@ impl ActorSaves {
         match step {
             Step::Nothing => {}
             Step::SetTimer(delay) => set_timer(cell, delay),
-            Step::Save => self.save(cell, write(), SavePoint::AfterHandler, None),
+            Step::Save => self.save_version(cell, version.0, write(), None),
         }
     }
 
@@ -240,15 +240,26 @@ impl ActorSaves {
         point: SavePoint,
         waiter: Option<SaveWaiter>,
     ) {
-        let snapshot = Snapshot::new(cell.head(), written);
+        let (version, _) = self.versions();
+        if point == SavePoint::MidHandler {
+            self.may_change();
+        }
+        self.save_version(cell, version, written, waiter);
+    }
+
+    /// Saves the state that the actor had at `version`. The replies that need a later version keep waiting.
+    pub(crate) fn save_version(
+        &self,
+        cell: &Arc<dyn AnyCell>,
+        version: u64,
+        written: Result<Vec<u8>>,
+        waiter: Option<SaveWaiter>,
+    ) {
+        let latest = Capture { version: Version(version), snapshot: Snapshot::new(cell.head(), written) };
         let mut state = self.lock();
-        let latest = Capture { version: state.machine.version(), snapshot };
         if let Some(capture) = &mut state.capture {
             // A later save must not hold an earlier state (SV-2).
             **capture = latest.clone();
-        }
-        if point == SavePoint::MidHandler {
-            self.may_change();
         }
         self.begin(state, cell, latest, waiter);
     }

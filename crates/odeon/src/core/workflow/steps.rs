@@ -33,8 +33,8 @@ pub(crate) enum Job {
     Reminder {
         key: Arc<str>,
         reminder: Reminder,
-        /// The state before the handler, without and with its record.
-        before: Option<Box<(Vec<u8>, WorkflowRecord)>>,
+        /// The version, the fields and the record from before the handler.
+        before: Option<Box<(u64, Vec<u8>, WorkflowRecord)>>,
     },
     Keyed {
         /// It moves to the pending keys when the handler begins.
@@ -121,11 +121,11 @@ impl Workflow<'_> {
         None
     }
 
-    /// Records the earliest reminder as handled, and returns its message. `before` is the actor's saved state at this moment.
-    pub(crate) fn begin_reminder(&mut self, before: Option<Vec<u8>>) -> Option<Envelope> {
+    /// Records the earliest reminder as handled, and returns its message. `before` is the actor's saved state at `version`.
+    pub(crate) fn begin_reminder(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Envelope> {
         let before = before.map(|mut state| {
             state.truncate(state.len() - self.state.size);
-            Box::new((state, self.state.record.clone()))
+            Box::new((version, state, self.state.record.clone()))
         });
         let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
         let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
@@ -202,15 +202,15 @@ impl Workflow<'_> {
         self.state.record.is_deleting
     }
 
-    /// Fails the managed message whose handler has panicked. Returns a state to save, if the message is a reminder.
-    pub(crate) fn abort_step(&mut self, error: &str) -> Option<Vec<u8>> {
+    /// Fails the managed message whose handler has panicked. Returns a version and its state to save, if the message is a reminder.
+    pub(crate) fn abort_step(&mut self, error: &str) -> Option<(u64, Vec<u8>)> {
         let askers = match self.state.job.take()? {
             Job::Reminder { key, reminder, before } => {
-                let (mut state, record) = *before?;
+                let (version, mut state, record) = *before?;
                 self.state.record = record;
                 self.fail_reminder(key, reminder, error);
                 self.state.record.append_to(&mut state);
-                return Some(state);
+                return Some((version, state));
             }
             Job::Delivery { asker, .. } => vec![asker],
             Job::Keyed { .. } => self.abort_keyed(),
