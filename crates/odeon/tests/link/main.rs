@@ -12,5 +12,6 @@ mod lease;
 mod life_cycle;
 mod messages;
 mod pair;
+mod reminders;
 mod shared_saves;
 mod slow_handlers;

@@ -71,9 +71,15 @@ impl RunningCell<'_> {
     #[cold]
     fn save(&self, saves: &ActorSaves) {
         if saves.has_changed() {
-            // SAFETY: C-1; nothing is parked.
-            saves.save_if_due(self.task, || unsafe { self.task.state() });
+            self.advance_saves(saves);
         }
+    }
+
+    /// Begins a save that is due, even if the actor has not changed since the last check.
+    #[inline]
+    pub(super) fn advance_saves(&self, saves: &ActorSaves) {
+        // SAFETY: C-1; nothing is parked.
+        saves.save_if_due(self.task, || unsafe { self.task.state() });
     }
 
     /// Between two messages: saves the actor, deactivates it if it is idle, or lets it wait for its saves.
@@ -88,8 +94,7 @@ impl RunningCell<'_> {
             {
                 return Some(next);
             }
-            // SAFETY: C-1; nothing is parked.
-            saves.save_if_due(self.task, || unsafe { self.task.state() });
+            self.advance_saves(saves);
         }
         if looks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
@@ -99,6 +104,9 @@ impl RunningCell<'_> {
             }
             saves.look_for_idleness(self.task);
         }
-        (saves.holds_messages() || saves.workflow.is_full() && self.waits_for_outbox(saves)).then(|| self.suspend())
+        if saves.holds_messages() {
+            return Some(self.suspend());
+        }
+        if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }
     }
 }

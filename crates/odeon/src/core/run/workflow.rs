@@ -34,11 +34,22 @@ impl RunningCell<'_> {
         is_erased.then(|| self.stop())
     }
 
-    /// Returns whether the actor takes no messages for now, because its outbox is full and draining.
-    pub(super) fn waits_for_outbox(&self, saves: &ActorSaves) -> bool {
+    /// Lets the actor wait while its outbox is full and draining, or a reminder is being committed. Then runs that reminder.
+    pub(super) fn wait_for_workflow(&mut self, saves: &ActorSaves) -> Option<NextStep> {
         // The previous message's save may have waited for the next one.
         self.save_if_due();
-        Workflow::open(self.task, saves).holds_messages()
+        if saves.workflow.is_full() && Workflow::open(self.task, saves).holds_messages() {
+            return Some(self.suspend());
+        }
+        if !saves.workflow.has_waiting_reminder() {
+            return None;
+        }
+        if !Workflow::open(self.task, saves).reminder_must_wait() {
+            return Some(self.take_due_work());
+        }
+        self.advance_saves(saves);
+        let holds = Workflow::open(self.task, saves).reminder_holds_messages();
+        holds.then(|| self.suspend())
     }
 
     #[cold]

@@ -60,9 +60,17 @@ impl WorkflowState {
             match change {
                 Change::Remind { key, due, period, message } => {
                     let message = self.keep_shape(message);
-                    reminders::set(&mut self.record, key, message, (due, period), !saves.workflow.has(STARTED));
+                    let (earlier, is_starting) =
+                        (self.record.reminders.get(&key).cloned(), !saves.workflow.has(STARTED));
+                    reminders::set(&mut self.record, key.clone(), message, (due, period), is_starting);
+                    if self.record.reminders.get(&key) != earlier.as_ref() {
+                        self.new_reminders.add(key, version);
+                    }
                 }
-                Change::Cancel(key) => drop(self.record.reminders.remove(&key)),
+                Change::Cancel(key) => {
+                    self.record.reminders.remove(&key);
+                    self.new_reminders.remove(&key);
+                }
                 Change::Deliver { to, is_to_durable, message } => {
                     if self.record.outbox.is_empty() {
                         self.record.resume_at = workflow::after(now, RESUME_DELAY);

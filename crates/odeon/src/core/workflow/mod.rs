@@ -9,6 +9,7 @@
 //! | `requests`, `keyed` | deliveries, releases and keyed asks that arrive |
 //! | `steps` | what happens before and after a handler |
 //! | `poll` | what happens between two messages: sending, housekeeping and alarms |
+//! | `new_reminders` | makes a reminder wait for its commit |
 //! | `deletion` | the last save of a deleted actor |
 //! | `transaction` | undoes a handler that fails |
 //!
@@ -18,11 +19,13 @@
 //!   the handler has ended, only the handler itself can cause a save. The record and the effect are therefore always in the same save.
 //! - **WD-2.** *Housekeeping* is a change of the record that no reply waits for, such as the removal of a receipt. It does not count as a
 //!   change of the actor, and is part of the next save. If none comes soon, one is made for it.
+//! - **WD-3.** A reminder fires only after the save that sets it is committed, because its handler may act outside the actor.
 
 mod changes;
 mod deletion;
 mod keyed;
 mod message;
+mod new_reminders;
 mod poll;
 mod requests;
 mod steps;
@@ -46,12 +49,13 @@ use crate::{
     state,
 };
 use keyed::PendingKey;
+use new_reminders::NewReminders;
 use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox};
 use odeon_protocol::Time;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::sync::{
     Arc,
-    atomic::{AtomicU8, Ordering},
+    atomic::{AtomicU16, Ordering},
 };
 use steps::Job;
 
@@ -59,26 +63,28 @@ use steps::Job;
 pub(crate) const WORKFLOW_TICK: u64 = 0;
 
 /// The workflow of an actor has been created.
-const PRESENT: u8 = 1;
+const PRESENT: u16 = 1;
 /// The running handler commits before it replies, as under `durable = "always"`.
-const STRICT: u8 = 2;
+const STRICT: u16 = 2;
 /// See WD-1.
-const MANAGED: u8 = 4;
+const MANAGED: u16 = 4;
 /// The runner has to be signalled after a commit.
-const AWAITS_COMMIT: u8 = 8;
+const AWAITS_COMMIT: u16 = 8;
 /// The outbox is full.
-const FULL: u8 = 16;
+const FULL: u16 = 16;
 /// The `started` hook has returned.
-const STARTED: u8 = 32;
+const STARTED: u16 = 32;
 /// The actor's last save deletes its state.
-const ERASING: u8 = 64;
+const ERASING: u16 = 64;
 /// A `transactional` handler is running.
-const IN_TRANSACTION: u8 = 128;
+const IN_TRANSACTION: u16 = 128;
+/// The next reminder is due, but it is not committed (WD-3).
+const REMINDER_WAITS: u16 = 256;
 
 /// The place for an actor's workflow. It stays empty in an actor that uses none.
 #[derive(Default)]
 pub(crate) struct WorkflowSlot {
-    flags: AtomicU8,
+    flags: AtomicU16,
     state: Mutex<Option<Box<WorkflowState>>>,
 }
 
@@ -86,6 +92,7 @@ pub(crate) struct WorkflowSlot {
 struct WorkflowState {
     record: WorkflowRecord,
     outbox: Outbox,
+    new_reminders: NewReminders,
     /// The changes of the running handler. They are applied when it ends or saves.
     staged: Vec<Change>,
     /// The managed message whose handler is running.
@@ -129,11 +136,11 @@ impl<'a> Workflow<'a> {
 
 impl WorkflowSlot {
     #[inline]
-    fn has(&self, flag: u8) -> bool {
+    fn has(&self, flag: u16) -> bool {
         self.flags.load(Ordering::Acquire) & flag != 0
     }
 
-    fn set(&self, flags: u8, is_set: bool) {
+    fn set(&self, flags: u16, is_set: bool) {
         if is_set {
             self.flags.fetch_or(flags, Ordering::SeqCst);
         } else {
@@ -170,6 +177,15 @@ impl WorkflowSlot {
 
     pub(crate) fn is_full(&self) -> bool {
         self.has(FULL)
+    }
+
+    pub(crate) fn has_waiting_reminder(&self) -> bool {
+        self.has(REMINDER_WAITS)
+    }
+
+    /// Returns whether the outbox is full or a reminder waits.
+    pub(crate) fn may_hold_messages(&self) -> bool {
+        self.has(FULL | REMINDER_WAITS)
     }
 
     pub(crate) fn is_erasing(&self) -> bool {

@@ -48,7 +48,7 @@ impl Wake for Signal {
     }
 }
 
-fn signal(cell: &Arc<dyn AnyCell>) {
+pub(super) fn signal(cell: &Arc<dyn AnyCell>) {
     cell::signal(cell, SAVE_DUE);
 }
 
@@ -78,7 +78,8 @@ impl Workflow<'_> {
             self.saves.workflow.set(ERASING, true);
             return true;
         }
-        let awaits_commit = !record.outbox.is_empty() || !self.state.releases.is_empty();
+        let awaits_commit =
+            !record.outbox.is_empty() || !self.state.releases.is_empty() || self.saves.workflow.has_waiting_reminder();
         self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
         self.schedule();
         false
@@ -166,7 +167,7 @@ impl Workflow<'_> {
         let record = &self.state.record;
         let may_run = !record.is_deleting && self.state.outbox.pressure() < Pressure::Overfull;
         let due = reminders::next(record).into_iter().chain(record.expires_at()).min();
-        due.filter(|_| may_run)
+        due.filter(|_| may_run && !self.saves.workflow.has_waiting_reminder())
     }
 
     /// Queues a tick if work is due, and sets the alarm for the next work.

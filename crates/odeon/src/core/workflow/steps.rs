@@ -114,7 +114,7 @@ impl Workflow<'_> {
             return None;
         }
         if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
-            return Some(DueWork::Reminder);
+            return (!self.reminder_must_wait()).then_some(DueWork::Reminder);
         }
         tracing::debug!(actor = %self.head.label(), "deleting an actor that has expired");
         self.delete();
@@ -128,6 +128,7 @@ impl Workflow<'_> {
             Box::new((version, state, self.state.record.clone()))
         });
         let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
+        self.state.new_reminders.remove(&key);
         let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
         match message::decode_tell(self.head, &reminder.message, &shape) {
             Ok(mut envelope) => {

@@ -1,0 +1,116 @@
+//! Tests that a reminder waits for the commit that sets it.
+
+use super::agent::{Agent, until};
+use odeon::{Reason, prelude::*, testing::TestSystem};
+use std::sync::Mutex;
+
+/// What the actors have done outside their state, by their keys.
+static EFFECTS: Mutex<Vec<(String, &str)>> = Mutex::new(Vec::new());
+
+fn record<A: Actor>(ctx: &Context<A>, effect: &'static str) {
+    EFFECTS.lock().unwrap().push((ctx.key().unwrap().to_owned(), effect));
+}
+
+fn effects_of(key: &str) -> Vec<&'static str> {
+    EFFECTS.lock().unwrap().iter().filter(|(of, _)| of == key).map(|(_, effect)| *effect).collect()
+}
+
+#[message]
+struct Pay;
+#[message]
+struct Charge;
+#[message]
+struct Visit;
+#[message]
+struct Grow(usize);
+
+macro_rules! order {
+    ($name:ident, $($options:tt)*) => {
+        #[derive(Default)]
+        struct $name {
+            notes: String,
+        }
+
+        #[actor($($options)*, state = notes)]
+        impl $name {
+            fn pay(&mut self, _: Pay, ctx: &mut Context<Self>) {
+                self.notes.push_str("paying");
+                ctx.remind("charge", Duration::ZERO, Charge);
+            }
+
+            fn charge(&mut self, _: Charge, ctx: &mut Context<Self>) {
+                record(ctx, "charged");
+            }
+
+            fn visit(&mut self, _: Visit, ctx: &mut Context<Self>) {
+                record(ctx, "visited");
+            }
+
+            fn grow(&mut self, Grow(size): Grow) {
+                self.notes = "x".repeat(size);
+            }
+        }
+    };
+}
+
+order!(Always, "reminders.always", durable = "always");
+order!(Lazy, "reminders.lazy", durable, within = "1h");
+
+async fn assert_waits<A: Handler<Pay> + Handler<Visit> + Handler<Grow>>(key: &str, commits: bool) {
+    let agent = Agent::with_store();
+    let system = odeon::worker![Always, Lazy].attach(agent.socket()).await.unwrap();
+    let order = system.named::<A>(key);
+    order.ask(Grow(0)).await.unwrap();
+    agent.hold_saves();
+    order.tell(Pay).await.unwrap();
+    until("the reminder is being saved", || agent.holds_save_with("paying")).await;
+    // This message is behind the reminder in the mailbox, and a slow store delays it only for a while.
+    order.tell(Visit).await.unwrap();
+    until("the later message is handled", || effects_of(key).contains(&"visited")).await;
+    assert_eq!(effects_of(key), ["visited"], "{key}");
+    if commits {
+        agent.commit_saves();
+        until("the reminder has fired", || effects_of(key).contains(&"charged")).await;
+    } else {
+        agent.refuse_saves(Reason::Fenced);
+    }
+    system.stop().await;
+    assert_eq!(effects_of(key).len(), 1 + usize::from(commits), "{key}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reminder_fires_only_after_its_commit() {
+    tokio::join!(
+        assert_waits::<Always>("always-committed", true),
+        assert_waits::<Always>("always-refused", false),
+        assert_waits::<Lazy>("lazy-committed", true),
+        assert_waits::<Lazy>("lazy-refused", false),
+    );
+}
+
+#[tokio::test]
+async fn a_reminder_waits_while_its_actor_cannot_be_saved() {
+    let system = TestSystem::new();
+    let order = system.named::<Lazy>("large");
+    order.ask(Grow(2 << 20)).await.unwrap();
+    order.ask(Pay).await.unwrap();
+    order.ask(Visit).await.unwrap();
+    system.settle().await;
+    assert_eq!(effects_of("large"), ["visited"]);
+    order.ask(Grow(0)).await.unwrap();
+    system.settle().await;
+    assert_eq!(effects_of("large"), ["visited", "charged"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reminder_that_every_message_sets_again_still_fires() {
+    let agent = Agent::with_store();
+    let system = odeon::worker![Lazy].attach(agent.socket()).await.unwrap();
+    let order = system.named::<Lazy>("busy");
+    for _ in 0..60 {
+        order.ask(Pay).await.unwrap();
+    }
+    // The next ask can reach the mailbox before the reminder does, so two messages may share one.
+    assert!(effects_of("busy").len() >= 25, "{:?}", effects_of("busy"));
+    system.stop().await;
+}
