@@ -296,6 +296,18 @@ async fn a_failed_tell_is_returned_after_the_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tell_whose_change_is_lost_is_returned_and_not_reported_as_handled() {
+    let setup = Setup::new(1, 1).await;
+    let mut returned = setup.systems[1].returned().unwrap();
+    setup.account.tell(Defer(Then::Drop)).await.unwrap();
+    setup.await_save().await;
+    setup.agent.refuse_saves(Reason::Fenced);
+    let back = timeout(LONG, returned.next()).await.unwrap().unwrap();
+    assert_eq!((back.reason(), back.may_have_run()), (Reason::Fenced, true));
+    setup.assert_settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reply_from_another_worker_to_a_json_client_waits() {
     for (message, commits) in [("Forward", false), ("Forward", true), ("Defer", false), ("Defer", true)] {
         let setup = Setup::new(1, 1).await;

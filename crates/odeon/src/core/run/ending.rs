@@ -35,7 +35,7 @@ impl RunningCell<'_> {
             if !table.is_ask {
                 self.give_consumed_back(table, Reason::Failed, &said);
             }
-            self.settle();
+            self.settle(table);
             self.note_workflow_panic(&said);
         }
         match self.body().phase {

@@ -450,7 +450,7 @@ impl RunningCell<'_> {
                 Some(table) => {
                     self.head.note_failure(table.name, &text.0);
                     self.give_failed_back(table, &text.0);
-                    self.settle();
+                    self.settle(table);
                     self.end_workflow_step(Some(&text.0));
                     self.save_if_due();
                     NextStep::Go
@@ -484,8 +484,8 @@ impl RunningCell<'_> {
     #[inline(always)]
     fn handled(&self) -> NextStep {
         let handler = self.body().doing.take();
-        if handler.is_some() {
-            self.settle();
+        if let Some(table) = handler {
+            self.settle(table);
         }
         if let Some(saves) = &self.head.saves {
             self.save_after(handler, saves);
@@ -495,12 +495,12 @@ impl RunningCell<'_> {
 
     /// A handler has ended.
     #[inline(always)]
-    fn settle(&self) {
+    fn settle(&self, table: &'static MessageTable) {
         let handled = &self.head.handled;
         handled.store(handled.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         let current = self.current();
         if matches!(current.origin, MessageOrigin::Remote(_)) || current.reply.slot().is_some() {
-            self.release_message();
+            self.release_message(table);
         } else {
             // Nothing to drop.
             mem::forget(mem::take(&mut current.origin));
@@ -509,12 +509,10 @@ impl RunningCell<'_> {
 
     /// Reports a message of another process, and fails an ask that was not answered.
     #[inline(never)]
-    fn release_message(&self) {
+    fn release_message(&self, table: &'static MessageTable) {
         let origin = mem::take(&mut self.current().origin);
         match self.head.always_saves() {
-            Some(saves) if matches!(origin, MessageOrigin::Remote(_)) => {
-                saves.owe(Box::new(move |_| drop(origin)));
-            }
+            Some(saves) if matches!(origin, MessageOrigin::Remote(_)) => self.report_after_commit(saves, origin, table),
             _ => drop(origin),
         }
         drop(mem::take(&mut self.current().reply));

@@ -3,12 +3,13 @@
 use super::{NextStep, RunningCell};
 use crate::{
     core::{
-        envelope::{Envelope, MailboxEntry, MessageTable},
+        envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
         handoff::HANDS_OFF,
         saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
         workflow::Workflow,
     },
     error::Error,
+    supervision::{Returned, ReturnedBody},
 };
 use std::sync::atomic::Ordering;
 
@@ -27,6 +28,21 @@ impl RunningCell<'_> {
         if !shares {
             self.save(saves);
         }
+    }
+
+    /// Reports a message of another process as handled after the commit. A tell is returned instead if its change is not saved (SV-3).
+    #[cold]
+    pub(super) fn report_after_commit(&self, saves: &ActorSaves, origin: MessageOrigin, table: &'static MessageTable) {
+        if table.is_ask || table.reads {
+            return saves.owe(Box::new(move |_| drop(origin)));
+        }
+        let to = self.head.address();
+        saves.owe(Box::new(move |unsaved| {
+            if let (Some(error), MessageOrigin::Remote(remote)) = (unsaved, origin) {
+                let body = ReturnedBody::Consumed { type_id: table.type_id, name: table.name };
+                remote.give_back(Returned { body, reason: error.reason(), text: error.text(), to, may_have_run: true });
+            }
+        }));
     }
 
     /// Returns the error with which the message is refused, if it is.

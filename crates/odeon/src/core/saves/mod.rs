@@ -7,7 +7,7 @@
 //!   earlier ones. An automatic save begins only after the store has responded to the previous save.
 //! - **SV-3.** Under `durable = "always"`, the outcome of a message leaves only after the changes that preceded it are committed.
 //!   This covers replies, errors, returned tells and settlement reports, but not the error of a panic. If the changes can no
-//!   longer be committed, a reply fails with `may_have_run`.
+//!   longer be committed, a reply fails with `may_have_run`, and a tell of another process is returned.
 //! - **SV-4.** A barrier (`fence` in the code) completes only after all replies that wait for a save. Otherwise its sender would
 //!   report those messages as lost.
 //! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes, within a time budget. See `capture`.
