@@ -163,6 +163,10 @@ impl<A: Actor> Cell<A> {
         if departs {
             head.await_new_tasks().await;
         }
+        if let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) {
+            // The `stopping` hook or a task may have replied to a keyed ask.
+            workflow::Workflow::open(&ctx.cell().shared_any(), saves).finish_keyed();
+        }
         while head.saves.is_some() && !planted::is(Fault::NoLastSave) {
             let Err(error) = ctx.save_at(actor, SavePoint::AfterHandler).await else { break };
             // A move has its own timeout, after which the agent kills the actor.

@@ -153,7 +153,7 @@ impl Workflow<'_> {
     }
 
     /// Stores the replies that have come, and sends them after the commit.
-    pub(super) fn finish_keyed(&mut self) {
+    pub(crate) fn finish_keyed(&mut self) {
         let has_outcome = |pending: &PendingKey| pending.slot.outcome.lock().is_some();
         while let Some(index) = self.state.pending_keys.iter().position(has_outcome) {
             let PendingKey { key, slot, askers } = self.state.pending_keys.swap_remove(index);
