@@ -196,7 +196,7 @@ pub(crate) fn is_named() -> bool {
 #[inline]
 pub(crate) fn hold(slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
     match head().and_then(Head::always_saves) {
-        Some(saves) => saves.hold(slot),
+        Some(saves) => saves.hold(slot, RUNNING.get().handler),
         None => slot,
     }
 }

@@ -25,7 +25,7 @@ use std::{
 use super::{
     activity::span::OpenSpan,
     clock, current,
-    saves::{ActorSaves, HeldSlot},
+    saves::{ActorSaves, Fate, HeldSlot},
     spin::SpinLock,
     wire,
 };
@@ -146,6 +146,8 @@ pub(crate) trait AnySlot: Send + Sync {
     fn is_recorded_by(&self, _saves: &ActorSaves) -> bool {
         false
     }
+    /// Makes a recorded slot store an error in place of its reply if this transaction is undone.
+    fn record_fate(&self, _fate: Fate) {}
 }
 
 /// The unique handle through which a slot must be completed. Dropping it fails the ask.

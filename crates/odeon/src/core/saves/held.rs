@@ -3,7 +3,7 @@
 //! The ask's slot is wrapped, so the rule holds for every outcome and for whichever thread, actor or process produces it. A wrapped
 //! slot is never handed to another process: the reply returns to this process, which relays it to the asker.
 
-use super::{ActorSaves, machine::Version};
+use super::{ActorSaves, Fate, Fates, machine::Version};
 use crate::{
     core::reply::{self, AnySlot, AskFacts, ReplyHandle, ReplyRoute},
     error::Error,
@@ -20,26 +20,24 @@ pub(crate) struct HeldSlot {
     inner: Arc<dyn AnySlot>,
     /// One entry per actor. `None` stands for the actor's version at the time of the outcome.
     commits: Vec<(Arc<ActorSaves>, Option<Version>)>,
+    fates: Fates,
 }
 
 impl ActorSaves {
-    /// Makes the outcome wait for the changes made so far.
-    pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
-        let uncommitted = self.lock().machine.uncommitted();
-        if uncommitted.is_some() && !slot.is_recorded_by(self) { HeldSlot::wrap(slot, self, uncommitted) } else { slot }
+    /// Makes the outcome wait for the changes made so far. `sees_actor` is false in a task, which cannot reveal a running transaction.
+    pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>, sees_actor: bool) -> Arc<dyn AnySlot> {
+        let Some(version) = self.lock().machine.uncommitted() else { return slot };
+        HeldSlot::wrap(slot, self, Some(version), if sees_actor { self.fate() } else { None })
     }
 
     /// Does the same as [`Self::hold`] for a handle.
     pub(crate) fn hold_reply(self: &Arc<Self>, mut handle: ReplyHandle) -> ReplyHandle {
-        handle.take().map_or(handle, |slot| ReplyHandle::new(self.hold(slot)))
+        handle.take().map_or(handle, |slot| ReplyHandle::new(self.hold(slot, true)))
     }
 
     /// Makes the outcome wait for the changes that will have been made when it is sent.
     pub(crate) fn hold_deferred(self: &Arc<Self>, mut handle: ReplyHandle) -> ReplyHandle {
-        if handle.slot().is_some_and(|slot| slot.is_recorded_by(self)) {
-            return handle;
-        }
-        handle.take().map_or(handle, |slot| ReplyHandle::new(HeldSlot::wrap(slot, self, None)))
+        handle.take().map_or(handle, |slot| ReplyHandle::new(HeldSlot::wrap(slot, self, None, self.fate())))
     }
 
     fn is_committed(&self, version: Version) -> bool {
@@ -48,13 +46,35 @@ impl ActorSaves {
 }
 
 impl HeldSlot {
-    fn wrap(slot: Arc<dyn AnySlot>, saves: &Arc<ActorSaves>, needs: Option<Version>) -> Arc<dyn AnySlot> {
+    fn wrap(
+        slot: Arc<dyn AnySlot>,
+        saves: &Arc<ActorSaves>,
+        needs: Option<Version>,
+        fate: Option<Fate>,
+    ) -> Arc<dyn AnySlot> {
+        if slot.is_recorded_by(saves) {
+            fate.into_iter().for_each(|fate| slot.record_fate(fate));
+            return slot;
+        }
+        let mut fates = slot.as_held().map(|held| held.fates.clone()).unwrap_or_default();
+        fate.into_iter().for_each(|fate| fates.add(fate));
         let (inner, earlier) = slot.as_held().map_or((&slot, &[][..]), |held| (&held.inner, &held.commits));
         let is_pending = |(other, needs): &&(Arc<ActorSaves>, Option<Version>)| {
             !Arc::ptr_eq(other, saves) && needs.is_none_or(|version| !other.is_committed(version))
         };
         let commits = earlier.iter().filter(is_pending).cloned().chain([(saves.clone(), needs)]).collect();
-        Arc::new(Self { inner: inner.clone(), commits })
+        Arc::new(Self { inner: inner.clone(), commits, fates })
+    }
+
+    fn answer_after_commits(&self, answer: impl FnOnce(&dyn AnySlot) + Send + 'static) {
+        if self.fates.is_empty() {
+            return self.after_commits(answer);
+        }
+        let fates = self.fates.clone();
+        self.after_commits(move |slot| match fates.error() {
+            Some(text) => slot.fail(Error::Handler(text)),
+            None => answer(slot),
+        });
     }
 
     fn after_commits(&self, deliver: impl FnOnce(&dyn AnySlot) + Send + 'static) {
@@ -93,7 +113,7 @@ impl AnySlot for HeldSlot {
 
     fn answer(&self, reply: &mut dyn Any) -> bool {
         let Some(mut reply) = self.take_reply(reply) else { return false };
-        self.after_commits(move |slot| _ = slot.answer(&mut *reply));
+        self.answer_after_commits(move |slot| _ = slot.answer(&mut *reply));
         true
     }
 
@@ -107,7 +127,7 @@ impl AnySlot for HeldSlot {
 
     fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
         let (written, bytes) = (written.clone(), bytes.to_vec());
-        self.after_commits(move |slot| slot.answer_wire(&written, &bytes));
+        self.answer_after_commits(move |slot| slot.answer_wire(&written, &bytes));
     }
 
     fn fail(&self, error: Error) {

@@ -13,9 +13,11 @@
 //! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes, within a time budget. See `capture`.
 //! - **SV-6.** The save after an ask may wait for the next queued message, if that is a quick change. The save after a tell never waits,
 //!   because its sender might not learn that a panic in the next handler has discarded the change. See `sharing`.
+//! - **SV-7.** If a transaction's changes are undone, the replies that its handler has sent, deferred or forwarded fail. See `fate`.
 
 mod alarm;
 mod capture;
+mod fate;
 mod held;
 mod machine;
 mod owed;
@@ -25,6 +27,7 @@ mod store;
 mod tests;
 
 pub(crate) use alarm::{alarm, wake_after};
+pub(crate) use fate::{Fate, Fates};
 pub(crate) use held::HeldSlot;
 pub(crate) use machine::RETRY;
 pub(crate) use store::{SaveReceipt, SaveWaiter};
@@ -99,6 +102,7 @@ struct SavesState {
     is_held: bool,
     capture: Option<Box<Capture>>,
     budget: CaptureBudget,
+    fate: Option<Fate>,
     carried: Vec<SavedField>,
     /// The number of handled messages at the last idle check.
     handled: Option<u64>,
@@ -151,6 +155,7 @@ impl ActorSaves {
             is_held: false,
             capture: None,
             budget: CaptureBudget::default(),
+            fate: None,
             carried: Vec::new(),
             handled: None,
         };

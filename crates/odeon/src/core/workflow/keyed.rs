@@ -7,7 +7,7 @@ use crate::{
         cell::{self, AnyCell},
         handler_names::find_external,
         reply::{AnySlot, AskFacts, BoxedReply, ReplyRoute},
-        saves::{ActorSaves, SAVE_DUE},
+        saves::{ActorSaves, Fate, Fates, SAVE_DUE},
     },
     error::{Error, Result},
     shape::WrittenAs,
@@ -45,6 +45,7 @@ struct RecordingSlot {
     /// The address of the actor's saves. It is only compared.
     owner: usize,
     outcome: Mutex<Option<Recorded>>,
+    fates: Mutex<Fates>,
 }
 
 impl Workflow<'_> {
@@ -115,8 +116,8 @@ impl Workflow<'_> {
             message: entry.ask.name,
         };
         let (cell, owner) = (Arc::downgrade(self.cell), ptr::from_ref(self.saves).addr());
-        let slot =
-            Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome: Mutex::default() });
+        let (outcome, fates) = Default::default();
+        let slot = Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome, fates });
         let envelope = message::decode(head, entry, (&written, bytes), Some(ReplyHandle::new(slot.clone())))?;
         Ok(Some((envelope, slot, message_hash)))
     }
@@ -158,6 +159,7 @@ impl Workflow<'_> {
         while let Some(index) = self.state.pending_keys.iter().position(has_outcome) {
             let PendingKey { key, slot, askers } = self.state.pending_keys.swap_remove(index);
             let Some(recorded) = slot.outcome.lock().take() else { continue };
+            let recorded = recorded.and_then(|reply| slot.fates.lock().error().map_or(Ok(reply), Err));
             if let Ok((value, shape)) = &recorded {
                 self.state.size += key.len() + value.bytes.0.len();
                 self.state.record.shapes.insert(value.fingerprint, shape.clone());
@@ -259,5 +261,9 @@ impl AnySlot for RecordingSlot {
 
     fn is_recorded_by(&self, saves: &ActorSaves) -> bool {
         ptr::from_ref(saves).addr() == self.owner
+    }
+
+    fn record_fate(&self, fate: Fate) {
+        self.fates.lock().add(fate);
     }
 }

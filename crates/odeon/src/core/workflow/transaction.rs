@@ -4,7 +4,7 @@ use super::{Change, IN_TRANSACTION};
 use crate::{
     actor::{Actor, Outcome},
     context::Context,
-    core::{cell::Head, wire::caught},
+    core::{cell::Head, saves::Fate, wire::caught},
     error::Result,
 };
 use odeon_protocol::limits::STATE_BYTES_MAX;
@@ -20,7 +20,7 @@ impl Transaction {
     /// Begins a transaction. `reads` is set if the handler takes `&self`.
     pub fn begin<A: Actor>(actor: &A, ctx: &Context<A>, reads: bool) -> Self {
         let head = ctx.cell().head();
-        head.saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, true));
+        Self::open(head);
         Self { before: (!reads).then(|| write(head, actor)) }
     }
 
@@ -31,29 +31,60 @@ impl Transaction {
     /// Panics if the earlier state cannot be restored. The actor then restarts from its saved state.
     pub fn end<A: Actor, R>(self, actor: &mut A, ctx: &Context<A>, outcome: Outcome<R>) -> Outcome<R> {
         let head = ctx.cell().head();
-        head.saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, false));
-        let error = match outcome {
-            Outcome::Failed(error) => error,
-            _ if self.before.is_none() && head.saves.as_ref().is_none_or(|saves| !saves.has_changed()) => {
-                return outcome;
+        let undo = self.before.zip(head.kind.durable_of::<A>()).map(|(before, durable)| {
+            move |actor: &mut A| {
+                let before = before?;
+                let has_changed = write(head, actor).ok().as_ref() != Some(&before);
+                durable.read(actor, &before).map(|_| has_changed)
             }
-            _ => match check_size(head, actor) {
-                Ok(()) => return outcome,
-                Err(error) => error,
-            },
-        };
-        if let Some((before, durable)) = self.before.zip(head.kind.durable_of::<A>())
-            && let Err(why) = before.and_then(|before| durable.read(actor, &before))
-        {
-            panic!("cannot undo the handler after its error ({error}): {why}");
-        }
-        if let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) {
-            let mut state = saves.workflow.lock();
-            state.staged.clear();
-            state.is_rolled_back = true;
-        }
-        Outcome::Failed(error)
+        });
+        Self::close(head, actor, outcome, undo)
     }
+
+    /// Begins a transaction whose caller remembers the actor's fields.
+    pub(crate) fn open(head: &Head) {
+        head.saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, true));
+    }
+
+    /// Ends a transaction. `undo` restores the fields, and returns whether they had changed. A handler that only reads has none.
+    pub(crate) fn close<A: Actor, R>(
+        head: &Head,
+        actor: &mut A,
+        outcome: Outcome<R>,
+        undo: Option<impl FnOnce(&mut A) -> Result<bool>>,
+    ) -> Outcome<R> {
+        let saves = head.saves.as_ref();
+        let outcome = match outcome {
+            Outcome::Failed(_) => outcome,
+            _ if undo.is_none() && saves.is_none_or(|saves| !saves.has_changed()) => outcome,
+            _ => check_size(head, actor).map_or_else(Outcome::Failed, |()| outcome),
+        };
+        let undone = if let Outcome::Failed(error) = &outcome {
+            let had_changes = undo.map_or(Ok(false), |undo| undo(actor));
+            let had_changes =
+                had_changes.unwrap_or_else(|why| panic!("cannot undo the handler after its error ({error}): {why}"));
+            (discard_staged(head) || had_changes).then_some(error)
+        } else {
+            None
+        };
+        saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, false));
+        match (saves.and_then(|saves| saves.take_fate()), undone) {
+            (Some(fate), Some(error)) => {
+                fate.undo(format!("{}: the reply depends on changes that were undone: {error}", head.label()));
+            }
+            (fate, _) => fate.into_iter().for_each(Fate::keep),
+        }
+        outcome
+    }
+}
+
+/// Discards the handler's changes to the workflow, and returns whether there were any.
+fn discard_staged(head: &Head) -> bool {
+    head.saves.as_ref().filter(|saves| saves.workflow.is_present()).is_some_and(|saves| {
+        let mut state = saves.workflow.lock();
+        state.is_rolled_back = true;
+        !std::mem::take(&mut state.staged).is_empty()
+    })
 }
 
 fn write<A: Actor>(head: &Head, actor: &A) -> Result<Vec<u8>> {
