@@ -42,11 +42,14 @@ class Returned:
     """A tell or a delivery that has not been handled successfully."""
 
     def __init__(self, raw: _native.Returned) -> None:
-        to, error, count = raw.parts()
+        to, error, may_have_run, count = raw.parts()
+        error.may_have_run = may_have_run
         self._raw = raw
         self.to: Ref[Any] = Ref(to)
         self.error = error
-        """The reason. Check its `may_have_run` before you send the message again."""
+        """The reason."""
+        self.may_have_run = may_have_run
+        """False if the message has had no effect: its handler has not run, or a transaction has undone the delivery."""
         self.count = count
         """The number of messages if this reports lost ones, and otherwise 1."""
 

@@ -197,6 +197,8 @@ impl Returned {
     }
 
     /// Returns the reason as an `Error`.
+    ///
+    /// Use [`Self::may_have_run`] instead of the error's method, which is true for every handler's error, even if a transaction was undone.
     #[must_use]
     pub fn error(&self) -> Error {
         Error::from_wire(self.reason, self.text.clone(), self.may_have_run)

@@ -188,8 +188,8 @@ pub(crate) struct Returned(pub(crate) ReturnedMessage, pub(crate) Arc<Connection
 
 #[pymethods]
 impl Returned {
-    fn parts(&self) -> (Ref, PyErr, u32) {
-        (Ref::new(&self.1, self.0.to.clone()), exception(self.0.error.clone()), self.0.count)
+    fn parts(&self) -> (Ref, PyErr, bool, u32) {
+        (Ref::new(&self.1, self.0.to.clone()), exception(self.0.error.clone()), self.0.may_have_run, self.0.count)
     }
 
     fn is_a(&self, message: &MessageType) -> bool {

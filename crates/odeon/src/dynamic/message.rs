@@ -131,6 +131,8 @@ pub struct ReturnedMessage {
     pub to: Address,
     /// Why the message was returned.
     pub error: Error,
+    /// See [`Returned::may_have_run`]. Some variants of the error cannot carry this flag.
+    pub may_have_run: bool,
     /// The number of messages that a loss report covers, or 1.
     pub count: u32,
     type_id: Option<u64>,
@@ -163,6 +165,6 @@ impl From<Returned> for ReturnedMessage {
             ReturnedBody::Consumed { type_id, .. } => (Some(type_id), None),
             ReturnedBody::Lost { .. } => (None, None),
         };
-        Self { to: returned.to, error, count, type_id, body }
+        Self { to: returned.to, error, may_have_run: returned.may_have_run, count, type_id, body }
     }
 }
