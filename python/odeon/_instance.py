@@ -1,5 +1,7 @@
 """Runs the hooks of one actor instance, and those of its handlers that need a task or a thread."""
 
+import contextvars
+import decimal
 import logging
 import queue
 import threading
@@ -17,6 +19,15 @@ from ._reference import Ref
 from ._system import System
 
 _log = logging.getLogger("odeon")
+
+
+def _own_variables() -> contextvars.Context:
+    variables = contextvars.copy_context()
+    for variable, value in variables.items():
+        # `decimal.getcontext().prec = 2` changes this object instead of setting the variable.
+        if isinstance(value, decimal.Context):
+            variables.run(variable.set, value.copy())
+    return variables
 
 
 class _OwnThread:
@@ -38,6 +49,7 @@ class Instance:
 
     def __init__(self, definition: Definition, system: System, context: _native.Context) -> None:
         self._definition, self._context = definition, context
+        self.variables = _own_variables()
         self.actor = definition.cls.__new__(definition.cls)
         self.actor.ctx = Context(system, context)
         self._thread = _OwnThread(context.label()) if definition.options.blocking else None

@@ -49,6 +49,8 @@ pub(crate) struct PythonInstance {
     instance: Py<PyAny>,
     /// The user's object.
     actor: Py<PyAny>,
+    /// The method `run` of the instance's `contextvars.Context`. All actors share a thread, but not their context variables.
+    run: Py<PyAny>,
 }
 
 impl PythonInstance {
@@ -58,7 +60,8 @@ impl PythonInstance {
             let context = Context { actor: ProcessLocal::new(actor), connection: host.connection.clone(), class };
             let instance = class.instantiate.call1(py, (&host.system, context))?;
             let actor = instance.getattr(py, intern!(py, "actor"))?;
-            Ok(Arc::new(Self { class, connection: host.connection.clone(), instance, actor }) as _)
+            let run = instance.getattr(py, intern!(py, "variables"))?.getattr(py, intern!(py, "run"))?;
+            Ok(Arc::new(Self { class, connection: host.connection.clone(), instance, actor, run }) as _)
         })
     }
 
@@ -69,7 +72,8 @@ impl PythonInstance {
         if !is_inline {
             return self.delegate(intern!(py, "handle"), (function, &message), scope, Some(*reply));
         }
-        match function.call1((&self.actor, message)).and_then(|result| encode_reply(Some(*reply), &result, scope)) {
+        let result = self.run.bind(py).call1((function, &self.actor, message));
+        match result.and_then(|result| encode_reply(Some(*reply), &result, scope)) {
             Ok(bytes) => Ok(Progress::Done(Ok(bytes))),
             Err(error) => self.delegate(intern!(py, "fail"), (function, error.into_value(py).bind(py)), scope, None),
         }
@@ -101,7 +105,8 @@ impl PythonInstance {
     ) -> PyResult<Progress> {
         let (sender, completed) = oneshot::channel();
         let completion = Completion { reply, call: ProcessLocal::new((scope.clone(), Mutex::new(Some(sender)))) };
-        self.instance.call_method1(method.py(), method, (first, second, completion))?;
+        let py = method.py();
+        self.run.call1(py, (self.instance.getattr(py, method)?, first, second, completion))?;
         let abandoned = |_| Err(Failure::Crash("the handler's task was destroyed".to_owned()));
         Ok(Progress::Pending(Box::pin(async move { completed.await.unwrap_or_else(abandoned) })))
     }
@@ -135,7 +140,7 @@ impl Instance for PythonInstance {
         attached(|py| {
             let value =
                 upgrade.map_or(state.codec, |index| state.earlier[index]).decode(py, bytes, Some(&self.connection))?;
-            state.load.call1(py, (&self.actor, value, upgrade)).map(drop)
+            self.run.call1(py, (&state.load, &self.actor, value, upgrade)).map(drop)
         })
     }
 
