@@ -36,7 +36,7 @@ class ReplyTo(Generic[T]):
         self._raw = raw
 
     def send(self, reply: T) -> None:
-        """Sends the reply."""
+        """Sends the reply. Under `durable="always"`, it leaves once the actor's changes so far are saved."""
         self._raw.send(reply)
 
     def fail(self, error: object) -> None:

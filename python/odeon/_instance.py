@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from . import _native, _tasks
+from . import _native, _tasks, _undo
 from ._context import Context
 from ._definition import Definition
 from ._errors import NotFound
@@ -79,6 +79,12 @@ class Instance:
         name = "__init__" if method == definition.construct else method.__name__
         _log.error("%s: %s.%s failed", self._context.label(), definition.cls.__name__, name, exc_info=error)
         completion.fail(f"{type(error).__name__}: {error}".removesuffix(": "), definition.options.crashes)
+
+    def field_name(self, field: int) -> str:
+        return ".".join(_undo.path_of(self._definition, self.actor, field))
+
+    def remember_field(self, field: int) -> Callable[[], None]:
+        return _undo.Remembered(self.actor, _undo.path_of(self._definition, self.actor, field)).restore
 
     def ended(self) -> None:
         _tasks.end(self._context.task_scope())

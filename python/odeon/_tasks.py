@@ -43,6 +43,10 @@ def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bo
         except StopIteration as finished:
             result: T = finished.value
             return result
+        except BaseException:
+            # The traceback refers to this frame. A cycle would keep the task's `ReplyTo` until its ask timed out.
+            error = awaited = None
+            raise
         try:
             if awaited is None:
                 yield from wait(scope.resumed()).__await__()

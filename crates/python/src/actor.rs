@@ -13,7 +13,9 @@ use crate::{
     hosting::running_host,
     reference::Ref,
 };
-use odeon::dynamic::{self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, ReturnedMessage, Scope};
+use odeon::dynamic::{
+    self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, Restore, ReturnedMessage, Scope,
+};
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, exceptions::PyTypeError, intern, prelude::*, types::PyString};
 use std::sync::Arc;
@@ -142,6 +144,17 @@ impl Instance for PythonInstance {
                 upgrade.map_or(state.codec, |index| state.earlier[index]).decode(py, bytes, Some(&self.connection))?;
             self.run.call1(py, (&state.load, &self.actor, value, upgrade)).map(drop)
         })
+    }
+
+    fn field_name(&self, field: usize) -> String {
+        attached(|py| self.instance.call_method1(py, "field_name", (field,))?.extract(py))
+            .unwrap_or_else(|_| field.to_string())
+    }
+
+    /// Errors are ignored, because the runtime checks the restored state and otherwise loads it from its bytes.
+    fn remember_field(&self, field: usize) -> Option<Restore> {
+        let restore = attached(|py| self.instance.call_method1(py, intern!(py, "remember_field"), (field,))).ok()?;
+        Some(Box::new(move || drop(attached(|py| restore.call0(py).map(drop)))))
     }
 
     fn ended(&self) {

@@ -41,7 +41,7 @@ impl Scope {
 
     /// Does the same as `step` on the actor's own thread.
     fn step_blocking<'py>(&self, function: &Bound<'py, PyAny>) -> Stepped<'py> {
-        self.0.get()?.step(|| Ok((function.call0()?,))).ok().transpose()
+        self.0.get()?.step_on_thread(|| Ok((function.call0()?,))).ok().transpose()
     }
 
     /// Does the same as `step` for a cancelled task whose actor has ended.

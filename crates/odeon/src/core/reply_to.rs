@@ -3,6 +3,7 @@
 use super::{
     clock, current,
     reply::{AnySlot, AskFacts, RemoteSlot, ReplyHandle, ReplyRoute},
+    saves::ActorSaves,
 };
 use crate::{
     error::Error,
@@ -50,6 +51,12 @@ impl<R: 'static> ReplyTo<R> {
 
     pub(crate) fn owed(mut self, owed: Arc<()>) -> Self {
         self.owed = Some(owed);
+        self
+    }
+
+    /// Treats the reply as if a handler of this actor sent it.
+    pub(crate) fn held_by(mut self, saves: &Arc<ActorSaves>) -> Self {
+        self.handle = saves.hold_reply(std::mem::take(&mut self.handle));
         self
     }
 

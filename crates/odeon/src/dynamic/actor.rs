@@ -2,18 +2,20 @@
 
 use super::{
     ActorContext, DynamicClass, DynamicMessage, MessageType, ReturnedMessage, Scope, Value,
+    deferred::OpenReplies,
     scope::{Handover, Turn},
+    transaction::Checkpoint,
 };
 use crate::{
     actor::{Actor, Handler, HandlerTable, Outcome},
     context::{Context, untyped},
-    core::{current, workflow::Transaction},
+    core::{AnyCell, cell::Head, current, workflow::Transaction},
     error::{Error, Result},
     live::runtime_actor::NoCalls,
     schema::Schema,
     supervision::{ChildExited, Returned},
 };
-use std::{any::Any, panic::resume_unwind, pin::Pin, sync::Arc};
+use std::{any::Any, future::poll_fn, panic::resume_unwind, pin::Pin, sync::Arc};
 
 /// One instance of a dynamic actor. The system's runner calls these methods, one at a time.
 pub trait Instance: Send + Sync + 'static {
@@ -30,9 +32,22 @@ pub trait Instance: Send + Sync + 'static {
         Err("the actor has no state".to_owned())
     }
 
+    /// Returns the name of a field, given its index in [`Self::write_state`].
+    fn field_name(&self, field: usize) -> String {
+        field.to_string()
+    }
+
+    /// Remembers the objects of which a field consists, and their contents.
+    fn remember_field(&self, _field: usize) -> Option<Restore> {
+        None
+    }
+
     /// Is called when the instance has ended. After its system has stopped, that can be on any thread.
     fn ended(&self) {}
 }
+
+/// Puts the remembered objects back into a field, with their earlier contents.
+pub type Restore = Box<dyn FnOnce() + Send>;
 
 /// A call of a handler or hook.
 #[derive(Debug)]
@@ -80,12 +95,13 @@ pub(crate) struct DynamicActor {
     pub(super) instance: Arc<dyn Instance>,
     /// `None` in a temporary view, whose drop must not end the instance.
     context: Option<ActorContext>,
+    open_replies: OpenReplies,
 }
 
 impl DynamicActor {
     /// Returns an actor through which a running handler can save its state.
     pub(super) fn view(instance: Arc<dyn Instance>) -> Self {
-        Self { instance, context: None }
+        Self { instance, context: None, open_replies: OpenReplies::default() }
     }
 
     async fn run(&self, event: Event, message: Option<&'static MessageType>) -> Result<(Vec<u8>, Option<Handover>)> {
@@ -95,7 +111,18 @@ impl DynamicActor {
         let scope = Scope::new(context, Some(turn.clone()));
         let completion = match scope.enter(|| self.instance.handle(event, &scope)) {
             Progress::Done(completion) => completion,
-            Progress::Pending(completion) => completion.await,
+            Progress::Pending(mut completion) => {
+                let cell = scope.actor.any_cell();
+                let may_save = cell.head().saves.is_some() && message.is_some_and(|kind| reads(cell.head(), kind));
+                poll_fn(|cx| {
+                    let polled = completion.as_mut().poll(cx);
+                    if may_save && polled.is_pending() {
+                        self.save_while_reading(cell);
+                    }
+                    polled
+                })
+                .await
+            }
         };
         let handover = turn.finish();
         match completion {
@@ -109,12 +136,39 @@ impl DynamicActor {
     async fn hook(&self, event: Event) -> Result {
         self.run(event, None).await.map(drop)
     }
+
+    /// Saves the changes of tasks, so that their replies do not wait for a slow handler that only reads. A due save polls that handler.
+    fn save_while_reading(&self, cell: &Arc<dyn AnyCell>) {
+        if let Some(saves) = cell.head().saves.as_ref().filter(|saves| !saves.workflow.is_mid_step()) {
+            saves.save_if_due(cell, || cell.head().write_state(self));
+        }
+    }
+
+    fn begin_transaction(&self, head: &Head, kind: &MessageType) {
+        Transaction::open(head);
+        if let Some(changes) = self.context.as_ref().and_then(ActorContext::task_changes).filter(|_| !reads(head, kind))
+        {
+            let has_tasks = head.extra.lock().as_ref().is_some_and(|extra| extra.has_tasks());
+            changes.begin_transaction(Checkpoint::new(&*self.instance, has_tasks));
+        }
+    }
+
+    fn end_transaction(&mut self, head: &Head, outcome: Outcome<Value>) -> Outcome<Value> {
+        let checkpoint = self.context.as_ref().and_then(|context| context.task_changes()?.take_checkpoint());
+        let undo = checkpoint.map(|checkpoint| move |actor: &mut Self| checkpoint.restore(&*actor.instance));
+        Transaction::close(head, self, outcome, undo)
+    }
+}
+
+fn reads(head: &Head, kind: &MessageType) -> bool {
+    head.kind.find(kind.type_id).is_some_and(|entry| entry.tell.reads)
 }
 
 impl Drop for DynamicActor {
     fn drop(&mut self) {
         if let Some(context) = &self.context {
             context.end();
+            self.open_replies.abandon(context);
             self.instance.ended();
         }
     }
@@ -130,7 +184,7 @@ impl Actor for DynamicActor {
         let context = ActorContext::new(ctx.cell().shared_any());
         let instance = (class.factory)(context.clone()).map_err(Error::other)?;
         context.set_instance(&instance);
-        let actor = Self { instance, context: Some(context) };
+        let actor = Self { instance, context: Some(context), open_replies: OpenReplies::default() };
         actor.hook(Event::Start(args.read_as(class.args)?)).await?;
         Ok(actor)
     }
@@ -170,9 +224,10 @@ impl Handler<DynamicMessage> for DynamicActor {
                 kind.name
             ));
         }
-        let transaction = DynamicClass::of(actor_type).is_transactional.then(|| {
-            Transaction::begin(self, ctx, actor_type.find(kind.type_id).is_some_and(|entry| entry.tell.reads))
-        });
+        let is_transactional = DynamicClass::of(actor_type).is_transactional;
+        if is_transactional {
+            self.begin_transaction(ctx.cell().head(), kind);
+        }
         let outcome = match self.run(Event::Message(message), Some(kind)).await {
             Ok((reply, None)) => Outcome::Reply(Value::Typed(kind.reply, reply)),
             Ok((_, Some(Handover::Forward(to, message)))) => {
@@ -181,14 +236,11 @@ impl Handler<DynamicMessage> for DynamicActor {
                 Outcome::Forwarded
             }
             Ok((_, Some(Handover::Defer(deferred)))) => {
-                deferred.bind(ctx.defer().0);
+                deferred.bind(ctx.defer().0, &mut self.open_replies);
                 Outcome::Deferred
             }
             Err(error) => Outcome::Failed(error.to_string()),
         };
-        match transaction {
-            Some(transaction) => transaction.end(self, ctx, outcome),
-            None => outcome,
-        }
+        if is_transactional { self.end_transaction(ctx.cell().head(), outcome) } else { outcome }
     }
 }

@@ -3,13 +3,14 @@
 #![expect(missing_docs, reason = "`Context` documents the methods of the same names")]
 
 use super::{
-    DynamicActor, DynamicMessage, Instance, MessageType, Reference, Scope, Value,
+    DeferredReply, DynamicActor, DynamicMessage, Instance, MessageType, Reference, Scope, Value,
     scope::{Cleanup, Handover, Turn},
+    task_changes::TaskChanges,
 };
 use crate::{
     context::untyped,
     core::{
-        AnyCell, ReplyTo,
+        AnyCell,
         cell::{self, Head},
         clock,
         saves::{ActorSaves, SavePoint},
@@ -23,9 +24,8 @@ use crate::{
 };
 use odeon_cluster::workflow::{after, millis};
 use odeon_protocol::Address;
-use parking_lot::Mutex;
 use std::{
-    fmt, mem,
+    fmt,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
@@ -44,12 +44,15 @@ struct Life {
     instance: OnceLock<Weak<dyn Instance>>,
     has_ended: AtomicBool,
     cleanup: Cleanup,
+    /// Set if the type is durable.
+    task_changes: Option<Arc<TaskChanges>>,
 }
 
 impl ActorContext {
     pub(super) fn new(cell: Arc<dyn AnyCell>) -> Self {
         let epoch = cell.head().instance_epoch();
         Self(Arc::new(Life {
+            task_changes: cell.head().kind.durable().map(|_| Arc::default()),
             cell,
             epoch,
             instance: OnceLock::new(),
@@ -62,6 +65,19 @@ impl ActorContext {
         self.0.instance.get_or_init(|| Arc::downgrade(instance));
     }
 
+    pub(super) fn instance(&self) -> Option<Arc<dyn Instance>> {
+        self.0.instance.get()?.upgrade()
+    }
+
+    pub(super) fn task_changes(&self) -> Option<&Arc<TaskChanges>> {
+        self.0.task_changes.as_ref()
+    }
+
+    /// Returns the cell, even if the instance has ended.
+    pub(super) fn any_cell(&self) -> &Arc<dyn AnyCell> {
+        &self.0.cell
+    }
+
     pub(super) fn cleanup(&self) -> &Cleanup {
         &self.0.cleanup
     }
@@ -69,6 +85,8 @@ impl ActorContext {
     pub(super) fn end(&self) {
         self.0.cleanup.begin();
         self.0.has_ended.store(true, Ordering::SeqCst);
+        // The checkpoint refers to the interpreter's objects, which refer to this context.
+        drop(self.task_changes().and_then(|changes| changes.take_checkpoint()));
     }
 
     pub(super) fn head(&self) -> &Head {
@@ -92,10 +110,17 @@ impl ActorContext {
     }
 
     /// Returns the call of the handler or hook that this thread is running.
+    pub(super) fn running_turn(&self) -> Option<Arc<Turn>> {
+        self.running_scope()?.turn().cloned()
+    }
+
+    fn running_scope(&self) -> Option<Scope> {
+        Scope::current().filter(|scope| scope.actor.id() == self.id())
+    }
+
     fn turn(&self, operation: &str) -> Result<Arc<Turn>> {
         self.check_alive()?;
-        let turn =
-            Scope::current().filter(|scope| scope.actor.id() == self.id()).and_then(|scope| scope.turn().cloned());
+        let turn = self.running_turn();
         turn.ok_or_else(|| self.misused(operation, "only works in the actor's handlers and hooks, not in its tasks"))
     }
 
@@ -110,7 +135,7 @@ impl ActorContext {
 
     /// Returns the scope for a task that runs beside the handlers.
     pub fn task_scope(&self) -> Scope {
-        Scope::new(self.clone(), None)
+        self.running_scope().map_or_else(|| Scope::new(self.clone(), None), Scope::into_task)
     }
 
     pub fn address(&self) -> Address {
@@ -177,7 +202,7 @@ impl ActorContext {
     pub fn defer(&self) -> Result<DeferredReply> {
         let turn = self.turn("defer")?;
         let message = turn.message.ok_or_else(|| self.misused("defer", "only works in a handler"))?;
-        let reply = DeferredReply { message, stage: Arc::default() };
+        let reply = DeferredReply::new(self.clone(), message);
         self.hand_over(&turn, "defer", Handover::Defer(reply.clone())).map(|()| reply)
     }
 
@@ -214,7 +239,7 @@ impl ActorContext {
 
     /// Only a handler may save, because the state has not been loaded while the actor is constructed.
     pub fn save(&self) -> Result<impl Future<Output = Result> + Send + use<>> {
-        let instance = self.turn("save")?.message.and(self.0.instance.get().and_then(Weak::upgrade));
+        let instance = self.turn("save")?.message.and(self.instance());
         let instance = instance.ok_or_else(|| self.misused("save", "only works in a handler"))?;
         Ok(untyped::save(&self.0.cell, &DynamicActor::view(instance), SavePoint::MidHandler))
     }
@@ -245,54 +270,5 @@ impl ActorContext {
 impl fmt::Debug for ActorContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.label())
-    }
-}
-
-/// The equivalent of a [`ReplyTo`]. A reply that is given before the handler has finished is sent then (DY-3).
-#[derive(Clone, Debug)]
-pub struct DeferredReply {
-    /// The message that it replies to.
-    pub message: &'static MessageType,
-    stage: Arc<Mutex<DeferredStage>>,
-}
-
-#[derive(Debug, Default)]
-enum DeferredStage {
-    #[default]
-    New,
-    Early(Result<Vec<u8>, String>),
-    Bound(ReplyTo<Value>),
-    Done,
-}
-
-impl DeferredReply {
-    pub(super) fn bind(&self, reply_to: ReplyTo<Value>) {
-        let mut stage = self.stage.lock();
-        match mem::replace(&mut *stage, DeferredStage::Done) {
-            DeferredStage::Early(outcome) => self.send(reply_to, outcome),
-            _ => *stage = DeferredStage::Bound(reply_to),
-        }
-    }
-
-    /// Sends the reply or an error.
-    pub fn complete(&self, outcome: Result<Vec<u8>, String>) -> Result {
-        Scope::check_sender()?;
-        let mut stage = self.stage.lock();
-        match mem::replace(&mut *stage, DeferredStage::Done) {
-            DeferredStage::New => *stage = DeferredStage::Early(outcome),
-            DeferredStage::Bound(reply_to) => self.send(reply_to, outcome),
-            earlier => {
-                *stage = earlier;
-                return Err(Error::Unsupported(format!("{} already has its reply", self.message.name)));
-            }
-        }
-        Ok(())
-    }
-
-    fn send(&self, reply_to: ReplyTo<Value>, outcome: Result<Vec<u8>, String>) {
-        match outcome {
-            Ok(bytes) => reply_to.send(Value::Typed(self.message.reply, bytes)),
-            Err(text) => reply_to.fail(text),
-        }
     }
 }

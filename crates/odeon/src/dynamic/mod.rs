@@ -11,11 +11,14 @@
 //! | `actor` | passes messages and hooks to an [`Instance`] |
 //! | `state` | saves and loads an instance |
 //! | `scope` | runs the steps of handlers and tasks, and fences them |
+//! | `task_changes`, `transaction` | saves the changes of tasks, and keeps them when a handler is undone |
+//! | `deferred` | replies that are sent after their handler |
 //! | `context` | what an actor can do: timers, reminders, forwarding and so on |
 //! | `reference`, `system`, `receiver` | sending, finding and creating actors, and receiving outside of actors |
 
 mod actor;
 mod context;
+mod deferred;
 mod definition;
 mod message;
 mod receiver;
@@ -23,14 +26,17 @@ mod reference;
 mod scope;
 mod state;
 mod system;
+mod task_changes;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod value;
 
 pub use crate::{core::scheduler::HostedRunner, hidden::AsyncHooks, worker::Interpreter};
 pub(crate) use actor::DynamicActor;
-pub use actor::{Completion, Event, Failure, Instance, Progress};
-pub use context::{ActorContext, DeferredReply};
+pub use actor::{Completion, Event, Failure, Instance, Progress, Restore};
+pub use context::ActorContext;
+pub use deferred::DeferredReply;
 pub(crate) use definition::DynamicClass;
 pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory};
 pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};

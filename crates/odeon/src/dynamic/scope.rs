@@ -19,7 +19,7 @@ use std::{
     cell::RefCell,
     fmt,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::Waker,
@@ -61,6 +61,10 @@ impl Turn {
             handover: Mutex::default(),
             is_finished: AtomicBool::new(false),
         })
+    }
+
+    fn is_running(&self) -> bool {
+        !self.is_finished.load(Ordering::Acquire)
     }
 
     pub(super) fn finish(&self) -> Option<Handover> {
@@ -117,11 +121,18 @@ pub struct Scope {
     /// The actor.
     pub actor: ActorContext,
     turn: Option<Arc<Turn>>,
+    /// The call that has spawned this task. The task is a part of its transaction.
+    spawner: Weak<Turn>,
 }
 
 impl Scope {
     pub(super) const fn new(actor: ActorContext, turn: Option<Arc<Turn>>) -> Self {
-        Self { actor, turn }
+        Self { actor, turn, spawner: Weak::new() }
+    }
+
+    /// Returns the scope of a task that this code spawns.
+    pub(super) fn into_task(self) -> Self {
+        Self { spawner: self.turn.as_ref().map_or(self.spawner, Arc::downgrade), actor: self.actor, turn: None }
     }
 
     /// Returns the scope of the code that this thread is running.
@@ -132,7 +143,7 @@ impl Scope {
 
     /// Returns the handler's call, unless it has finished.
     pub(super) fn turn(&self) -> Option<&Arc<Turn>> {
-        self.turn.as_ref().filter(|turn| !turn.is_finished.load(Ordering::Acquire))
+        self.turn.as_ref().filter(|turn| turn.is_running())
     }
 
     /// Returns whether the handler's return value will be sent as a reply.
@@ -163,7 +174,21 @@ impl Scope {
         let _acting = acting?;
         self.actor.cleanup().note_holder(head);
         let _here = current::enter_task(head);
-        Ok(self.enter(code))
+        let Some(changes) = self.actor.task_changes().filter(|_| self.turn().is_none()) else {
+            return Ok(self.enter(code));
+        };
+        changes.note_step(self.actor.any_cell());
+        let is_part_of_handler = self.spawner.upgrade().is_some_and(|turn| turn.is_running());
+        Ok(match self.actor.instance().filter(|_| !is_part_of_handler) {
+            Some(instance) => changes.outside_transaction(&*instance, || self.enter(code)),
+            None => self.enter(code),
+        })
+    }
+
+    /// Does the same as [`Self::step`] for a handler or hook on the actor's own thread.
+    pub fn step_on_thread<T>(&self, code: impl FnOnce() -> T) -> Result<T, Blocked> {
+        self.actor.task_changes().iter().for_each(|changes| changes.note_handler_on_thread());
+        self.step(code)
     }
 
     /// Runs a step of a cancelled task after the instance has ended, if that is still allowed. The code cannot send messages.

@@ -45,7 +45,7 @@ pub use probe::Probe;
 use crate::{
     actor::Actor,
     backend::Backend,
-    core::{ActorType, clock},
+    core::{ActorType, cell, clock, saves::SAVE_DUE},
     local::LocalSystem,
     reference::ActorRef,
     system::{System, SystemConfig, SystemInner, end_all},
@@ -119,6 +119,13 @@ impl TestSystem {
     /// Panics with the name of a busy actor if that has not happened after ten seconds of real time.
     pub async fn settle(&self) {
         self.0.settle().await;
+        // The changes of Python's tasks are otherwise noticed in real time. Check only once, because a task may never finish.
+        let mut changed = self.inner.registry.all();
+        changed.retain(|cell| cell.head().saves.as_ref().is_some_and(|saves| saves.has_changed()));
+        if !changed.is_empty() {
+            changed.iter().for_each(|cell| cell::signal(cell, SAVE_DUE));
+            self.0.settle().await;
+        }
     }
 
     /// Moves the clock forward. Timers and reminders fire in order, each at its own time, and the system settles after each.
@@ -132,8 +139,9 @@ impl TestSystem {
         self.settle().await;
         while time.monotonic() < end {
             time.advance_to(time.timers.next().min(end));
-            self.settle().await;
+            self.0.settle().await;
         }
+        self.settle().await;
     }
 
     /// Ends an actor as the failure of its host would, and waits until it has ended.

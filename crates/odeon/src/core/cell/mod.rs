@@ -150,7 +150,11 @@ impl Extra {
 
     /// Returns whether the actor has a task or a deferred reply.
     pub(crate) fn is_occupied(&self) -> bool {
-        self.tasks.iter().any(|task| !task.is_finished()) || Arc::strong_count(&self.owes) > 1
+        self.has_tasks() || Arc::strong_count(&self.owes) > 1
+    }
+
+    pub(crate) fn has_tasks(&self) -> bool {
+        self.tasks.iter().any(|task| !task.is_finished())
     }
 }
 

@@ -192,7 +192,8 @@ impl ActorSaves {
         self.lock().carried.clone()
     }
 
-    /// Records that a handler or hook begins that may change the actor. Only the actor's runner calls this.
+    /// Records that a handler or hook begins that may change the actor. Only the actor's runner calls this, or code
+    /// that excludes the runner (DY-4).
     #[inline]
     pub(crate) fn may_change(&self) {
         self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Relaxed);

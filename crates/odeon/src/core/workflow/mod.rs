@@ -196,6 +196,11 @@ impl WorkflowSlot {
         self.has(IN_TRANSACTION)
     }
 
+    /// Returns whether a save would commit a part of the running handler: its message (WD-1) or its changes to the workflow.
+    pub(crate) fn is_mid_step(&self) -> bool {
+        self.is_managed() || self.is_present() && !self.lock().staged.is_empty()
+    }
+
     pub(crate) fn note_started(&self) {
         self.set(STARTED, true);
     }
