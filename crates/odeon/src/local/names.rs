@@ -77,7 +77,7 @@ enum LocalNameState {
     Starting,
     Live(Arc<dyn AnyCell>),
     Troupe(Arc<LocalTroupe>),
-    Stopping,
+    Stopping(Arc<dyn AnyCell>),
     Dormant,
 }
 
@@ -216,7 +216,8 @@ impl LocalNames {
     }
 
     pub(super) fn starting_name(&self) -> Option<Arc<str>> {
-        let is_between = |found: &LocalName| matches!(found.state, LocalNameState::Starting | LocalNameState::Stopping);
+        let is_between =
+            |found: &LocalName| matches!(found.state, LocalNameState::Starting | LocalNameState::Stopping(_));
         self.table.lock().names.iter().find(|(_, found)| is_between(found)).map(|(name, _)| name.clone())
     }
 
@@ -275,7 +276,7 @@ impl LocalNames {
                     drop(table);
                     return troupe.send(system, envelope, force, waker);
                 }
-                LocalNameState::Starting | LocalNameState::Stopping => {
+                LocalNameState::Starting | LocalNameState::Stopping(_) => {
                     return found.hold(envelope, starts, force, waker);
                 }
                 LocalNameState::Dormant if closed => return SendOutcome::Refused(nobody(name), envelope),
@@ -320,7 +321,7 @@ impl LocalNames {
                 (created, start) = (false, false)
             }
             LocalNameState::Starting => found.wanted = true,
-            LocalNameState::Stopping => {
+            LocalNameState::Stopping(_) => {
                 if found.wanted {
                     found.declaration = declaration
                 } else {
@@ -352,7 +353,7 @@ impl LocalNames {
         let mut table = self.table.lock();
         let Some(found) = table.names.get_mut(name) else { return };
         match &found.state {
-            LocalNameState::Live(cell) => {
+            LocalNameState::Live(cell) | LocalNameState::Stopping(cell) => {
                 let cell = cell.clone();
                 drop(table);
                 cell::end(&cell, kill);
@@ -364,7 +365,7 @@ impl LocalNames {
                 troupe.end(kill);
             }
             LocalNameState::Starting => found.ending = Some(kill),
-            LocalNameState::Stopping | LocalNameState::Dormant => {}
+            LocalNameState::Dormant => {}
         }
     }
 
@@ -386,7 +387,7 @@ impl LocalNames {
             drop(close());
             return;
         };
-        found.state = LocalNameState::Stopping;
+        found.state = LocalNameState::Stopping(cell.clone());
         // The mailbox is closed under the table's lock, so a sender that finds it closed also finds the name stopping (N-2).
         let held = close().into_iter().map(|envelope| LocalHold { envelope, starts: false });
         found.held.extend(held);
@@ -561,7 +562,7 @@ fn hand_over(system: &Arc<SystemInner>, name: &mut LocalName, bearer: &LocalName
                 Err(envelope) => SendOutcome::Refused(nobody(""), envelope),
             },
             LocalNameState::Troupe(troupe) => troupe.send(system, envelope, true, None),
-            LocalNameState::Starting | LocalNameState::Stopping | LocalNameState::Dormant => return back,
+            LocalNameState::Starting | LocalNameState::Stopping(_) | LocalNameState::Dormant => return back,
         };
         match sent {
             SendOutcome::Accepted => {}
