@@ -8,6 +8,7 @@ mod agent;
 mod client;
 mod commits;
 mod counts;
+mod endings;
 mod lease;
 mod life_cycle;
 mod messages;
