@@ -7,7 +7,7 @@ use serde::{
     Deserialize, Deserializer,
     de::{
         DeserializeSeed, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor,
-        value::{Error, UsizeDeserializer},
+        value::{Error, StrDeserializer, UsizeDeserializer},
     },
 };
 use std::{fmt::Display, marker::PhantomData, slice};
@@ -180,9 +180,18 @@ impl<'de> Deserializer<'de> for ConvertedValue<'_, 'de> {
         visitor.visit_map(ConvertedEntries { entry, left: length(self.from)?, from: self.from })
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Unfit> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Unfit> {
         let Conversion::Struct(steps) = self.conversion else { return Err(not_as_its_shape()) };
-        visitor.visit_map(ConvertedFields { steps, from: self.from })
+        let names = match fields {
+            ["secs", "nanos"] | ["secs_since_epoch", "nanos_since_epoch"] => fields,
+            _ => &[],
+        };
+        visitor.visit_map(ConvertedFields { steps, names, from: self.from })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Unfit> {
@@ -243,6 +252,8 @@ impl<'de> MapAccess<'de> for ConvertedEntries<'_, 'de> {
 /// Serde is told each field by its place, so that what it calls the field does not matter.
 struct ConvertedFields<'a, 'de> {
     steps: &'de [FieldStep],
+    /// It is empty except for the standard library's structs, which know their fields only by name.
+    names: &'static [&'static str],
     from: &'a mut Postcard<'de>,
 }
 
@@ -257,7 +268,10 @@ impl<'de> MapAccess<'de> for ConvertedFields<'_, 'de> {
         let [FieldStep::Read { index, .. } | FieldStep::Default { index, .. }, ..] = self.steps else {
             return Ok(None);
         };
-        seed.deserialize(UsizeDeserializer::new(*index)).map(Some)
+        match self.names.get(*index) {
+            Some(name) => seed.deserialize(StrDeserializer::new(name)).map(Some),
+            None => seed.deserialize(UsizeDeserializer::new(*index)).map(Some),
+        }
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Unfit> {
