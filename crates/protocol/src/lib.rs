@@ -18,6 +18,7 @@
 //! | [`host`] | host descriptions for processes that watch hosts |
 //! | [`peer`] | messages between agents |
 //! | [`state`] | the persisted states of named actors |
+//! | [`warnings`] | the fields of states that will not survive a restart |
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
 //! | [`deployment`], [`rollout`] | builds and versions, and the terms, plans and history of rollouts |
@@ -70,6 +71,7 @@ pub mod stream;
 pub mod time;
 pub mod topic;
 pub mod trace;
+pub mod warnings;
 pub mod workflow;
 
 pub use address::{Address, Direct, ParseAddressError};

@@ -10,6 +10,7 @@ use odeon_protocol::{
     },
     control::{ActorInfo, Value as Fact},
     peer::{PeerReply, PeerRequest},
+    warnings::WithWarnings,
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
@@ -186,7 +187,8 @@ impl Controller {
                     unsaved: controller.unsaved(),
                     ..facts
                 };
-                let facts = serde_json::to_value(facts);
+                let warnings = controller.parts.metrics.activity.lock().warnings();
+                let facts = serde_json::to_value(WithWarnings { report: facts, warnings });
                 reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
             },
         );

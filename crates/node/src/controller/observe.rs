@@ -152,6 +152,8 @@ impl Controller {
             let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
             self.parts.event_log.record_once(Event { by: Some(panic.message.clone()), ..event });
         }
+        let warnings = serde_json::from_str(json).unwrap_or_default();
+        self.parts.metrics.activity.lock().add_warnings(process, &warnings);
         let newly_stuck = self.parts.metrics.activity.lock().add(process, report, unix_millis());
         for stuck in newly_stuck {
             self.parts.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));

@@ -5,6 +5,7 @@ use odeon_protocol::{
     activity::{Activity, ActorActivity, HandlerActivity},
     api::{HandlerFailure, StuckHandler},
     limits::HANDLER_SERIES_MAX,
+    warnings::StateWarnings,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,7 @@ pub(crate) struct HostActivity {
     history: BTreeMap<u64, HandlerActivity>,
     failures: VecDeque<HandlerFailure>,
     stuck: BTreeMap<WorkerId, Vec<StuckHandler>>,
+    warnings: BTreeMap<WorkerId, StateWarnings>,
 }
 
 /// One host's part of the statistics.
@@ -83,6 +85,18 @@ impl HostActivity {
 
     pub(crate) fn forget_worker(&mut self, worker: WorkerId) {
         self.stuck.remove(&worker);
+        self.warnings.remove(&worker);
+    }
+
+    pub(crate) fn add_warnings(&mut self, worker: WorkerId, warnings: &StateWarnings) {
+        self.warnings.entry(worker).or_default().extend(warnings.list());
+    }
+
+    /// Returns the warnings of the running workers.
+    pub(crate) fn warnings(&self) -> StateWarnings {
+        let mut all = StateWarnings::default();
+        all.extend(self.warnings.values().flat_map(StateWarnings::list));
+        all
     }
 
     pub(crate) fn stuck(&self) -> impl Iterator<Item = &StuckHandler> {

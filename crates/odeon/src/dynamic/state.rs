@@ -1,11 +1,11 @@
 //! Saves and loads a dynamic actor, in the same format as a Rust one.
 
-use super::{DynamicActor, ValueType};
+use super::{ActorContext, DynamicActor, ValueType};
 use crate::{
     error::Result,
     state::{Durable, Loading, SavedField, StateAccess, StateLayout, unreadable},
 };
-use odeon_protocol::{deployment::DescribedShape, shape::StateSchema};
+use odeon_protocol::{deployment::DescribedShape, shape::StateSchema, warnings::StateWarning};
 use std::time::Duration;
 
 /// The equivalent of a [`Durable`].
@@ -39,6 +39,15 @@ impl StateDefinition {
             durable = durable.with_upgrade(|| old.shape(), fields(old), Box::new(apply));
         }
         self.purge.iter().fold(durable, |durable, field| durable.purge(field))
+    }
+}
+
+impl ActorContext {
+    /// Reports to `odeon doctor` that a field will not survive a restart. Returns whether that is news, which the caller then logs.
+    pub fn warn_of_state(&self, field: String, text: String) -> bool {
+        let head = self.head();
+        let warning = StateWarning { type_name: head.kind.name.to_owned(), field, actor: head.label(), text };
+        head.system.state_warnings.lock().add(warning)
     }
 }
 

@@ -24,6 +24,7 @@ use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
     control::{Value, Welcome},
     limits::{MOVE_OWED_WAIT, STOP_GRACE},
+    warnings::StateWarnings,
 };
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -127,6 +128,7 @@ pub(crate) struct SystemInner {
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
     pub(crate) unsaved: UnsavedActors,
+    pub(crate) state_warnings: Mutex<StateWarnings>,
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
     /// The fingerprints of the reply types of the known actor types.
     replied: RwLock<HashMap<TypeId, u64>>,
@@ -236,6 +238,7 @@ impl SystemInner {
             topics: TopicHub::default(),
             saving_bytes: AtomicUsize::new(0),
             unsaved: UnsavedActors::default(),
+            state_warnings: Mutex::default(),
             types: RwLock::default(),
             replied: RwLock::default(),
             backend: OnceLock::new(),

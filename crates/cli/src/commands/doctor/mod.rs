@@ -16,6 +16,7 @@ use odeon_node::doctor::DoctorFacts;
 use odeon_protocol::{
     api::{Stats, StuckHandler, WorkerRow},
     operator::OperatorCommand,
+    warnings::{StateWarning, WithWarnings},
 };
 use serde_json::{Value, json};
 use std::path::Path;
@@ -68,14 +69,19 @@ fn print(findings: &[Finding], as_json: bool) {
 }
 
 async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
-    let facts: DoctorFacts = client.get(OperatorCommand::Doctor).await?;
+    let WithWarnings::<DoctorFacts> { report: facts, warnings } = client.get(OperatorCommand::Doctor).await?;
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
     findings.splice(1..1, workers(&client.get::<Vec<_>>(OperatorCommand::Workers).await?));
     // An older agent has no statistics.
     let stats: Stats = client.get(OperatorCommand::Stats).await.unwrap_or_default();
     findings.extend(stats.stuck.iter().map(stuck));
+    findings.extend(warnings.list().iter().map(state_field));
     Ok(findings)
+}
+
+fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Finding {
+    Finding::look("state field", format!("{field}: {text}. It was first seen in {actor}"))
 }
 
 fn stuck(StuckHandler { actor, host, worker, running, .. }: &StuckHandler) -> Finding {
