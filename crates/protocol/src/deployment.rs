@@ -178,6 +178,35 @@ pub enum SampleKind {
 /// earlier agents ignore an unknown type, and earlier workers would not understand a new request.
 pub const DESCRIPTIONS: &str = "odeon:descriptions";
 
+/// The type name of the [`ShapeSample`] whose bytes are a map from actor types to lists of [`ValueDetails`]. It is optional, and comes
+/// directly before [`DESCRIPTIONS`], which earlier agents expect to be last.
+pub const DETAILS: &str = "odeon:details";
+
+/// The properties of a value's type that do not affect its bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValueDetails {
+    /// Which of the actor type's values it is.
+    pub role: ValueRole,
+    /// Its [detailed shape](crate::shape::details).
+    pub shape: DescribedShape,
+    /// The defaults of a state's fields by their paths, as they are shown to people.
+    pub defaults: BTreeMap<String, String>,
+}
+
+/// A value that an actor type may read from storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ValueRole {
+    /// Its state.
+    State,
+    /// The earlier state type with this index.
+    Upgrade(usize),
+    /// Its arguments.
+    Args,
+    /// The message with this type id.
+    Message(u64),
+}
+
 /// Everything about one actor type that a deployment can change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeDescription {

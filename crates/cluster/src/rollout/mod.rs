@@ -8,7 +8,9 @@
 //! | `host` | the state machine that starts, checks, switches and retires the versions on one host |
 //! | `health` | which failures count against a new version |
 //! | `schema`, `plan`, `scan`, `layout`, `removed`, `waiting` | what the new version will do to messages and to the stored states |
+//! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
 
+mod details;
 mod duty;
 mod health;
 mod host;

@@ -1,8 +1,12 @@
 //! The actor types of one worker, parsed from its description.
 
+use super::details::{Details, TypeDetails};
 use odeon_protocol::{
     control::{TypeInfo, decode},
-    deployment::{DESCRIPTIONS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription},
+    deployment::{
+        DESCRIPTIONS, DETAILS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription,
+        ValueDetails, ValueRole,
+    },
     shape::{CONVERTED, SavedField, Shape, ShapeField, StateSchema, read_fields},
 };
 use std::collections::BTreeMap;
@@ -24,6 +28,8 @@ pub(super) struct TypeSchema {
     /// If this is unchanged, the stored states are read as before.
     pub(super) described_state: Option<StateDescription>,
     pub(super) messages: Vec<MessageSchema>,
+    /// Only types that are defined at run time have these.
+    pub(super) details: TypeDetails,
 }
 
 #[derive(Clone, Debug)]
@@ -39,8 +45,10 @@ impl WorkerSchema {
     #[must_use]
     pub fn new(mut samples: Vec<ShapeSample>, infos: &[TypeInfo]) -> Self {
         let described = samples.pop_if(|sample| &*sample.type_name == DESCRIPTIONS);
+        let details = samples.pop_if(|sample| &*sample.type_name == DETAILS);
+        let details = details.and_then(|sample| decode(&sample.bytes.0).ok()).unwrap_or_default();
         match described.and_then(|sample| decode::<Vec<TypeDescription>>(&sample.bytes.0).ok()) {
-            Some(types) => Self { samples, ..Self::described(types) },
+            Some(types) => Self { samples, ..Self::described(types) }.with_details(details),
             None => {
                 let types =
                     infos.iter().map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples))).collect();
@@ -51,6 +59,18 @@ impl WorkerSchema {
 
     pub(super) fn described(types: Vec<TypeDescription>) -> Self {
         Self { types: types.into_iter().map(|of| (of.name.clone(), TypeSchema::new(of))).collect(), ..Self::default() }
+    }
+
+    fn with_details(mut self, mut details: BTreeMap<String, Vec<ValueDetails>>) -> Self {
+        for (name, of) in &mut self.types {
+            let values = details.remove(name).unwrap_or_default().into_iter();
+            of.details = values.map(|value| (value.role, Details::new(value))).collect();
+        }
+        self
+    }
+
+    pub(super) fn details(&self, type_name: &str, role: ValueRole) -> Option<&Details> {
+        self.types.get(type_name)?.details.get(&role)
     }
 
     /// Adds the types of another worker.
@@ -102,6 +122,7 @@ impl TypeSchema {
             args: args.parse(),
             state: state.as_ref().map(schema),
             described_state: state,
+            details: TypeDetails::new(),
             messages: messages.collect(),
         }
     }
@@ -128,6 +149,7 @@ impl TypeSchema {
         let described = |bytes: &[u8]| DescribedShape { bytes: bytes.to_vec(), ..DescribedShape::default() };
         Self {
             aliases: Vec::new(),
+            details: TypeDetails::new(),
             args: shape(SampleKind::Args),
             state: state.map(|state| StateSchema {
                 own: read_fields(state).unwrap_or_default().iter().map(field).collect(),

@@ -61,7 +61,7 @@ fn parse_uuid(text: &str) -> Option<Vec<i64>> {
 }
 
 /// Returns the number of days before each month, and then the length of the year.
-fn month_starts(year: i64) -> [i64; 13] {
+pub(super) fn month_starts(year: i64) -> [i64; 13] {
     let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365].map(|days| days + i64::from(is_leap && days > 31))
 }

@@ -9,6 +9,7 @@
 //! | `names` | which written field belongs to which of the reader's, also after renames |
 //! | `conversion`, `read` | reading a value of another shape |
 //! | `changes`, `check` | listing the differences of two shapes, and testing one value against them |
+//! | `details`, `formats` | testing a value against the sets and the parsed strings of its reader |
 //! | `saved`, `state` | the format of a saved state, and the choice between reading and upgrading it |
 //! | `json`, `library` | showing a value as JSON, and reading it back |
 //! | `json_schema` | describing the JSON that a message accepts |
@@ -16,6 +17,8 @@
 mod changes;
 mod check;
 mod conversion;
+pub mod details;
+mod formats;
 pub mod json;
 pub mod json_schema;
 mod library;
@@ -28,6 +31,7 @@ mod tree;
 pub use changes::{ChangeKind, Comparison, Fit, ShapeChange, SuspectedRename, suspected_renames};
 pub use check::{Misfit, ValueCheck};
 pub use conversion::{Conversion, FieldStep};
+pub use formats::TextFormat;
 pub use names::pair;
 pub use read::{Postcard, Unfit, next, unfit};
 pub use saved::{SavedField, SavedStateError, append_field, begin_state, read_fields, value_of_field};
