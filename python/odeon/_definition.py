@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from . import _hints, _native
 from ._actor import Actor, options_of
+from ._checks import checked
 from ._description import Description
+from ._hints import hint_of
 from ._message import TYPES, Message, is_message
 from ._methods import Method, methods, parameters
-from ._state import State, defaults, hint_of
+from ._state import State, defaults
 
 if TYPE_CHECKING:
     from ._instance import Instance
@@ -42,6 +44,8 @@ class Definition:
         self._arguments = _constructor_parameters(cls, found.get("__init__"))
         self.args = self._arguments_codec()
         self.state = State(cls, self.options.state) if self.options.durable else None
+        if self.state is not None:
+            self.handlers = [self._checked(handler, self.state) for handler in self.handlers]
         try:
             self.native = _native.ActorType(self)
         except ValueError as error:
@@ -63,6 +67,13 @@ class Definition:
                 is_inline = not self.options.blocking and method not in self.async_methods
                 handlers.append(Handler(TYPES[message], method, hasattr(method, "_odeon_reads"), is_inline))
         return handlers
+
+    def _checked(self, handler: Handler, state: State) -> Handler:
+        is_async = handler.function in self.async_methods
+        function = checked(handler.function, state, is_async, self.options.transactional)
+        if is_async:
+            self.async_methods.add(function)
+        return dataclasses.replace(handler, function=function)
 
     def _arguments_codec(self) -> _native.Codec:
         names = [f"{self.cls.__name__}.__init__({parameter.name})" for parameter in self._arguments]

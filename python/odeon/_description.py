@@ -3,13 +3,18 @@
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from functools import partial
 from typing import Any
 from uuid import UUID
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_LATEST = datetime.max.replace(tzinfo=UTC) - EPOCH
+_NO_OFFSET = timedelta(0)
+
+Loss = tuple[str, str]
+"""The path of something that will not survive a restart, and the problem with its remedy."""
 
 
 @dataclass(frozen=True)
@@ -19,6 +24,20 @@ class Label:
     name: str
     was: Sequence[str] = ()
     default: bytes | None = None
+    is_default_computed: bool = False
+
+
+@dataclass(frozen=True)
+class Loaded:
+    """The object that loading a value gives. A save compares the real object with it."""
+
+    cls: type
+    is_mutable: bool = False
+    """Whether it matters that two references to one object become two objects."""
+    check: Callable[[Any], Sequence[Loss]] | None = None
+    """Returns further losses with relative paths. It raises an exception if the value could not be loaded."""
+    attributes: int | None = None
+    """An object with exactly this many attributes needs no `check`."""
 
 
 @dataclass(frozen=True)
@@ -29,20 +48,33 @@ class Description:
     parts: Sequence["Description"] = ()
     labels: Sequence[Label] = ()
     objects: Sequence[object] = ()
+    loaded: Loaded | None = None
+
+
+def fields_of(description: Description) -> list[tuple[Label, Description]]:
+    """Returns the fields of a dataclass, `NamedTuple` or `TypedDict`. Other types have none."""
+    record = description.parts[0] if description.kind == "converted" else description
+    return list(zip(record.labels, record.parts, strict=True)) if record.kind == "record" else []
 
 
 def converted(
-    inner: Description, accepted: type | tuple[type, ...], simplify: Callable[[Any], Any], restore: Callable[[Any], Any]
+    inner: Description,
+    accepted: type | tuple[type, ...],
+    simplify: Callable[[Any], Any],
+    restore: Callable[[Any], Any],
+    loaded: Loaded | None = None,
 ) -> Description:
     """Describes a type whose values are sent as those of a simpler one."""
-    name = (accepted[0] if isinstance(accepted, tuple) else accepted).__name__
+    cls = accepted[0] if isinstance(accepted, tuple) else accepted
 
     def checked(value: object) -> object:
         if not isinstance(value, accepted):
-            raise TypeError(f"expected {name}, but got {type(value).__name__}")
+            raise TypeError(f"expected {cls.__name__}, but got {type(value).__name__}")
         return simplify(value)
 
-    return Description("converted", [inner], objects=[checked, restore])
+    return Description(
+        "converted", [inner], objects=[checked, restore], loaded=loaded or Loaded(cls, cls.__hash__ is None)
+    )
 
 
 def since_epoch(time: datetime) -> timedelta:
@@ -63,15 +95,35 @@ def _join(parts: tuple[int, int]) -> timedelta:
     return timedelta(seconds=parts[0], microseconds=parts[1] // 1000)
 
 
+def _time(parts: tuple[int, int]) -> datetime:
+    since = _join(parts)
+    # The last hours of the year 9999 exist only in zones west of UTC.
+    return EPOCH + since if since <= _LATEST else datetime.max.replace(tzinfo=timezone(_LATEST - since))
+
+
+def _check_zone(time: object) -> Sequence[Loss]:
+    zone = getattr(time, "tzinfo", None)
+    if zone is UTC or zone is None or zone.utcoffset(None) == _NO_OFFSET:
+        return ()
+    return [("", f"its time zone {zone} is not saved. Store `time.astimezone(UTC)`, and the zone in another field")]
+
+
+def _decimal(text: str) -> Decimal:
+    try:
+        return Decimal(text)
+    except ArithmeticError:
+        raise ValueError(f"{text[:40]!r} is not a decimal") from None
+
+
 def _date_text(day: date) -> str:
     if isinstance(day, datetime):
         raise TypeError("expected date, but got datetime")
-    return day.isoformat()
+    return date.isoformat(day)
 
 
 _TEXT, _BYTES = Description("string"), Description("bytes")
 _SECONDS = Description("tuple", [Description("u64"), Description("u32")])
-_TIME = converted(_SECONDS, datetime, lambda time: _split(since_epoch(time)), lambda parts: EPOCH + _join(parts))
+_TIME = converted(_SECONDS, datetime, lambda time: _split(since_epoch(time)), _time)
 _dumps = partial(json.dumps, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
 
 JSON = Description("json", [_TEXT], objects=[_dumps, json.loads])
@@ -83,9 +135,9 @@ SIMPLE: dict[type, Description] = {
     str: _TEXT,
     bytes: _BYTES,
     timedelta: replace(converted(_SECONDS, timedelta, _split, _join), kind="duration"),
-    datetime: replace(_TIME, kind="time"),
-    date: converted(_TEXT, date, _date_text, date.fromisoformat),
-    Decimal: converted(_TEXT, Decimal, str, Decimal),
+    datetime: replace(_TIME, kind="time", loaded=Loaded(datetime, check=_check_zone)),
+    date: replace(converted(_TEXT, date, _date_text, date.fromisoformat), kind="date"),
+    Decimal: replace(converted(_TEXT, Decimal, Decimal.__str__, _decimal), kind="decimal"),
     UUID: replace(converted(_BYTES, UUID, lambda uuid: uuid.bytes, lambda raw: UUID(bytes=raw)), kind="uuid"),
 }
 """The classes without parameters. `Ref` and `ExitCause` add themselves."""

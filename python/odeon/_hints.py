@@ -3,6 +3,7 @@
 import dataclasses
 import enum
 import inspect
+import re
 import sys
 import typing
 from collections import Counter, deque
@@ -11,9 +12,9 @@ from functools import partial
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Any, Literal, TypeAlias, get_args, get_origin
 
-from . import _native
-from ._description import JSON, SIMPLE, Description, Label, converted
-from ._methods import assigned_attributes
+from . import _attributes, _native
+from ._description import JSON, SIMPLE, Description, Label, Loaded, converted
+from ._methods import Method, assigned_attributes
 
 
 class _As:
@@ -60,10 +61,21 @@ def resolve(annotation: object, owner: type | Callable[..., Any], where: str) ->
         ) from None
 
 
+def hint_of(method: Method, parameter: inspect.Parameter) -> Any:
+    where = f"{method.__qualname__}({parameter.name})"
+    if parameter.annotation is parameter.empty:
+        raise TypeError(f"{where}: the parameter needs a type hint")
+    return resolve(parameter.annotation, method, where)
+
+
 def annotations(cls: type) -> dict[str, tuple[object, type]]:
     """Returns the annotated attributes of a class and its bases, each with the class that declares it."""
     bases = reversed(cls.__mro__)
     return {name: (hint, base) for base in bases for name, hint in inspect.get_annotations(base).items()}
+
+
+def instance_attributes(cls: type) -> list[str]:
+    return [name for name, (hint, _) in annotations(cls).items() if not re.match(r"(\w+\.)?ClassVar\b", str(hint))]
 
 
 def unhinted_attributes(cls: type) -> set[str]:
@@ -77,11 +89,16 @@ def codec(hint: Any, where: str) -> _native.Codec:
     return _native.Codec(where, describe(hint, where))
 
 
-def describe(hint: Any, where: str, outer: tuple[type, ...] = ()) -> Description:
-    """`where` names the class and field for errors, and `outer` has the classes that contain this hint."""
+def describe(hint: Any, where: str, outer: tuple[type, ...] = (), is_key: bool = False) -> Description:
+    """`where` names the class and field for errors, and `outer` has the classes that contain this hint.
+
+    A key or the item of a set needs a hash, so its lists are loaded as tuples, and its sets as frozen sets.
+    """
     hint = NoneType if hint is None else hint
     origin, arguments = get_origin(hint) or hint, get_args(hint)
-    inner = partial(describe, where=where, outer=outer)
+    inner = partial(describe, where=where, outer=outer, is_key=is_key)
+    if is_key and arguments and origin in (set, list, deque):
+        origin, arguments = (frozenset, arguments) if origin is set else (tuple, (arguments[0], ...))
     if origin is Annotated:
         fixed = [mark.description for mark in arguments[1:] if isinstance(mark, _As)]
         return fixed[0] if fixed else inner(arguments[0])
@@ -90,7 +107,7 @@ def describe(hint: Any, where: str, outer: tuple[type, ...] = ()) -> Description
     if hint in outer:
         raise _unsupported(hint, where, "It contains itself. Use `odeon.Json`, or a list of nodes with indexes")
     if type(hint).__name__ == "TypeAliasType":
-        return describe(hint.__value__, where, (*outer, hint))
+        return describe(hint.__value__, where, (*outer, hint), is_key)
     if isinstance(origin, type) and origin in SIMPLE:
         return SIMPLE[origin]
     if origin in (typing.Union, UnionType):
@@ -110,19 +127,21 @@ def _unsupported(hint: Any, where: str, advice: str) -> TypeError:
     return TypeError(f"{where}: the type `{name}` cannot be sent or saved. {advice}")
 
 
-def _container(origin: Any, arguments: tuple[Any, ...], inner: Callable[[Any], Description]) -> Description | None:
+def _container(origin: Any, arguments: tuple[Any, ...], inner: Callable[..., Description]) -> Description | None:
     if origin is tuple and arguments[-1] is not Ellipsis:
         return Description("tuple", [inner(item) for item in arguments])
     if origin is dict and len(arguments) == 2:
-        return Description("map", [inner(part) for part in arguments])
+        return Description("map", [inner(arguments[0], is_key=True), inner(arguments[1])])
     if origin is Counter:
-        return converted(Description("map", [inner(arguments[0]), inner(int)]), dict, dict, Counter)
+        counts = Description("map", [inner(arguments[0], is_key=True), inner(int)])
+        return converted(counts, dict, dict, Counter, Loaded(Counter, is_mutable=True))
     if origin is list:
         return Description("list", [inner(arguments[0])])
     if origin in (tuple, deque):
         return converted(Description("list", [inner(arguments[0])]), (origin, list), _items, origin)
     if origin in (set, frozenset):
-        return converted(Description("set", [inner(arguments[0])]), (set, frozenset), tuple, origin)
+        items = Description("set", [inner(arguments[0], is_key=True)])
+        return converted(items, (set, frozenset), tuple, origin, Loaded(origin, is_mutable=origin is set))
     return None
 
 
@@ -157,14 +176,23 @@ def _class(cls: Any, where: str, outer: tuple[type, ...]) -> Description | None:
         return converted(record(cls, list(keys), {}, plain, outer), dict, partial(_from_dict, keys), vars)
     if hasattr(cls, "_field_defaults") and annotations(cls):
         named = record(cls, cls._fields, cls._field_defaults, plain, outer)
-        return converted(named, cls, lambda value: SimpleNamespace(**value._asdict()), lambda read: cls(**vars(read)))
+        return converted(
+            named,
+            cls,
+            lambda value: SimpleNamespace(**value._asdict()),
+            lambda read: cls(**vars(read)),
+            _attributes.of_named_tuple(cls),
+        )
     if not hasattr(cls, "__dataclass_fields__"):
         return None
     _refuse_undeclared_attributes(cls)
     fields = dataclasses.fields(cls)
     defaults = {field.name: value for field in fields if (value := default_of(field)) is not dataclasses.MISSING}
     setter = [] if cls.__setattr__ is object.__setattr__ else [object.__setattr__]
-    return record(cls, [field.name for field in fields], defaults, [cls, partial(object.__new__, cls), *setter], outer)
+    described = record(
+        cls, [field.name for field in fields], defaults, [cls, partial(object.__new__, cls), *setter], outer
+    )
+    return dataclasses.replace(described, loaded=_attributes.of_dataclass(cls, instance_attributes(cls)))
 
 
 def _refuse_undeclared_attributes(cls: type) -> None:
@@ -188,6 +216,15 @@ def default_of(field: "dataclasses.Field[Any]") -> object:
     return field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
 
 
+def _is_default_computed(cls: type, name: str) -> bool:
+    """Returns whether a default comes from a factory that may return another value in each run, as `uuid4` does."""
+    field = getattr(cls, "__dataclass_fields__", {}).get(name) or getattr(cls, name, None)
+    if not isinstance(field, dataclasses.Field) or field.default_factory in (dataclasses.MISSING, list, dict, set):
+        return False
+    code = getattr(field.default_factory, "__code__", None)
+    return code is None or bool(code.co_names or code.co_freevars)
+
+
 def record(
     cls: type,
     names: Sequence[str],
@@ -208,5 +245,5 @@ def record(
         default = (
             _native.Codec(f"the default of {where}", parts[-1]).encode(defaults[name]) if name in defaults else None
         )
-        labels.append(Label(name, was, default))
+        labels.append(Label(name, was, default, _is_default_computed(cls, name)))
     return Description("record", parts, labels, objects)

@@ -3,27 +3,20 @@
 import copy
 import dataclasses
 import inspect
-import re
+import weakref
 from collections import defaultdict
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any
 
-from . import _hints, _native
+from . import _attributes, _hints, _losses, _native
 from ._actor import Actor
-from ._methods import Method, assigned_attributes, methods, parameters
-
-
-def hint_of(method: Method, parameter: inspect.Parameter) -> Any:
-    where = f"{method.__qualname__}({parameter.name})"
-    if parameter.annotation is parameter.empty:
-        raise TypeError(f"{where}: the parameter needs a type hint")
-    return _hints.resolve(parameter.annotation, method, where)
+from ._description import Loss, fields_of
+from ._methods import assigned_attributes, methods
+from ._upgrade import Upgrade
 
 
 def declared_attributes(cls: type[Actor]) -> list[str]:
-    found = _hints.annotations(cls).items()
-    return [name for name, (hint, _) in found if name != "ctx" and not re.match(r"(\w+\.)?ClassVar\b", str(hint))]
+    return [name for name in _hints.instance_attributes(cls) if name != "ctx"]
 
 
 def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
@@ -42,8 +35,9 @@ class State:
     """The durable part of an actor class: one attribute, or else all declared attributes without an underscore."""
 
     def __init__(self, cls: type[Actor], attribute: str | None) -> None:
-        declared, self._attribute = declared_attributes(cls), attribute
+        declared, self.attribute = declared_attributes(cls), attribute
         self.saved = [name for name in declared if not name.startswith("_")] if attribute is None else [attribute]
+        self.name = cls.__name__ if attribute is None else f"{cls.__name__}.{attribute}"
         unsaved = {*declared, *assigned_attributes(cls)} - {*self.saved}
         self.has_unsaved_fields = bool(unsaved)
         if attribute is None:
@@ -55,14 +49,21 @@ class State:
                     f"`{name}: int`, or rename it to `_{name}` if it is not part of the durable state"
                 )
             initial = {name: make() for name, make in defaults(cls).items() if name in self.saved}
-            self.codec = _native.Codec(cls.__name__, _hints.record(cls, self.saved, initial, [cls, SimpleNamespace]))
+            record = _hints.record(cls, self.saved, initial, [cls, SimpleNamespace])
+            self.description = dataclasses.replace(record, loaded=_attributes.of_actor(cls, self.saved))
         else:
-            where = f"{cls.__name__}.{attribute}"
             if attribute not in declared:
-                raise TypeError(f"{where} is the state, so declare its type in the class body")
-            self.codec = _hints.codec(_hints.resolve(*_hints.annotations(cls)[attribute], where), where)
-        self._upgrades = [method for method in methods(cls).values() if hasattr(method, "_odeon_upgrades")]
-        self.earlier = [_earlier_type(method) for method in self._upgrades]
+                raise TypeError(f"{self.name} is the state, so declare its type in the class body")
+            self.description = _hints.describe(
+                _hints.resolve(*_hints.annotations(cls)[attribute], self.name), self.name
+            )
+        self.codec, self.report = _native.Codec(self.name, self.description), _losses.report
+        self._upgrades = [
+            Upgrade(method, self) for method in methods(cls).values() if hasattr(method, "_odeon_upgrades")
+        ]
+        self.earlier = [upgrade.codec for upgrade in self._upgrades]
+        self._read_only = [name for name in self.saved if getattr(getattr(cls, name, None), "fset", True) is None]
+        self._failed_upgrades = weakref.WeakSet[object]()
 
     def check(self, actor: Actor) -> None:
         """Refuses a new actor that could not be saved, or that would behave differently after it was loaded."""
@@ -72,16 +73,59 @@ class State:
                 raise TypeError(f"{where} has no value. Give it a default, or set it in `__init__`")
             _refuse_defaultdict(getattr(actor, name), where)
         self.codec.encode(self.get(actor))
+        for name in self._read_only:
+            text = "it is a property without a setter, so it is not loaded. Add a setter, or remove its type hint"
+            self.report(actor, [(f"{type(actor).__name__}.{name}", text)])
 
     def get(self, actor: Actor) -> object:
-        return actor if self._attribute is None else getattr(actor, self._attribute)
+        return actor if self.attribute is None else getattr(actor, self.attribute)
 
     def load(self, actor: Actor, state: object, upgrade: int | None) -> None:
-        if upgrade is not None:
-            self._upgrades[upgrade](actor, state)
+        # The runtime tries other types after a failure. That would give defaults to the fields that the upgrade sets.
+        if actor.ctx in self._failed_upgrades:
+            raise RuntimeError("an upgrade has failed")
+        if upgrade is None:
+            self.assign(actor, self._attributes_of(state))
             return
-        for name, value in vars(state).items() if self._attribute is None else [(self._attribute, state)]:
-            setattr(actor, name, value)
+        try:
+            self._upgrades[upgrade].run(actor, state)
+        except BaseException:
+            self._failed_upgrades.add(actor.ctx)
+            raise
+
+    def _attributes_of(self, state: object) -> dict[str, object]:
+        return vars(state) if self.attribute is None else {self.attribute: state}
+
+    def assign(self, actor: Actor, attributes: dict[str, object]) -> None:
+        for name, value in attributes.items():
+            if name not in self._read_only:
+                setattr(actor, name, value)
+
+    def path(self, index: int) -> str:
+        """Names one of the values that `encode_fields` returns."""
+        fields = fields_of(self.description)
+        return f"{self.name}.{fields[index][0].name}" if fields else self.name
+
+    def reload(self, actor: Actor, may_be_undone: bool = False) -> None:
+        """Saves the state, loads a copy, and reports the differences. The actor keeps its own objects."""
+        try:
+            fields, losses = self.codec.save(self.get(actor))
+        except Exception as error:
+            if not may_be_undone:
+                self.report(actor, [(self.name, f"it cannot be saved: {error}")])
+            return
+        self.report(actor, losses or self._differences(actor, b"".join(fields)))
+
+    def _differences(self, actor: Actor, saved: bytes) -> list[Loss]:
+        try:
+            loaded = self._attributes_of(self.codec.load(saved, actor.ctx._raw))
+            names = [name for name, value in loaded.items() if not _losses.is_equal(getattr(actor, name), value)]
+        except Exception as error:
+            return [(self.name, f"it cannot be loaded: {error}")]
+        text = (
+            "it is loaded as another value. Check its classes for setters that change a value, and for keys that change"
+        )
+        return [(f"{type(actor).__name__}.{name}", text) for name in names]
 
 
 def _refuse_defaultdict(value: object, where: str) -> None:
@@ -91,9 +135,3 @@ def _refuse_defaultdict(value: object, where: str) -> None:
         )
     for field in dataclasses.fields(value) if dataclasses.is_dataclass(value) else ():
         _refuse_defaultdict(getattr(value, field.name), f"{where}.{field.name}")
-
-
-def _earlier_type(upgrade: Method) -> _native.Codec:
-    if inspect.iscoroutinefunction(upgrade) or len(parameters(upgrade)) != 1:
-        raise TypeError(f"{upgrade.__qualname__}: an upgrade is a `def` whose one parameter is the earlier state")
-    return _hints.codec(hint_of(upgrade, parameters(upgrade)[0]), upgrade.__qualname__)

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import warnings
 from collections import deque
 from typing import Any, Generic, Self, TypeVar
 
@@ -11,26 +12,35 @@ from ._definition import definition_of
 from ._durations import Duration, seconds
 from ._hosting import Capabilities, Hosting, native_types
 from ._loop import wait
+from ._losses import TESTED
 from ._message import Message
 from ._reference import Ref
 from ._system import CreateOptions, Key, System
 
-__all__ = ["Probe", "TestSystem"]
+__all__ = ["Probe", "StateWarning", "TestSystem"]
 
 M = TypeVar("M", bound=Message[Any])
 
 _probe_numbers = itertools.count()
 
 
+class StateWarning(UserWarning):
+    """A part of a durable actor's state would not survive a restart."""
+
+
 class TestSystem(System):
     """A standalone system whose clock moves only in `advance`: `async with TestSystem() as system`.
 
     The clock applies to timers, reminders, saves and `ctx.now()`. Ask timeouts and `asyncio.sleep` use real time.
+
+    After every message, the state of a durable actor is reloaded and compared. A difference is a `StateWarning`, or
+    with `strict=True` an `AssertionError`, at the next `settle`, `advance` or `crash`, or at the end of the block.
     """
 
     __test__ = False  # pytest would collect a class with this name.
 
-    def __init__(self, *actors: type[Actor], capabilities: Capabilities | None = None) -> None:
+    def __init__(self, *actors: type[Actor], capabilities: Capabilities | None = None, strict: bool = False) -> None:
+        self._is_strict, self._losses = strict, list[str]()
         self._hosting, self._exit = Hosting(), contextlib.ExitStack()
         self._test = _native.TestSystem(self._hosting.bell, self._hosting.token, list((capabilities or {}).items()))
         super().__init__(self._test.system())
@@ -39,12 +49,23 @@ class TestSystem(System):
 
     async def __aenter__(self) -> Self:
         self._exit.enter_context(self._hosting.running(self))
+        TESTED[self] = self._losses
+        self._exit.callback(TESTED.pop, self)
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(self, failure: object = None, *_: object) -> None:
         with self._exit:
             self._test.kill_all()
             await self.stop()
+        # The test's own exception is not replaced.
+        self._show_losses(self._is_strict and failure is None)
+
+    def _show_losses(self, fails: bool) -> None:
+        losses, self._losses[:] = self._losses[:], []
+        if losses and fails:
+            raise AssertionError("\n".join(["a state would not survive a restart:", *losses]))
+        for loss in losses:
+            warnings.warn(loss, StateWarning, stacklevel=3)
 
     async def settle(self) -> None:
         """Waits until every mailbox is empty and no handler runs. Raises `RuntimeError` after 10 seconds."""
@@ -53,6 +74,7 @@ class TestSystem(System):
     async def advance(self, duration: Duration) -> None:
         """Moves the clock forward. Each timer and reminder on the way is handled at its own time."""
         await wait(self._test.advance(seconds(duration)))
+        self._show_losses(self._is_strict)
 
     async def crash(self, actor: Ref[Any]) -> None:
         """Kills an actor as a host failure would, so that it loses its unsaved changes."""

@@ -134,7 +134,7 @@ impl Instance for PythonInstance {
 
     fn write_state(&self) -> Result<Vec<Vec<u8>>, String> {
         let state = self.state()?;
-        attached(|py| state.codec.encode_fields(&state.get.bind(py).call1((&self.actor,))?))
+        attached(|py| state.write(self.actor.bind(py)))
     }
 
     fn load_state(&self, bytes: &[u8], upgrade: Option<usize>) -> Result<(), String> {

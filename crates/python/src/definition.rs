@@ -3,6 +3,7 @@
 use crate::{
     actor::{Class, Handler, PythonInstance},
     codec::Codec,
+    context::Context,
     errors::Seconds,
 };
 use odeon::{
@@ -103,6 +104,18 @@ pub(crate) struct State {
     has_unsaved_fields: bool,
     pub(crate) get: Py<PyAny>,
     pub(crate) load: Py<PyAny>,
+    report: Py<PyAny>,
+}
+
+impl State {
+    /// Encodes an actor's state for a save, and reports what that loses.
+    pub(crate) fn write(&self, actor: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
+        let (fields, losses) = self.codec.save(&self.get.bind(actor.py()).call1((actor,))?)?;
+        if !losses.is_empty() {
+            self.report.call1(actor.py(), (actor, losses))?;
+        }
+        Ok(fields)
+    }
 }
 
 #[pyclass(frozen)]
@@ -130,6 +143,11 @@ impl ActorType {
             factory: Box::new(move |context| PythonInstance::create(class, context)),
         });
         Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args })
+    }
+
+    #[staticmethod]
+    fn warn_of_state(context: &Context, field: String, text: String) -> PyResult<bool> {
+        Ok(context.actor.get()?.warn_of_state(field, text))
     }
 }
 

@@ -7,17 +7,25 @@ use crate::shape::{Conversion, Shape};
 use odeon_protocol::{
     api::{MessageDetail, TypeDetail},
     control::encode,
-    deployment::{DESCRIPTIONS, MessageDescription, SampleKind, ShapeSample, TypeDescription},
+    deployment::{DESCRIPTIONS, DETAILS, MessageDescription, SampleKind, ShapeSample, TypeDescription},
     shape::json_schema::{doc_text, example},
 };
+use std::collections::BTreeMap;
 
 impl ActorType {
     /// Returns the answer to the agent's request to describe these types.
     pub(crate) fn describe_all(types: &[&'static Self]) -> Vec<ShapeSample> {
         let descriptions: Vec<_> = types.iter().map(|kind| kind.describe()).collect();
-        let described =
-            ShapeSample { type_name: DESCRIPTIONS.into(), kind: SampleKind::Args, bytes: encode(&descriptions).into() };
-        types.iter().flat_map(|kind| kind.samples()).chain([described]).collect()
+        let details: BTreeMap<_, _> =
+            types.iter().filter_map(|kind| Some((kind.name, &kind.dynamic.as_ref()?.details))).collect();
+        let sample = |name: &str, bytes: Vec<u8>| ShapeSample {
+            type_name: name.into(),
+            kind: SampleKind::Args,
+            bytes: bytes.into(),
+        };
+        let details = (!details.is_empty()).then(|| sample(DETAILS, encode(&details)));
+        let described = sample(DESCRIPTIONS, encode(&descriptions));
+        types.iter().flat_map(|kind| kind.samples()).chain(details).chain([described]).collect()
     }
 
     /// Describes the type for operators.

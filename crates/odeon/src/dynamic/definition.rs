@@ -8,7 +8,9 @@ use crate::{
     supervision::Options,
 };
 use odeon_cluster::requirement::Requirement;
-use odeon_protocol::{control::WireCodec, frame::Codec, rollout::KEY_REJECTED, shape::split_args};
+use odeon_protocol::{
+    control::WireCodec, deployment::ValueDetails, frame::Codec, rollout::KEY_REJECTED, shape::split_args,
+};
 use std::{fmt, sync::Arc};
 
 /// Creates an instance, which then gets [`Event::Start`](super::Event::Start).
@@ -70,6 +72,7 @@ pub(crate) struct DynamicClass {
     pub(crate) args: &'static ValueType,
     pub(crate) is_transactional: bool,
     pub(crate) factory: Factory,
+    pub(crate) details: Vec<ValueDetails>,
 }
 
 impl DynamicClass {
@@ -98,7 +101,7 @@ impl DynamicClass {
     fn read_key(&self, key: &str) -> Result<Vec<u8>, String> {
         let json = match &self.args.ty {
             ty if ty.is_unit() => return Ok(Vec::new()),
-            Type::Plain(Plain::Text) | Type::Uuid => serde_json::Value::from(key).to_string(),
+            Type::Plain(Plain::Text) | Type::Parsed(_) | Type::Uuid => serde_json::Value::from(key).to_string(),
             Type::Plain(_) => key.to_owned(),
             _ => return Err("its arguments cannot be built from a key, so create the actor first".to_owned()),
         };

@@ -41,8 +41,9 @@ pub(crate) use definition::DynamicClass;
 pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory};
 pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};
 pub use odeon_protocol::{
-    limits::BODY_BYTES_MAX,
-    shape::{Plain, Postcard},
+    fast_hash::FastHash,
+    limits::{BODY_BYTES_MAX, STATE_WARNINGS_PER_TYPE_MAX},
+    shape::{Plain, Postcard, TextFormat},
 };
 pub use receiver::Receiver;
 pub use reference::{AskOptions, Reference, TroupeMembers};

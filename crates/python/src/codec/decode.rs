@@ -82,7 +82,8 @@ impl<'a, 'py> Decoder<'a, 'py> {
     fn record(&mut self, record: &Record) -> PyResult<Bound<'py, PyAny>> {
         let object = record.blank.bind(self.py).call0()?;
         for (name, node) in &record.fields {
-            let value = self.value(node)?;
+            let named = |why: PyErr| PyValueError::new_err(format!("field `{name}`: {}", why.value(object.py())));
+            let value = self.value(node).map_err(named)?;
             match &record.setter {
                 Some(setter) => drop(setter.bind(self.py).call1((&object, name, value))?),
                 None => object.setattr(name, value)?,

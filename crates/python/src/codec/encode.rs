@@ -41,7 +41,21 @@ impl From<PyErr> for Box<Misfit> {
     }
 }
 
-fn name_of(class: &Bound<'_, PyAny>) -> String {
+/// Looks at each object before it is written.
+pub(super) trait Observer<'a, 'py> {
+    /// Returns whether it also wants to see the object's parts.
+    fn see(&mut self, node: &'a Node, value: &Bound<'py, PyAny>) -> PyResult<bool>;
+}
+
+/// Messages are not observed.
+impl Observer<'_, '_> for () {
+    #[inline(always)]
+    fn see(&mut self, _: &Node, _: &Bound<'_, PyAny>) -> PyResult<bool> {
+        Ok(true)
+    }
+}
+
+pub(super) fn name_of(class: &Bound<'_, PyAny>) -> String {
     class.getattr("__name__").map_or_else(|_| "?".to_owned(), |name| name.to_string())
 }
 
@@ -60,7 +74,22 @@ fn out_of_range(plain: Plain, value: &Bound<'_, PyAny>) -> Box<Misfit> {
 }
 
 impl Node {
-    pub(super) fn encode(&self, value: &Bound<'_, PyAny>, out: &mut Vec<u8>) -> Encoded {
+    #[inline]
+    pub(super) fn encode<'a, 'py>(
+        &'a self,
+        value: &Bound<'py, PyAny>,
+        out: &mut Vec<u8>,
+        observer: &mut impl Observer<'a, 'py>,
+    ) -> Encoded {
+        if observer.see(self, value)? { self.write(value, out, observer) } else { self.write(value, out, &mut ()) }
+    }
+
+    fn write<'a, 'py>(
+        &'a self,
+        value: &Bound<'py, PyAny>,
+        out: &mut Vec<u8>,
+        observer: &mut impl Observer<'a, 'py>,
+    ) -> Encoded {
         match self {
             Self::Plain(plain) => encode_plain(*plain, value, out)?,
             Self::Bytes => match (value.cast::<PyBytes>(), value.cast::<PyByteArray>()) {
@@ -73,21 +102,23 @@ impl Node {
             Self::Option(_) if value.is_none() => out.push(0),
             Self::Option(inner) => {
                 out.push(1);
-                inner.encode(value, out)?;
+                inner.encode(value, out, observer)?;
             }
             Self::List(item) => {
                 let items = sequence(value, "list")?;
                 put(out, &items.len());
-                encode_items(std::iter::repeat(&**item), &items, out)?;
+                encode_items(std::iter::repeat(&**item), &items, out, observer)?;
             }
             Self::Set(item) => {
-                let mut items =
-                    sequence(value, "set")?.iter().map(|one| item.to_bytes(&one)).collect::<Encoded<Vec<_>>>()?;
+                let mut items = sequence(value, "set")?
+                    .iter()
+                    .map(|one| item.to_bytes(&one, observer))
+                    .collect::<Encoded<Vec<_>>>()?;
                 items.sort_unstable();
                 put(out, &items.len());
                 items.iter().for_each(|bytes| out.extend(bytes));
             }
-            Self::Map(entry) => encode_map(entry, value, out)?,
+            Self::Map(entry) => encode_map(entry, value, out, observer)?,
             Self::Tuple(nodes) => {
                 let items = sequence(value, "tuple")?;
                 if items.len() != nodes.len() {
@@ -98,9 +129,9 @@ impl Node {
                     ))
                     .into());
                 }
-                encode_items(nodes.iter(), &items, out)?;
+                encode_items(nodes.iter(), &items, out, observer)?;
             }
-            Self::Record(record) => record.each_field(value, |node, field| node.encode(field, out))?,
+            Self::Record(record) => record.each_field(value, |node, field| node.encode(field, out, observer))?,
             Self::Choice(choices) => {
                 let Some(index) = choices.iter().position(|choice| value.eq(choice).unwrap_or(false)) else {
                     let all: Vec<_> = choices.iter().map(|choice| shown(choice.bind(value.py()))).collect();
@@ -116,26 +147,55 @@ impl Node {
                     return Err(expected(all.join(" | "), value));
                 };
                 put(out, &index);
-                records[index].each_field(value, |node, field| node.encode(field, out))?;
+                records[index].each_field(value, |node, field| node.encode(field, out, observer))?;
             }
             Self::Converted { inner, simplify, .. } => {
-                inner.encode(&simplify.bind(value.py()).call1((value,))?, out)?
+                inner.write(&simplify.bind(value.py()).call1((value,))?, out, observer)?
             }
         }
         Ok(())
     }
 
-    fn to_bytes(&self, value: &Bound<'_, PyAny>) -> Encoded<Vec<u8>> {
+    pub(super) fn to_bytes<'a, 'py>(
+        &'a self,
+        value: &Bound<'py, PyAny>,
+        observer: &mut impl Observer<'a, 'py>,
+    ) -> Encoded<Vec<u8>> {
         let mut out = Vec::new();
-        self.encode(value, &mut out).map(|()| out)
+        self.encode(value, &mut out, observer).map(|()| out)
+    }
+
+    /// Encodes each field of a type that the runtime sees as a struct.
+    pub(super) fn encode_apart<'a, 'py>(
+        &'a self,
+        value: &Bound<'py, PyAny>,
+        observer: &mut impl Observer<'a, 'py>,
+    ) -> Encoded<Vec<Vec<u8>>> {
+        observer.see(self, value)?;
+        match self {
+            Self::Record(record) => {
+                let mut fields = Vec::with_capacity(record.fields.len());
+                record
+                    .each_field(value, |node, field| node.to_bytes(field, observer).map(|bytes| fields.push(bytes)))?;
+                Ok(fields)
+            }
+            Self::Converted { inner, simplify, .. } => {
+                inner.encode_apart(&simplify.bind(value.py()).call1((value,))?, observer)
+            }
+            // The seconds and nanoseconds of a time or a duration.
+            Self::Tuple(nodes) => {
+                nodes.iter().zip(sequence(value, "tuple")?).map(|(node, item)| node.to_bytes(&item, observer)).collect()
+            }
+            _ => Err(expected("a value with fields", value)),
+        }
     }
 }
 
 impl Record {
-    fn each_field(
-        &self,
-        value: &Bound<'_, PyAny>,
-        mut write: impl FnMut(&Node, &Bound<'_, PyAny>) -> Encoded,
+    fn each_field<'a, 'py>(
+        &'a self,
+        value: &Bound<'py, PyAny>,
+        mut write: impl FnMut(&'a Node, &Bound<'py, PyAny>) -> Encoded,
     ) -> Encoded {
         // An instance of a subclass would silently lose its own fields.
         if !value.get_type().is(&self.class) {
@@ -145,11 +205,6 @@ impl Record {
             let written = value.getattr(name).map_err(Box::from).and_then(|field| write(node, &field));
             written.map_err(|misfit| misfit.within(format_args!(".{name}")))
         })
-    }
-
-    pub(super) fn encode_apart(&self, value: &Bound<'_, PyAny>) -> Encoded<Vec<Vec<u8>>> {
-        let mut fields = Vec::with_capacity(self.fields.len());
-        self.each_field(value, |node, field| node.to_bytes(field).map(|bytes| fields.push(bytes))).map(|()| fields)
     }
 }
 
@@ -166,19 +221,29 @@ fn sequence<'py>(value: &Bound<'py, PyAny>, what: &str) -> Encoded<Bound<'py, Py
     }
 }
 
-fn encode_items<'a>(nodes: impl Iterator<Item = &'a Node>, items: &Bound<'_, PyTuple>, out: &mut Vec<u8>) -> Encoded {
+fn encode_items<'a, 'py>(
+    nodes: impl Iterator<Item = &'a Node>,
+    items: &Bound<'py, PyTuple>,
+    out: &mut Vec<u8>,
+    observer: &mut impl Observer<'a, 'py>,
+) -> Encoded {
     for (index, (node, item)) in nodes.zip(items).enumerate() {
-        node.encode(&item, out).map_err(|misfit| misfit.within(format_args!("[{index}]")))?;
+        node.encode(&item, out, observer).map_err(|misfit| misfit.within(format_args!("[{index}]")))?;
     }
     Ok(())
 }
 
-fn encode_map((keys, values): &(Node, Node), value: &Bound<'_, PyAny>, out: &mut Vec<u8>) -> Encoded {
+fn encode_map<'a, 'py>(
+    (keys, values): &'a (Node, Node),
+    value: &Bound<'py, PyAny>,
+    out: &mut Vec<u8>,
+    observer: &mut impl Observer<'a, 'py>,
+) -> Encoded {
     let entries = value.cast::<PyDict>().map_err(|_| expected("dict", value))?;
     put(out, &entries.len());
     for (key, value) in entries {
-        keys.encode(&key, out).map_err(|misfit| misfit.within(format_args!(", key {}", shown(&key))))?;
-        values.encode(&value, out).map_err(|misfit| misfit.within(format_args!("[{}]", shown(&key))))?;
+        keys.encode(&key, out, observer).map_err(|misfit| misfit.within(format_args!(", key {}", shown(&key))))?;
+        values.encode(&value, out, observer).map_err(|misfit| misfit.within(format_args!("[{}]", shown(&key))))?;
     }
     Ok(())
 }

@@ -1,10 +1,13 @@
 //! Converts between Python objects and postcard.
 
+mod audit;
 mod decode;
 mod encode;
 mod node;
 
-use crate::{connection::Connection, errors::exception};
+use crate::{connection::Connection, context::Context, errors::exception};
+use audit::{Audit, Loss};
+use encode::Observer;
 use node::Node;
 use odeon::{
     ExitCause,
@@ -35,7 +38,7 @@ impl Codec {
 
     pub(crate) fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
         let mut out = Vec::with_capacity(128);
-        self.node.encode(value, &mut out).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
+        self.node.encode(value, &mut out, &mut ()).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
         Ok(out)
     }
 
@@ -46,17 +49,42 @@ impl Codec {
     fn read_json<'py>(&self, py: Python<'py>, json: &[u8], is_strict: bool) -> PyResult<Bound<'py, PyAny>> {
         self.decode(py, &self.ty.read_json(json, is_strict).map_err(exception)?, None)
     }
+
+    /// Encodes a state: each field of a struct that has any, or else the whole value.
+    pub(crate) fn encode_fields(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
+        self.fields(value, &mut ())
+    }
+
+    /// Does the same for a save. It also returns what the save loses, and fails if the bytes could not be loaded.
+    pub(crate) fn save(&self, value: &Bound<'_, PyAny>) -> PyResult<(Vec<Vec<u8>>, Vec<Loss>)> {
+        let mut audit = Audit::new(self.ty.name, self.node);
+        let (fields, losses) = (self.fields(value, &mut audit)?, audit.losses());
+        if !losses.is_empty() && self.node.has_compound_key(false) {
+            self.decode(value.py(), &fields.concat(), None).map_err(|why| {
+                let advice = "Use `tuple` and `frozenset` in the type hints of keys and of the items of sets";
+                PyTypeError::new_err(format!("{}. {advice}", why.value(value.py())))
+            })?;
+        }
+        Ok((fields, losses))
+    }
+
+    /// Decodes a value for the actor with this context.
+    fn load<'py>(&self, py: Python<'py>, bytes: &[u8], context: &Context) -> PyResult<Bound<'py, PyAny>> {
+        self.decode(py, bytes, Some(&context.connection))
+    }
 }
 
 impl Codec {
-    /// Encodes a state: each field of a struct that has any, or else the whole value.
-    pub(crate) fn encode_fields(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
-        match self.node {
-            Node::Record(record) if !record.fields.is_empty() => {
-                record.encode_apart(value).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))
-            }
-            _ => Ok(vec![self.encode(value)?]),
-        }
+    fn fields<'py>(
+        &self,
+        value: &Bound<'py, PyAny>,
+        observer: &mut impl Observer<'static, 'py>,
+    ) -> PyResult<Vec<Vec<u8>>> {
+        let fields = match self.ty.has_fields() {
+            true => self.node.encode_apart(value, observer),
+            false => self.node.to_bytes(value, observer).map(|whole| vec![whole]),
+        };
+        fields.map_err(|misfit| misfit.into_error(value.py(), self.ty.name))
     }
 
     /// References in the value belong to `connection`.

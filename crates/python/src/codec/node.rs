@@ -1,8 +1,9 @@
 //! The Python side of a type, parsed from an `odeon._hints.Description`.
 
 use crate::definition::leak_all;
-use odeon::dynamic::{Field, Plain, Type};
+use odeon::dynamic::{Field, Plain, TextFormat, Type};
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyString};
+use std::fmt::Display;
 
 pub(super) enum Node {
     Plain(Plain),
@@ -24,6 +25,8 @@ pub(super) enum Node {
         inner: Box<Self>,
         simplify: Py<PyAny>,
         restore: Py<PyAny>,
+        loaded: Option<Loaded>,
+        is_json: bool,
     },
 }
 
@@ -35,6 +38,16 @@ pub(super) struct Record {
     /// Replaces `setattr`, for a frozen class.
     pub(super) setter: Option<Py<PyAny>>,
     pub(super) fields: Vec<(Py<PyString>, Node)>,
+    pub(super) loaded: Option<Loaded>,
+}
+
+/// `odeon._description.Loaded`.
+#[derive(FromPyObject)]
+pub(super) struct Loaded {
+    pub(super) cls: Py<PyAny>,
+    pub(super) is_mutable: bool,
+    pub(super) check: Option<Py<PyAny>>,
+    pub(super) attributes: Option<usize>,
 }
 
 #[derive(FromPyObject)]
@@ -43,6 +56,7 @@ struct Description<'py> {
     parts: Vec<Bound<'py, PyAny>>,
     labels: Vec<Label>,
     objects: Vec<Py<PyAny>>,
+    loaded: Option<Loaded>,
 }
 
 /// The name of a field or variant.
@@ -51,6 +65,7 @@ struct Label {
     name: String,
     was: Vec<String>,
     default: Option<Vec<u8>>,
+    is_default_computed: bool,
 }
 
 fn next<T>(items: &mut impl Iterator<Item = T>) -> PyResult<T> {
@@ -60,16 +75,20 @@ fn next<T>(items: &mut impl Iterator<Item = T>) -> PyResult<T> {
 impl Node {
     /// Returns the node, and the type that the runtime sees.
     pub(super) fn parse(description: &Bound<'_, PyAny>) -> PyResult<(Self, Type)> {
-        let Description { kind, parts, labels, objects } = description.extract()?;
+        let Description { kind, parts, labels, objects, loaded } = description.extract()?;
         let (nodes, types): (Vec<_>, Vec<_>) = parts.iter().map(Self::parse).collect::<PyResult<_>>()?;
         let (nodes, objects) = (&mut nodes.into_iter(), &mut objects.into_iter());
         let names: Vec<_> =
             labels.iter().map(|label| PyString::intern(description.py(), &label.name).unbind()).collect();
         let ty = runtime_type(&kind, types, labels)?;
         let node = match (&*kind, &ty) {
-            ("converted" | "json" | "duration" | "time" | "uuid", _) => {
-                Self::Converted { inner: next(nodes)?.into(), simplify: next(objects)?, restore: next(objects)? }
-            }
+            ("converted" | "json" | "duration" | "time" | "uuid" | "decimal" | "date", _) => Self::Converted {
+                inner: next(nodes)?.into(),
+                simplify: next(objects)?,
+                restore: next(objects)?,
+                loaded,
+                is_json: kind == "json",
+            },
             ("bytes", _) => Self::Bytes,
             ("set", _) => Self::Set(next(nodes)?.into()),
             ("choice", _) => Self::Choice(objects.collect()),
@@ -81,12 +100,49 @@ impl Node {
             (_, Type::Map(_)) => Self::Map((next(nodes)?, next(nodes)?).into()),
             (_, Type::Struct(_)) => {
                 let fields = names.into_iter().zip(nodes).collect();
-                Self::Record(Record { class: next(objects)?, blank: next(objects)?, setter: objects.next(), fields })
+                Self::Record(Record {
+                    class: next(objects)?,
+                    blank: next(objects)?,
+                    setter: objects.next(),
+                    fields,
+                    loaded,
+                })
             }
             (_, Type::Enum(_)) => Self::Union(nodes.map(Self::into_record).collect::<PyResult<_>>()?),
             _ => Self::Tuple(nodes.collect()),
         };
         Ok((node, ty))
+    }
+
+    /// Returns the path of a node below this one, such as `.orders[*].paid`.
+    pub(super) fn path_to(&self, target: &Self) -> Option<String> {
+        let within = |step: &dyn Display, node: &Self| node.path_to(target).map(|rest| format!("{step}{rest}"));
+        let in_record = |of: &Record| of.fields.iter().find_map(|(name, node)| within(&format_args!(".{name}"), node));
+        match self {
+            _ if std::ptr::eq(self, target) => Some(String::new()),
+            Self::Option(inner) | Self::Converted { inner, .. } => inner.path_to(target),
+            Self::List(item) | Self::Set(item) => within(&"[*]", item),
+            Self::Map(entry) => within(&".(key)", &entry.0).or_else(|| within(&"[*]", &entry.1)),
+            Self::Tuple(items) => items.iter().enumerate().find_map(|(at, item)| within(&format_args!("[{at}]"), item)),
+            Self::Record(record) => in_record(record),
+            Self::Union(records) => records.iter().find_map(in_record),
+            Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => None,
+        }
+    }
+
+    /// Returns whether loading has to hash a record or JSON, which can fail although the saved object had a hash.
+    pub(super) fn has_compound_key(&self, is_key: bool) -> bool {
+        let in_record = |of: &Record| is_key || of.fields.iter().any(|(_, node)| node.has_compound_key(false));
+        match self {
+            Self::Converted { is_json: true, .. } => is_key,
+            Self::Option(inner) | Self::List(inner) | Self::Converted { inner, .. } => inner.has_compound_key(is_key),
+            Self::Set(item) => item.has_compound_key(true),
+            Self::Map(entry) => is_key || entry.0.has_compound_key(true) || entry.1.has_compound_key(false),
+            Self::Tuple(items) => items.iter().any(|item| item.has_compound_key(is_key)),
+            Self::Record(record) => in_record(record),
+            Self::Union(records) => records.iter().any(in_record),
+            Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => false,
+        }
     }
 
     fn into_record(self) -> PyResult<Record> {
@@ -97,18 +153,26 @@ impl Node {
 
 fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Type> {
     let (parts, labels) = (&mut parts.into_iter(), labels.into_iter());
-    let field =
-        |(Label { name, was, default }, ty)| Field { name: name.leak(), former_names: leak_all(was), ty, default };
+    let field = |(Label { name, was, default, is_default_computed }, ty)| Field {
+        name: name.leak(),
+        former_names: leak_all(was),
+        ty,
+        default,
+        is_default_computed,
+    };
     Ok(match kind {
         "converted" => next(parts)?,
         "duration" => Type::Duration,
         "time" => Type::Time,
         "uuid" => Type::Uuid,
+        "decimal" => Type::Parsed(TextFormat::Decimal),
+        "date" => Type::Parsed(TextFormat::Date),
         "reference" => Type::Reference,
         "exit cause" => Type::ExitCause,
         "bytes" => Type::List(Type::Plain(Plain::U8).into()),
         "option" => Type::Option(next(parts)?.into()),
-        "list" | "set" => Type::List(next(parts)?.into()),
+        "set" => Type::Set(next(parts)?.into()),
+        "list" => Type::List(next(parts)?.into()),
         "map" => Type::Map((next(parts)?, next(parts)?).into()),
         "tuple" => Type::Tuple(parts.collect()),
         "record" => Type::Struct(labels.zip(parts).map(field).collect()),

@@ -4,7 +4,10 @@ use crate::{
     schema::{Fingerprint, Schema},
     shape::{FieldDefault, Plain, ShapeWriter},
 };
-use odeon_protocol::{Address, ExitCause, shape::tag};
+use odeon_protocol::{
+    Address, ExitCause,
+    shape::{TextFormat, details::SET, tag},
+};
 use std::time::{Duration, SystemTime};
 
 const UUID: &str = "uuid::Uuid";
@@ -14,6 +17,8 @@ const UUID: &str = "uuid::Uuid";
 pub enum Type {
     /// A type without parts.
     Plain(Plain),
+    /// A `String` that its reader parses.
+    Parsed(TextFormat),
     /// An `ActorRef`.
     Reference,
     /// A `Duration`.
@@ -28,6 +33,8 @@ pub enum Type {
     Option(Box<Self>),
     /// A `Vec`.
     List(Box<Self>),
+    /// A `Vec` of whose equal items its reader keeps one.
+    Set(Box<Self>),
     /// A map, with its key and value.
     Map(Box<(Self, Self)>),
     /// A tuple.
@@ -49,6 +56,8 @@ pub struct Field {
     pub ty: Type,
     /// The bytes of its declared default.
     pub default: Option<Vec<u8>>,
+    /// Whether that default may differ from run to run, as a random id does.
+    pub is_default_computed: bool,
 }
 
 /// The fields of a struct, or the variants of an enum.
@@ -91,13 +100,14 @@ impl Type {
         };
         match self {
             Self::Plain(plain) => Fingerprint::leaf(&plain.to_string()),
+            Self::Parsed(_) => String::FINGERPRINT,
             Self::Reference => Fingerprint::leaf("odeon reference"),
             Self::Duration => Duration::FINGERPRINT,
             Self::Time => SystemTime::FINGERPRINT,
             Self::Uuid => Fingerprint::leaf(UUID),
             Self::ExitCause => ExitCause::FINGERPRINT,
             Self::Option(inner) => unnamed("option", &[inner]),
-            Self::List(item) => unnamed("seq", &[item]),
+            Self::List(item) | Self::Set(item) => unnamed("seq", &[item]),
             Self::Map(entry) => unnamed("map", &[&entry.0, &entry.1]),
             Self::Tuple(items) => unnamed("tuple", &Vec::from_iter(items)),
             Self::Struct(fields) => named(struct_kind, fields, "struct"),
@@ -105,7 +115,8 @@ impl Type {
         }
     }
 
-    pub(super) fn write_shape(&self, shape: &mut ShapeWriter) {
+    /// See [`odeon_protocol::shape::details`] for `is_detailed`.
+    pub(super) fn write_shape(&self, shape: &mut ShapeWriter, is_detailed: bool) {
         match self {
             _ if self.is_unit() => shape.unit(),
             Self::Plain(plain) => shape.known(&plain.to_string(), 0),
@@ -113,19 +124,22 @@ impl Type {
             Self::Duration => Duration::shape(shape),
             Self::Time => SystemTime::shape(shape),
             Self::ExitCause => ExitCause::shape(shape),
-            Self::Uuid => {
-                let parts = shape.begin_struct();
-                shape.named(parts, &format!("{}{UUID}", tag::LIBRARY), Vec::<u8>::shape);
+            Self::Uuid => library(shape, UUID, Vec::<u8>::shape),
+            Self::Parsed(format) if is_detailed => library(shape, format.name(), String::shape),
+            Self::Parsed(_) => String::shape(shape),
+            Self::Set(item) if is_detailed => {
+                library(shape, SET, |shape| shape.list(|shape| item.write_shape(shape, true)))
             }
-            Self::Option(inner) => shape.option(|shape| inner.write_shape(shape)),
-            Self::List(item) => shape.list(|shape| item.write_shape(shape)),
-            Self::Map(entry) => shape.map(|shape| entry.0.write_shape(shape), |shape| entry.1.write_shape(shape)),
+            Self::Option(inner) => shape.option(|shape| inner.write_shape(shape, is_detailed)),
+            Self::List(item) | Self::Set(item) => shape.list(|shape| item.write_shape(shape, is_detailed)),
+            Self::Map(entry) => shape
+                .map(|shape| entry.0.write_shape(shape, is_detailed), |shape| entry.1.write_shape(shape, is_detailed)),
             Self::Tuple(items) => {
                 let parts = shape.begin_tuple();
-                items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape)));
+                items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape, is_detailed)));
             }
-            Self::Struct(fields) => fields.write_shape(shape, true),
-            Self::Enum(variants) => variants.write_shape(shape, false),
+            Self::Struct(fields) => fields.write_shape(shape, true, is_detailed),
+            Self::Enum(variants) => variants.write_shape(shape, false, is_detailed),
         }
     }
 
@@ -137,22 +151,29 @@ impl Type {
             Self::Plain(Plain::F64) => || Some(vec![0; 8]),
             Self::Plain(Plain::Json) => || Some(b"\x04null".to_vec()),
             Self::Plain(Plain::Char) => || Some(vec![1, 0]),
-            Self::Plain(_) | Self::Option(_) | Self::List(_) | Self::Map(_) => || Some(vec![0]),
+            Self::Plain(_) | Self::Parsed(_) | Self::Option(_) | Self::List(_) | Self::Set(_) | Self::Map(_) => {
+                || Some(vec![0])
+            }
             Self::Duration => || Some(vec![0; 2]),
             _ => || None,
         }
     }
 }
 
+fn library(shape: &mut ShapeWriter, name: &str, inner: impl FnOnce(&mut ShapeWriter)) {
+    let parts = shape.begin_struct();
+    shape.named(parts, &format!("{}{name}", tag::LIBRARY), inner);
+}
+
 impl Fields {
-    fn write_shape(&self, shape: &mut ShapeWriter, is_struct: bool) {
+    fn write_shape(&self, shape: &mut ShapeWriter, is_struct: bool, is_detailed: bool) {
         let parts = if is_struct { shape.begin_struct() } else { shape.begin_enum() };
         for field in &self.list {
             if is_struct {
                 let of_type = FieldDefault::OfType(field.ty.default());
                 shape.default_of_next(if field.default.is_some() { FieldDefault::Declared } else { of_type });
             }
-            shape.named(parts, field.stored_name(), |shape| field.ty.write_shape(shape));
+            shape.named(parts, field.stored_name(), |shape| field.ty.write_shape(shape, is_detailed));
         }
         for field in &self.list {
             if let Some((oldest, later)) = field.former_names.split_first() {

@@ -12,6 +12,7 @@ macro_rules! with_plain {
 }
 
 mod description;
+mod details;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -65,7 +66,7 @@ impl ValueType {
     }
 
     pub(crate) fn shape(&self) -> ShapeWriter {
-        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape))
+        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape, false))
     }
 
     pub(crate) fn named_shape(&self) -> NamedShape {
@@ -80,6 +81,12 @@ impl ValueType {
     #[must_use]
     pub fn has_schema(&self) -> bool {
         matches!(self.ty, Type::ExitCause) || !matches!(self.parsed_shape(), Shape::Opaque(_))
+    }
+
+    /// Returns whether a state of this type is saved as separate fields.
+    #[must_use]
+    pub fn has_fields(&self) -> bool {
+        matches!(self.ty, Type::Struct(_) | Type::Duration | Type::Time) && !self.ty.is_unit()
     }
 
     /// Converts a value to postcard of this type.

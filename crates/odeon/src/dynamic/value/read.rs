@@ -41,6 +41,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
             // Parsing it would sort its keys and round its large numbers.
             Type::Plain(Plain::Json) if !from.is_human_readable() => copy::<String, _>(from, self.1),
             Type::Plain(plain) => with_plain!(plain, copy(from, self.1)),
+            Type::Parsed(_) => copy::<String, _>(from, self.1),
             Type::Reference if from.is_human_readable() => {
                 let address = String::deserialize(from)?.parse::<Address>();
                 address.map(|address| put(self.1, &address)).map_err(Error::custom)
@@ -55,7 +56,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
             Type::Time => copy::<SystemTime, _>(from, self.1),
             Type::ExitCause => copy::<ExitCause, _>(from, self.1),
             Type::Option(_) => from.deserialize_option(self),
-            Type::List(_) => from.deserialize_seq(self),
+            Type::List(_) | Type::Set(_) => from.deserialize_seq(self),
             Type::Map(_) => from.deserialize_map(self),
             Type::Tuple(items) => from.deserialize_tuple(items.len(), self),
             Type::Struct(fields) if from.is_human_readable() => from.deserialize_map(JsonObject(fields, self.1)),
@@ -70,7 +71,7 @@ impl<'de> Visitor<'de> for Append<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Type::List(_) => f.write_str("a list"),
+            Type::List(_) | Type::Set(_) => f.write_str("a list"),
             Type::Tuple(items) => write!(f, "a list of {} items", items.len()),
             Type::Enum(variants) => write!(f, "one of {:?}", variants.names),
             _ => f.write_str("an object"),
@@ -93,7 +94,7 @@ impl<'de> Visitor<'de> for Append<'_> {
         let mut next = |ty, out: &mut Vec<u8>| items.next_element_seed(Append(ty, out));
         let too_short = || Error::custom("the list has too few items");
         match ty {
-            Type::List(item) => counted(out, |out| next(item, out)),
+            Type::List(item) | Type::Set(item) => counted(out, |out| next(item, out)),
             Type::Tuple(types) => types.iter().try_for_each(|ty| next(ty, out)?.ok_or_else(too_short)),
             Type::Struct(fields) => {
                 fields.list.iter().try_for_each(|field| next(&field.ty, out)?.ok_or_else(too_short))

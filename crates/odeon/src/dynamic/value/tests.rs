@@ -11,7 +11,7 @@ const TEXT: Type = Type::Plain(Plain::Text);
 const U8: Type = Type::Plain(Plain::U8);
 
 fn field(name: &'static str, ty: Type) -> Field {
-    Field { name, former_names: Vec::new(), ty, default: None }
+    Field { name, former_names: Vec::new(), ty, default: None, is_default_computed: false }
 }
 
 fn structure<const N: usize>(fields: [Field; N]) -> Type {

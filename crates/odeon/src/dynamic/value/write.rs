@@ -54,6 +54,7 @@ impl Serialize for NextValue<'_, '_> {
         match self.0 {
             ty if ty.is_unit() => to.serialize_unit(),
             Type::Plain(plain) => with_plain!(plain, copy(self, to)),
+            Type::Parsed(_) => copy::<&str, _>(self, to),
             Type::Reference => to.collect_str(&self.take::<Address, _>()?),
             Type::Duration => copy::<Duration, _>(self, to),
             Type::Time => copy::<SystemTime, _>(self, to),
@@ -63,7 +64,7 @@ impl Serialize for NextValue<'_, '_> {
                 to.serialize_str(&[0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join("-"))
             }
             Type::Option(inner) => self.take::<bool, _>()?.then(|| part(inner)).serialize(to),
-            Type::List(item) => to.collect_seq((0..self.length()?).map(|_| part(item))),
+            Type::List(item) | Type::Set(item) => to.collect_seq((0..self.length()?).map(|_| part(item))),
             Type::Map(entry) => to.collect_map((0..self.length()?).map(|_| (part(&entry.0), part(&entry.1)))),
             Type::Tuple(items) => to.collect_seq(items.iter().map(part)),
             Type::Struct(fields) => to.collect_map(fields.list.iter().map(|field| (field.name, part(&field.ty)))),

@@ -1,0 +1,108 @@
+"""Runs an `@odeon.upgrades` method, and then copies the fields that it has left alone."""
+
+import copy
+import inspect
+from typing import TYPE_CHECKING, Any
+
+from . import _hints, _native
+from ._access import WatchableDict, assignments_to, reads_of
+from ._actor import Actor
+from ._description import Description, Label, fields_of
+from ._losses import report
+from ._methods import Method, parameters
+
+if TYPE_CHECKING:
+    from ._state import State
+
+
+def _get(record: Any, name: str) -> object:
+    return record[name] if isinstance(record, dict) else getattr(record, name)
+
+
+def _watchable(record: object) -> object:
+    return WatchableDict(record) if isinstance(record, dict) else record
+
+
+def _replaced(record: Any, values: dict[str, object]) -> object:
+    if isinstance(record, dict):
+        return {**record, **values}
+    if hasattr(record, "_field_defaults"):
+        return record._replace(**values)
+    # A frozen object may be a constant that other actors share.
+    record = copy.copy(record) if values and record.__dataclass_params__.frozen else record
+    for name, value in values.items():
+        object.__setattr__(record, name, value)
+    return record
+
+
+def _stored_name(label: Label) -> str:
+    return [*label.was, label.name][0]
+
+
+def _form(of: Description) -> object:
+    """Returns a value that is equal for two types if each can take the other's bytes, whatever their classes."""
+    if of.kind == "converted":
+        return _form(of.parts[0])
+    return of.kind, [*map(_stored_name, of.labels)], [*map(_form, of.parts)]
+
+
+class _CommonField:
+    """A field that both the earlier and the current state have."""
+
+    def __init__(self, where: str, old: tuple[Label, Description], new: tuple[Label, Description]) -> None:
+        self.old_name, self.name, self.default = old[0].name, new[0].name, new[0].default
+        self.path = f"{where}.{self.name}"
+        self.old_codec, self.codec = _native.Codec(self.path, old[1]), _native.Codec(self.path, new[1])
+        self.has_same_type = _form(old[1]) == _form(new[1])
+
+    def encode(self, state: object) -> bytes | None:
+        try:
+            return self.codec.encode(_get(state, self.name))
+        except (TypeError, ValueError, AttributeError, KeyError):
+            return None  # `started` may still correct it, and otherwise the save reports it.
+
+
+class Upgrade:
+    def __init__(self, method: Method, state: "State") -> None:
+        if inspect.iscoroutinefunction(method) or len(parameters(method)) != 1:
+            raise TypeError(f"{method.__qualname__}: an upgrade is a `def` whose one parameter is the earlier state")
+        earlier = _hints.describe(_hints.hint_of(method, parameters(method)[0]), method.__qualname__)
+        self._method, self._state, self.codec = method, state, _native.Codec(method.__qualname__, earlier)
+        self._old_names = [label.name for label, _ in fields_of(earlier)]
+        by_name = {name: old for old in fields_of(earlier) for name in (*old[0].was, old[0].name)}
+        self._common = []
+        for new in fields_of(state.description):
+            if found := [by_name[name] for name in (new[0].name, *new[0].was) if name in by_name]:
+                self._common.append(_CommonField(state.name, found[0], new))
+
+    def run(self, actor: Actor, old: object) -> None:
+        if not self._common:
+            self._method(actor, old)
+            return
+        attribute, old, initial = self._state.attribute, _watchable(old), self._state.get(actor)
+        if attribute is not None:
+            setattr(actor, attribute, initial := _watchable(initial))
+        before = [
+            (field, field.old_codec.encode(_get(old, field.old_name)), field.encode(initial)) for field in self._common
+        ]
+        with reads_of(old, self._old_names) as read, assignments_to(initial) as assigned:
+            self._method(actor, old)
+        state, copies = self._state.get(actor), {}
+        for field, stored, default in before:
+            now = field.encode(state)
+            is_default = now is not None and (now == default or (state is not initial and now == field.default))
+            if field.name in assigned or not is_default or now == stored:
+                continue
+            if field.has_same_type and field.old_name not in read:
+                copies[field.name] = field.codec.load(stored, actor.ctx._raw)
+            else:
+                self._report(actor, field, field.old_name in read)
+        self._state.assign(actor, copies if attribute is None else {attribute: _replaced(state, copies)})
+
+    def _report(self, actor: Actor, field: _CommonField, is_read: bool) -> None:
+        cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"
+        text = (
+            f"the upgrade `{self._method.__name__}` {cause}, but leaves it at its default, "
+            "so the stored value is lost. Assign it in the upgrade"
+        )
+        report(actor, [(field.path, text)])
