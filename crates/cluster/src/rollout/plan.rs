@@ -62,6 +62,7 @@ impl Plan {
         for name in new.types.keys().filter(|name| !old.types.contains_key(*name)) {
             plan.add(Severity::Note, format!("the type {name}"), "it is added");
         }
+        super::details::compare(&mut plan, old, new);
         for (reader, writer, direction) in [(new, old, Direction::Forward), (old, new, Direction::Back)] {
             let is_new = |sample: &&ShapeSample| {
                 let is_durable = reader.types.get(&*sample.type_name).is_some_and(|of| of.state.is_some());

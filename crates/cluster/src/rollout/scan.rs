@@ -4,6 +4,7 @@
 //! and shapes share a layout, and each layout is analysed once. A state may also hold messages, in its reminders and deliveries.
 
 use super::{
+    details::DetailScan,
     layout::Layout,
     plan::{Direction, Plan, Question},
     schema::WorkerSchema,
@@ -38,6 +39,7 @@ pub struct StateScan<'a> {
     state_types: BTreeSet<&'a str>,
     args_types: BTreeSet<&'a str>,
     removed_messages: RemovedMessages<'a>,
+    details: DetailScan<'a>,
     layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
     findings: BTreeMap<(Severity, String, String), Affected>,
     questions: Vec<Question>,
@@ -63,6 +65,7 @@ impl<'a> StateScan<'a> {
             state_types,
             args_types,
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
+            details: DetailScan::new(old, new, is_mixed),
             layouts: BTreeMap::new(),
             findings: BTreeMap::new(),
             questions: Vec::new(),
@@ -72,7 +75,7 @@ impl<'a> StateScan<'a> {
     /// Returns whether the stored states have to be read.
     #[must_use]
     pub fn needs_states(&self) -> bool {
-        !self.state_types.is_empty() || !self.removed_messages.is_empty()
+        !self.state_types.is_empty() || !self.removed_messages.is_empty() || self.details.needs_states()
     }
 
     /// Checks one stored state.
@@ -83,6 +86,9 @@ impl<'a> StateScan<'a> {
             let values: Vec<_> = fields.iter_mut().map(|field| std::mem::take(&mut field.value)).collect();
             self.check(name, (type_name.to_owned(), true, fields), &values, state);
         }
+        for (finding, example) in self.details.check_state(name, type_name, state) {
+            self.add(finding, example);
+        }
         for (message, text) in self.removed_messages.check(type_name, state) {
             self.add((Severity::DataLoss, format!("the message {message}"), text), name.to_owned());
         }
@@ -90,6 +96,9 @@ impl<'a> StateScan<'a> {
 
     /// Checks the arguments with which a global name starts its actor.
     pub fn check_args(&mut self, name: &str, type_name: &str, args: &[u8]) {
+        if let Some((finding, example)) = self.details.check_args(name, type_name, args) {
+            self.add(finding, example);
+        }
         if self.args_types.contains(type_name)
             && let (Some(shape), value) = split_args(args)
         {
