@@ -59,6 +59,63 @@ fn child() {
     odeon::worker![Echo].listen("echo", "127.0.0.1:0").serve(serve).run().unwrap();
 }
 
+/// Stands in for a logger such as `env_logger`.
+struct OwnLogger;
+
+impl log::Log for OwnLogger {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+    fn log(&self, record: &log::Record<'_>) {
+        eprintln!("own logger: {}", record.args());
+    }
+    fn flush(&self) {}
+}
+
+#[test]
+#[ignore = "runs as a child of the other tests"]
+fn child_that_logs() {
+    let install = |place: &str| {
+        let is_here = std::env::var("LOGGER").is_ok_and(|wanted| wanted == place);
+        is_here.then(|| log::set_logger(&OwnLogger).map(|()| log::set_max_level(log::LevelFilter::Warn)).unwrap())
+    };
+    if install("main").is_some() {
+        tracing_subscriber::fmt().init();
+    }
+    let serve = move |_| async move {
+        install("serve");
+        log::warn!(target: "library", "a warning");
+        odeon::log::filter(Some("info,library=debug"));
+        log::debug!(target: "library", "a detail");
+        log::debug!(target: "other", "noise");
+        odeon::Result::Ok(())
+    };
+    odeon::worker![Echo].serve(serve).run().unwrap();
+}
+
+fn log_of(variables: &[(&str, &str)]) -> String {
+    let (status, text) = Worker(command_of("child_that_logs").envs(variables.iter().copied()).spawn().unwrap()).end();
+    assert!(status.success(), "{text}");
+    text
+}
+
+#[test]
+fn a_program_can_install_a_logger_and_then_a_subscriber() {
+    assert!(log_of(&[("LOGGER", "main")]).contains("own logger: a warning"));
+}
+
+#[test]
+fn a_program_can_install_a_logger_in_serve_if_the_bridge_is_off() {
+    assert!(log_of(&[("LOGGER", "serve"), ("ODEON_LOG_BRIDGE", "off")]).contains("own logger: a warning"));
+}
+
+#[test]
+fn records_of_the_log_crate_keep_their_target_and_follow_the_filter() {
+    let text = log_of(&[]);
+    assert!(text.contains("WARN library: a warning\n") && text.contains("DEBUG library: a detail\n"), "{text}");
+    assert!(!text.contains("noise"), "{text}");
+}
+
 struct Worker(Child);
 
 impl Drop for Worker {
@@ -69,11 +126,15 @@ impl Drop for Worker {
 }
 
 fn command() -> Command {
+    command_of("child")
+}
+
+fn command_of(test: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .env_remove("ODEON_WORKER_FD")
         .env_remove("RUST_LOG")
-        .args(["--exact", "child", "--ignored", "--nocapture"])
+        .args(["--exact", test, "--ignored", "--nocapture"])
         .stderr(Stdio::piped())
         .stdout(Stdio::null());
     command

@@ -3,6 +3,8 @@
 //! The reader can stall, for example if a terminal is paused, a pipe is not read or a log driver hangs. Lines are then buffered in
 //! memory, and lines beyond 1 MiB are dropped. The number of dropped lines is logged as soon as the reader resumes.
 
+mod bridge;
+
 use crate::core::condvar::Condvar;
 use crate::core::current;
 use parking_lot::{Mutex, MutexGuard};
@@ -20,7 +22,7 @@ use std::{
     thread,
     time::Duration,
 };
-use tracing::{Event, Level, Subscriber, level_filters::LevelFilter};
+use tracing::{Event, Level, Subscriber, level_filters::LevelFilter, subscriber::set_global_default};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry,
     fmt::{
@@ -30,7 +32,6 @@ use tracing_subscriber::{
     layer::{self, SubscriberExt},
     registry::LookupSpan,
     reload,
-    util::SubscriberInitExt,
 };
 
 /// The size of the buffer for unwritten lines, in bytes.
@@ -61,6 +62,7 @@ struct RunningLog {
     filter: reload::Handle<EnvFilter, Registry>,
     default: &'static str,
     output: Arc<Output>,
+    has_bridge: bool,
 }
 
 static RUNNING: OnceLock<RunningLog> = OnceLock::new();
@@ -68,7 +70,7 @@ static RUNNING: OnceLock<RunningLog> = OnceLock::new();
 /// Starts logging, unless the program has already installed its own subscriber.
 ///
 /// The filter is `filter` if given, otherwise `RUST_LOG`, otherwise `default`. Records of the `log` crate are logged too, unless the
-/// program has installed its own logger for them.
+/// program has installed its own logger for them or `ODEON_LOG_BRIDGE` is `off`.
 pub fn start(filter: Option<&str>, default: &'static str, format: Format) {
     start_with_tap(filter, default, format, None);
 }
@@ -93,15 +95,15 @@ pub fn start_with_tap(filter: Option<&str>, default: &'static str, format: Forma
             .with_ansi(is_coloured)
     };
     let registry = tracing_subscriber::registry().with(filter).with(tap.map(TapLayer));
+    // `try_init` would install a logger of its own if another crate has enabled the feature `tracing-log`.
     let started = match format {
-        Format::Text => registry.with(lines).try_init(),
-        Format::Json => registry.with(lines.json()).try_init(),
-        Format::Prefixed => registry.with(lines.event_format(Prefixed)).try_init(),
+        Format::Text => set_global_default(registry.with(lines)),
+        Format::Json => set_global_default(registry.with(lines.json())),
+        Format::Prefixed => set_global_default(registry.with(lines.event_format(Prefixed))),
     };
-    // `try_init` also fails if the subscriber was installed but the `log` crate already had a logger.
-    if started.is_ok() || handle.with_current(|_| ()).is_ok() {
+    if started.is_ok() {
         // This is set only once, because only one subscriber can be installed.
-        let _ = RUNNING.set(RunningLog { filter: handle, default, output });
+        let _ = RUNNING.set(RunningLog { filter: handle, default, output, has_bridge: bridge::install() });
     }
     wrong.into_iter().for_each(|wrong| tracing::warn!("{wrong}"));
 }
@@ -112,6 +114,9 @@ pub fn filter(filter: Option<&str>) {
     let (filter, wrong) = parse(filter, running.default);
     // This fails only if the subscriber has been dropped.
     let _ = running.filter.reload(filter);
+    if running.has_bridge {
+        bridge::follow_filter();
+    }
     wrong.into_iter().for_each(|wrong| tracing::warn!("{wrong}"));
 }
 
