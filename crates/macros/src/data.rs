@@ -3,13 +3,14 @@
 use crate::{
     attribute::{FieldOptions, take_field_options, value, values},
     errors::Errors,
+    former_names::FormerNames,
     json_notes,
     renames::Names,
     serde_rules,
     skipped::{SKIP_MISPLACED, SkippedFields},
 };
 use proc_macro2::TokenStream;
-use quote::{ToTokens, quote, quote_spanned};
+use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{
     Attribute, Data, DataEnum, DeriveInput, Field, Fields, Ident, LitStr, Type, WherePredicate, ext::IdentExt,
     parse::Parser, parse_quote, spanned::Spanned, visit::Visit,
@@ -72,7 +73,7 @@ pub(crate) fn derive(
     was: &[LitStr],
     errors: &mut Errors,
 ) -> GeneratedType {
-    let derives = serde_rules::missing_derives(&input.attrs, errors);
+    let mut derives = serde_rules::missing_derives(&input.attrs, errors);
     serde_rules::check(&input.attrs, opaque.is_some(), errors);
     for parameter in input.generics.lifetimes() {
         let text =
@@ -94,8 +95,12 @@ pub(crate) fn derive(
         errors,
         bounds: Vec::new(),
         skipped: SkippedFields::default(),
+        former: FormerNames::default(),
     };
     let mut described = shape.read(&mut input.data);
+    let deserialize = shape.former.implement(&input).filter(|_| derives.contains(&"Deserialize"));
+    derives.retain(|name| deserialize.is_none() || *name != "Deserialize");
+    let derives = derives.iter().map(|name| format_ident!("{name}"));
     let (bounds, skipped) = (shape.bounds, shape.skipped.into_items());
     if let Some(label) = opaque {
         let name = was.first().map_or_else(|| name.unraw().to_string(), LitStr::value);
@@ -123,9 +128,10 @@ pub(crate) fn derive(
         }
     };
     let item = quote! {
-        #derives
+        #[derive(#(::odeon::hidden::serde::#derives),*)]
         #[serde(crate = "::odeon::hidden::serde")]
         #input
+        #deserialize
     };
     GeneratedType { item, schema, bounds: quote!(#bounds) }
 }
@@ -213,7 +219,9 @@ impl Part {
         described: Described,
     ) -> Self {
         if is_named {
-            attributes.extend(own.json_aliases(siblings));
+            attributes.extend(
+                own.json_aliases(siblings).iter().map(|name| -> Attribute { parse_quote!(#[serde(alias = #name)]) }),
+            );
         }
         let (name, names) = (own.oldest().to_owned(), own.in_shape(siblings));
         let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect();
@@ -236,6 +244,7 @@ struct Shape<'a> {
     /// The trait bounds of the fields.
     bounds: Vec<WherePredicate>,
     skipped: SkippedFields,
+    former: FormerNames,
 }
 
 impl Shape<'_> {
@@ -264,6 +273,8 @@ impl Shape<'_> {
             let described = self.fields("variant", &mut variant.fields, rule.as_deref());
             let note = json_notes::note(own.current(), &variant.attrs, self.rename_all.as_deref());
             parts.push(Part { note, ..Part::new(&mut variant.attrs, own, &names, true, described) });
+            let json_name = json_notes::json_name(own.current(), &variant.attrs, self.rename_all.as_deref());
+            self.former.end_variant(&json_name, &variant.attrs);
         }
         Described::of("enum", &parts, &quote!(shape.begin_enum()))
     }
@@ -296,6 +307,10 @@ impl Shape<'_> {
             if let Some(label) = was_opaque {
                 let (former, shape) = (opaque_field(&label), &described.shape);
                 described.shape = quote!(shape.was_opaque(#former, |shape| { #shape }););
+            }
+            if is_named {
+                let json_name = json_notes::json_name(own.current(), &field.attrs, rename_all);
+                self.former.add_field(json_name, &field.attrs, own.json_aliases(&names));
             }
             let default = self.default_of(field);
             let note = json_notes::note(own.current(), &field.attrs, rename_all);

@@ -17,10 +17,14 @@ pub(crate) fn doc(attributes: &[Attribute]) -> Option<TokenStream> {
 
 /// Returns the statement that notes both facts in the shape, unless there is nothing to note. `rule` is the container's `rename_all`.
 pub(crate) fn note(name: &str, attributes: &[Attribute], rule: Option<&str>) -> Option<TokenStream> {
-    let json_name =
-        serde_rules::renamed(attributes).unwrap_or_else(|| rule.map_or(name.to_owned(), |rule| convert(name, rule)));
+    let json_name = json_name(name, attributes, rule);
     let doc = doc(attributes).or_else(|| (json_name != name).then(|| quote!("")))?;
     Some(quote!(shape.note_of_next(#json_name, #doc);))
+}
+
+/// Returns the name of a field or variant in JSON.
+pub(crate) fn json_name(name: &str, attributes: &[Attribute], rule: Option<&str>) -> String {
+    serde_rules::renamed(attributes).unwrap_or_else(|| rule.map_or(name.to_owned(), |rule| convert(name, rule)))
 }
 
 /// Applies one of serde's `rename_all` rules to the name of a field or variant.

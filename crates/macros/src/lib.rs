@@ -10,6 +10,7 @@ mod actor;
 mod attribute;
 mod data;
 mod errors;
+mod former_names;
 mod json_notes;
 mod message;
 mod renames;

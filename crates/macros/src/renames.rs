@@ -1,7 +1,7 @@
 //! The names under which a field or variant is stored and found.
 
 use crate::serde_rules;
-use syn::{Attribute, LitStr, parse_quote};
+use syn::{Attribute, LitStr};
 
 /// All names of a field or variant.
 pub(crate) struct Names {
@@ -42,10 +42,10 @@ impl Names {
         names
     }
 
-    /// Returns the attributes that let JSON use the former names, unless another field has such a name now.
-    pub(crate) fn json_aliases(&self, siblings: &[Self]) -> Vec<Attribute> {
+    /// Returns the former names that JSON can use, because no field has them now. The oldest is first.
+    pub(crate) fn json_aliases(&self, siblings: &[Self]) -> Vec<String> {
         let is_free =
             |name: &&String| siblings.iter().all(|other| other.renamed.as_ref().unwrap_or(&other.current) != *name);
-        self.former.iter().filter(is_free).map(|name| parse_quote!(#[serde(alias = #name)])).collect()
+        self.former.iter().filter(is_free).cloned().collect()
     }
 }

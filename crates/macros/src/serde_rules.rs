@@ -5,8 +5,7 @@
 //! at compile time and suggests an alternative.
 
 use crate::errors::Errors;
-use proc_macro2::{Ident, Span, TokenStream};
-use quote::quote;
+use proc_macro2::TokenStream;
 use syn::{Attribute, Meta, Token, meta::ParseNestedMeta, punctuated::Punctuated, token::Paren};
 
 /// The attributes that are always rejected, each with a suggested alternative.
@@ -89,18 +88,23 @@ pub(crate) fn renamed(attributes: &[Attribute]) -> Option<String> {
 
 /// Returns the value of a serde option of the form `word = "value"`.
 pub(crate) fn text_of(attributes: &[Attribute], word: &str) -> Option<String> {
-    let mut name = None;
+    texts_of(attributes, word).pop()
+}
+
+/// Returns the values of a serde option that can be repeated.
+pub(crate) fn texts_of(attributes: &[Attribute], word: &str) -> Vec<String> {
+    let mut texts = Vec::new();
     for attribute in &of_serde(attributes) {
         // Errors in the attribute are reported by `check` or by serde.
         let _ = attribute.parse_nested_meta(|meta| {
             if meta.path.is_ident(word) && meta.input.peek(Token![=]) {
-                name = Some(meta.value()?.parse::<syn::LitStr>()?.value());
+                texts.push(meta.value()?.parse::<syn::LitStr>()?.value());
                 return Ok(());
             }
             skip_value(&meta)
         });
     }
-    name
+    texts
 }
 
 /// Returns `true` if a serde attribute contains the option `word`.
@@ -117,7 +121,7 @@ pub(crate) fn has(attributes: &[Attribute], word: &str) -> bool {
 }
 
 /// Returns the serde derives to add. If the user already derives one of them, this reports an error and omits the duplicate.
-pub(crate) fn missing_derives(attributes: &[Attribute], errors: &mut Errors) -> TokenStream {
+pub(crate) fn missing_derives(attributes: &[Attribute], errors: &mut Errors) -> Vec<&'static str> {
     let mut missing = vec!["Serialize", "Deserialize"];
     for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("derive")) {
         let parsed = attribute.parse_nested_meta(|meta| {
@@ -130,6 +134,5 @@ pub(crate) fn missing_derives(attributes: &[Attribute], errors: &mut Errors) -> 
         });
         errors.take(parsed);
     }
-    let missing = missing.into_iter().map(|word| Ident::new(word, Span::call_site()));
-    quote!(#[derive(#(::odeon::hidden::serde::#missing),*)])
+    missing
 }

@@ -3,6 +3,7 @@
 pub use crate::{
     actor::marker,
     core::workflow::Transaction,
+    json::renaming::{RenamedFields, Renaming},
     key::{KeyProbe, ViaFromKey, WithoutFromKey},
     reference::RawRef,
     schema::Fingerprint,

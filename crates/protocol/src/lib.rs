@@ -54,6 +54,7 @@ pub mod host;
 pub mod id;
 pub mod level;
 pub mod limits;
+pub mod nesting;
 pub mod operator;
 pub mod peer;
 #[doc(hidden)]

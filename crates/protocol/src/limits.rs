@@ -20,6 +20,8 @@ pub const CAPABILITY_VALUE_BYTES_MAX: usize = 256;
 pub const CAPABILITIES_MAX: usize = 128;
 /// The maximum length of a requirement expression.
 pub const REQUIREMENT_BYTES_MAX: usize = 1024;
+/// The maximum number of nested arrays and objects in an `odeon::Json` that is saved or sent.
+pub const JSON_DEPTH_MAX: usize = 256;
 /// The maximum size of an actor's arguments if they are recorded, because it has a name, a restart policy or a remote parent.
 pub const ARGS_BYTES_MAX: usize = 16 << 10;
 

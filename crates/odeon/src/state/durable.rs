@@ -323,7 +323,7 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
         let values = self
             .layout
-            .split((self.get)(actor))
+            .split_loadable((self.get)(actor))
             .map_err(|error| unreadable(self.type_name(), "be serialized", &error))?;
         Ok(self.layout.write(&values, carried))
     }

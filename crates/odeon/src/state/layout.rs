@@ -1,6 +1,6 @@
 //! Splits a state into the fields that are saved, and writes them.
 
-use super::split::FieldSplitter;
+use super::{read_back, split::FieldSplitter};
 use crate::{
     schema::Schema,
     shape::{ShapeField, ShapeWriter},
@@ -8,7 +8,19 @@ use crate::{
 use odeon_protocol::shape::{SavedField, StateSchema, append_field, begin_state};
 
 /// The names and shapes of a type's fields as they are saved, without values.
-pub(crate) struct StateLayout(Vec<SavedField>);
+pub(crate) struct StateLayout {
+    fields: Vec<SavedField>,
+    /// The positions of the fields that contain an opaque type.
+    opaque: Vec<usize>,
+}
+
+/// A value cannot be saved. `field` is empty if the state has no fields.
+#[derive(Debug, thiserror::Error)]
+#[error("{}{cause}", if field.is_empty() { String::new() } else { format!("field `{field}`: ") })]
+pub(super) struct Unsavable {
+    field: String,
+    cause: String,
+}
 
 /// Returns the fields under which a type is saved.
 pub(super) fn fields_of<S: Schema>() -> Vec<ShapeField> {
@@ -27,22 +39,45 @@ impl StateLayout {
             shape: shape.to_bytes(),
             value: Vec::new(),
         };
-        Self(fields.into_iter().map(saved).collect())
+        let opaque = (0..fields.len()).filter(|at| fields[*at].shape.has_opaque()).collect();
+        Self { fields: fields.into_iter().map(saved).collect(), opaque }
     }
 
     /// Returns the value of each field.
-    pub(super) fn split<S: Schema>(&self, state: &S) -> Result<Vec<Vec<u8>>, postcard::Error> {
-        if matches!(&self.0[..], [whole] if whole.name.is_empty()) {
-            return Ok(vec![postcard::to_stdvec(state)?]);
-        }
+    pub(super) fn split<S: Schema>(&self, state: &S) -> Result<Vec<Vec<u8>>, Unsavable> {
         let mut splitter = FieldSplitter::default();
-        state.serialize(&mut splitter)?;
-        Ok(splitter.fields)
+        let written = if self.is_whole() { splitter.push(state) } else { state.serialize(&mut splitter) };
+        match written {
+            Ok(()) => Ok(splitter.fields),
+            Err(error) => {
+                Err(self.unsavable(splitter.fields.len(), splitter.failure.unwrap_or_else(|| error.to_string())))
+            }
+        }
+    }
+
+    /// Does the same as [`Self::split`], and checks that the opaque values can be loaded. The schema guarantees that for the others.
+    pub(super) fn split_loadable<S: Schema>(&self, state: &S) -> Result<Vec<Vec<u8>>, Unsavable> {
+        let values = self.split(state)?;
+        for (at, value) in self.opaque.iter().filter_map(|at| Some((*at, values.get(*at)?))) {
+            let checked = read_back::check::<S>((!self.is_whole()).then_some(at), value);
+            checked.map_err(|error| self.unsavable(at, error.to_string()))?;
+        }
+        Ok(values)
+    }
+
+    /// Returns whether the state is saved as one value, because it has no named fields.
+    fn is_whole(&self) -> bool {
+        matches!(&self.fields[..], [whole] if whole.name.is_empty())
+    }
+
+    fn unsavable(&self, at: usize, cause: String) -> Unsavable {
+        let field = self.fields.get(at).map(|field| field.aliases.first().unwrap_or(&field.name).clone());
+        Unsavable { field: field.unwrap_or_default(), cause }
     }
 
     /// Returns a saved state with these values, and with the fields that are carried for other versions.
     pub(crate) fn write(&self, values: &[Vec<u8>], carried: &[SavedField]) -> Vec<u8> {
-        let own = || self.0.iter().zip(values);
+        let own = || self.fields.iter().zip(values);
         let bytes: usize = own().map(|(field, value)| 12 + field.name.len() + field.shape.len() + value.len()).sum();
         let mut out = Vec::with_capacity(1 + bytes);
         begin_state(&mut out);
@@ -53,6 +88,6 @@ impl StateLayout {
 
     /// Returns a saved state without values.
     pub(super) fn sample(&self) -> Vec<u8> {
-        self.write(&vec![Vec::new(); self.0.len()], &[])
+        self.write(&vec![Vec::new(); self.fields.len()], &[])
     }
 }

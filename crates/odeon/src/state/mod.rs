@@ -2,6 +2,7 @@
 
 mod durable;
 mod layout;
+mod read_back;
 mod split;
 #[cfg(test)]
 mod versions;

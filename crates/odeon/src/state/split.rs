@@ -10,6 +10,23 @@ use serde::{
 #[derive(Default)]
 pub(super) struct FieldSplitter {
     pub(super) fields: Vec<Vec<u8>>,
+    /// Why the field after the last of `fields` could not be serialized.
+    pub(super) failure: Option<String>,
+}
+
+impl FieldSplitter {
+    pub(super) fn push<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), postcard::Error> {
+        let bytes = wire::postcard(value, Vec::new()).inspect_err(|error| self.failure = cause(value, error))?;
+        self.fields.push(bytes);
+        Ok(())
+    }
+}
+
+/// Postcard drops the message with which a value refuses to be serialized. JSON keeps it.
+#[cold]
+fn cause<T: Serialize + ?Sized>(value: &T, error: &postcard::Error) -> Option<String> {
+    let again = serde_json::to_writer(std::io::sink(), value).err()?;
+    (*error == postcard::Error::SerdeSerCustom && again.is_data()).then(|| again.to_string())
 }
 
 type Never = Impossible<(), postcard::Error>;
@@ -96,8 +113,7 @@ impl SerializeStruct for &mut FieldSplitter {
     type Error = postcard::Error;
 
     fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), postcard::Error> {
-        self.fields.push(wire::postcard(value, Vec::new())?);
-        Ok(())
+        self.push(value)
     }
 
     fn end(self) -> Result<(), postcard::Error> {

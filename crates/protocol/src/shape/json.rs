@@ -5,7 +5,11 @@
 //! zero or one items. Numbers that JSON cannot represent become strings.
 
 use super::{Plain, Postcard, SavedField, Shape, ShapeField, Unfit, library, next, unfit};
-use crate::state::hex;
+use crate::{
+    limits::JSON_DEPTH_MAX,
+    nesting::{self, TooDeep},
+    state::hex,
+};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::str::FromStr;
@@ -160,8 +164,10 @@ pub fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), Stri
                 })
             }
         },
-        Shape::Struct(fields) => fields.iter().try_for_each(|ShapeField { name, shape, .. }| {
-            let field = value.get(name).ok_or_else(|| format!("`{name}` is missing"))?;
+        Shape::Struct(fields) => fields.iter().try_for_each(|ShapeField { name, aliases, shape, .. }| {
+            let is_stored = |alias: &str| fields.iter().any(|other| other.name == alias);
+            let field = newest_first(name, aliases, is_stored).find_map(|name| value.get(name));
+            let field = field.ok_or_else(|| format!("`{name}` is missing"))?;
             write(shape, field, out).map_err(|why| format!("`{name}`: {why}"))
         }),
         Shape::Enum(variants) => write_variant(variants, value, out),
@@ -169,6 +175,16 @@ pub fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), Stri
         Shape::WasOpaque(_, inner) => write(inner, value, out),
         Shape::Library(name, inner) => write(inner, &library::parse(name, value)?, out),
     }
+}
+
+/// Returns the names that JSON can use for the field that is stored as `name`. An alias under which a field is stored belongs to that field.
+pub fn newest_first<'a>(
+    name: &'a str,
+    aliases: &'a [String],
+    is_stored: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = &'a str> {
+    let aliases = aliases.iter().take(1).chain(aliases.iter().skip(1).rev());
+    aliases.map(String::as_str).filter(move |alias| !is_stored(alias)).chain([name])
 }
 
 fn write_variant(variants: &[ShapeField], value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
@@ -179,6 +195,7 @@ fn write_variant(variants: &[ShapeField], value: &Value, out: &mut Vec<u8>) -> R
         _ => return Err(not_a_variant()),
     };
     let number = variants.iter().position(|variant| variant.name == *name);
+    let number = number.or_else(|| variants.iter().position(|variant| variant.aliases.contains(name)));
     let number = number.ok_or_else(|| format!("there is no variant `{name}`"))?;
     append(&(number as u32), out)?;
     write(&variants[number].shape, held, out)
@@ -204,6 +221,7 @@ fn write_plain(plain: Plain, value: &Value, out: &mut Vec<u8>) -> Result<(), Str
         Plain::F64 => put::<f64>(value, out),
         Plain::Char => put::<char>(value, out),
         Plain::Text => put::<String>(value, out),
+        Plain::Json if !nesting::is_within(value, JSON_DEPTH_MAX) => Err(TooDeep(JSON_DEPTH_MAX).to_string()),
         Plain::Json => append(&value.to_string(), out),
     }
 }

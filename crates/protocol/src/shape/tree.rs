@@ -304,7 +304,7 @@ impl Shape {
     }
 
     /// Returns whether only the type itself can tell where a value ends.
-    pub(super) fn has_opaque(&self) -> bool {
+    pub fn has_opaque(&self) -> bool {
         match self {
             Self::Plain(_) => false,
             Self::Option(inner) | Self::List(inner) | Self::Array(_, inner) => inner.has_opaque(),

@@ -1,7 +1,13 @@
 //! Reads a value from JSON or from another version of its type, and writes it as postcard of its own type.
 
 use super::{Fields, Type, put};
-use crate::{json::Json, shape::Plain};
+use crate::{
+    json::{
+        Json,
+        newest_names::{FieldName, NewestNames},
+    },
+    shape::Plain,
+};
 use odeon_protocol::{Address, ExitCause, limits::BODY_BYTES_MAX, state::unhex};
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -135,7 +141,12 @@ impl<'de> Visitor<'de> for JsonObject<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<(), A::Error> {
-        read_fields(self.0, entries, self.1, |name, error| Error::custom(format_args!("field `{name}`: {error}")))
+        let explain: fn(&str, A::Error) -> A::Error =
+            |name, error| Error::custom(format_args!("field `{name}`: {error}"));
+        match self.0.list.iter().all(|field| field.former_names.is_empty()) {
+            true => read_fields(self.0, entries, self.1, explain),
+            false => read_fields(self.0, NewestNames::new(entries, |key| identify(self.0, key)), self.1, explain),
+        }
     }
 }
 
@@ -183,6 +194,16 @@ fn read_fields<'de, A: MapAccess<'de>>(
     Ok(())
 }
 
+/// Finds the field or variant that has a name now, or else the one that had it.
+fn identify(fields: &Fields, name: &str) -> Option<FieldName> {
+    let current = fields.names.iter().position(|current| *current == name);
+    current.map(|field| FieldName { field, age: 0 }).or_else(|| {
+        fields.list.iter().enumerate().find_map(|(field, own)| {
+            Some(FieldName { field, age: 1 + own.former_names.iter().rev().position(|former| *former == name)? })
+        })
+    })
+}
+
 /// Finds a field or variant by its name or number. The error is the unknown name.
 struct Position<'a>(&'a Fields);
 
@@ -206,7 +227,6 @@ impl Visitor<'_> for Position<'_> {
     }
 
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        let found = self.0.list.iter().position(|field| field.name == name || field.former_names.contains(&name));
-        Ok(found.ok_or_else(|| name.to_owned()))
+        Ok(identify(self.0, name).map(|found| found.field).ok_or_else(|| name.to_owned()))
     }
 }

@@ -117,7 +117,7 @@ fn a_value_that_does_not_fit_is_refused_with_its_field() {
     for (json, why) in [
         (r#"{"price":256,"figures":[]}"#, "field `price`"),
         (r#"{"price":1}"#, "missing field `figures`"),
-        (r#"{"price":1,"cents":1}"#, "duplicate field `price`"),
+        (r#"{"price":1,"price":1}"#, "duplicate field `price`"),
         (r#"{"price":1,"figures":["Line"]}"#, "unknown variant `Line`"),
         (r#"{"price":1,"figures":[],"prize":2}"#, "unknown field `prize`"),
     ] {

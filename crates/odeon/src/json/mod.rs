@@ -1,9 +1,16 @@
 //! JSON support: free-form data inside messages, and messages that arrive as JSON from the command line or over HTTP.
 
+pub(crate) mod newest_names;
+pub(crate) mod renaming;
+
 use crate::{
     core::clock,
     schema::{Fingerprint, Schema},
     shape::ShapeWriter,
+};
+use odeon_protocol::{
+    limits::JSON_DEPTH_MAX,
+    nesting::{self, TooDeep},
 };
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -14,7 +21,7 @@ use std::{cell::Cell, fmt, ops::Deref};
 /// A free-form JSON value that can be a field of a message.
 ///
 /// Between processes, the value is sent as a JSON string, because the binary format is not self-describing. On the command line and
-/// over HTTP, it appears as ordinary JSON.
+/// over HTTP, it appears as ordinary JSON. A value that is nested more than 256 levels deep cannot be saved or sent.
 ///
 /// # Examples
 ///
@@ -54,6 +61,9 @@ impl Schema for Json {
 
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if !nesting::is_within(&self.0, JSON_DEPTH_MAX) {
+            return Err(serde::ser::Error::custom(TooDeep(JSON_DEPTH_MAX)));
+        }
         if serializer.is_human_readable() { self.0.serialize(serializer) } else { serializer.collect_str(&self.0) }
     }
 }
@@ -64,7 +74,7 @@ impl<'de> Deserialize<'de> for Json {
             return serde_json::Value::deserialize(deserializer).map(Self);
         }
         let text = String::deserialize(deserializer)?;
-        serde_json::from_str(&text).map(Self).map_err(serde::de::Error::custom)
+        nesting::parse(&text, JSON_DEPTH_MAX).map(Self).map_err(serde::de::Error::custom)
     }
 }
 
@@ -135,9 +145,10 @@ fn parse<'de, S: DeserializeSeed<'de>>(
 ) -> Result<(S::Value, Option<String>), serde_json::Error> {
     let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
     let mut note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
+    newest_names::take_unknown();
     let value = seed.deserialize(serde_ignored::Deserializer::new(&mut json, &mut note))?;
     json.end()?;
-    Ok((value, unknown))
+    Ok((value, unknown.or_else(newest_names::take_unknown)))
 }
 
 /// Logs at most one warning in ten seconds for each thread, because a client usually repeats its mistake in every request.
@@ -189,6 +200,20 @@ mod tests {
             assert_eq!(decode::<Braces>(body.as_bytes()).unwrap(), Braces {}, "{body:?}");
             decode::<()>(body.as_bytes()).unwrap();
         }
+    }
+
+    #[test]
+    fn an_unknown_field_is_noted_under_a_former_name_too() {
+        #[crate::data]
+        struct Renamed {
+            #[data(was = "old")]
+            new: Inner,
+        }
+        #[crate::data]
+        struct Inner {}
+        let unknown = |body: &str| decode_noting_unknown::<Renamed>(body.as_bytes()).unwrap().1;
+        assert_eq!(unknown(r#"{"old": {"typo": 1}}"#).as_deref(), Some("old.typo"));
+        assert_eq!(unknown(r#"{"old": {"typo": 1}, "new": {}}"#), None);
     }
 
     #[test]
