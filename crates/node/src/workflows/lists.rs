@@ -21,7 +21,8 @@ impl Workflows {
     /// Unites the names in the store with those in the name directory, which also has the actors that have not saved anything.
     pub(crate) async fn keys(self, type_name: String, after: Option<String>) -> Result<Page<String>, Refusal> {
         let prefix = format!("{type_name}/");
-        let after = after.unwrap_or_else(|| prefix.clone());
+        // The first page starts just before the prefix, which is itself the name of the empty key.
+        let after = after.unwrap_or_else(|| format!("{type_name}.~"));
         let (stored, mut end) = match self.states.is_unused() {
             true => (Vec::new(), None),
             false => self.states.page(Some(after.as_str().into()), false).await?,
@@ -34,7 +35,10 @@ impl Workflows {
         let names: BTreeSet<_> = stored.into_iter().map(|listed| listed.save.name).chain(recorded).collect();
         let known = names.iter().filter(|name| end.as_ref().is_none_or(|end| *name <= end));
         let items = known.filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect();
-        Ok(Page { next: end.filter(|end| end.starts_with(&prefix)).map(|end| end.to_string()), ..Page::whole(items) })
+        Ok(Page {
+            next: end.filter(|end| **end < *prefix || end.starts_with(&prefix)).map(|end| end.to_string()),
+            ..Page::whole(items)
+        })
     }
 
     pub(crate) async fn reminders(
