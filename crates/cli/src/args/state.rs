@@ -19,6 +19,9 @@ pub(crate) enum StateCommand {
     Export {
         /// The file, or `-` for standard output.
         file: PathBuf,
+        /// Omit the last line, which has the number of states. An import then cannot detect missing lines.
+        #[arg(long)]
+        no_count: bool,
     },
     /// Store the states of an exported file.
     ///

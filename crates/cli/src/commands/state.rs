@@ -31,7 +31,7 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             output::json(&fields);
             Ok(())
         }
-        StateCommand::Export { file } => state_file::export(client, &file, as_json).await,
+        StateCommand::Export { file, no_count } => state_file::export(client, &file, !no_count, as_json).await,
         StateCommand::Import { file, replace, partial } => {
             state_file::import(client, &file, replace, partial, as_json).await
         }

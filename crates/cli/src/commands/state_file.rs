@@ -2,7 +2,8 @@
 //!
 //! An export has one line of JSON for each state, and then `{"format":2,"states":COUNT}`. Every line has `"format":2`, so a file that was
 //! cut at a line end can be told from an export of the previous release, which had neither. A state with reminders, deliveries or
-//! idempotency keys has `"format":3` instead, so that a release that would drop them refuses the file.
+//! idempotency keys has `"format":3` instead, so that a release that would drop them refuses the file. With `--no-count`, there is no
+//! count, and every line has `"counted":false`.
 
 use super::{doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, state};
 use crate::{
@@ -15,11 +16,12 @@ use odeon_protocol::{
     address::check_name,
     api::{NameRow, StateStore, Status, TypeRow},
     limits::STATE_BYTES_MAX,
+    nesting,
     operator::{ImportedState, OperatorCommand},
     state::{hex, unhex},
     workflow::{WORKFLOW_FIELD, WorkflowRecord},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
@@ -33,6 +35,8 @@ use tokio::task::JoinSet;
 
 const FORMAT: u64 = 2;
 const WORKFLOW_FORMAT: u64 = 3;
+/// An export nests up to 127 levels of free-form JSON inside the levels of the state's own type.
+const LINE_DEPTH_MAX: usize = 320;
 /// The imports that are in flight at once, and the size of their lines.
 const IN_FLIGHT_MAX: usize = 128;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -43,14 +47,16 @@ fn wrong(file: &Path, why: impl Display) -> CommandFailure {
 }
 
 /// Replaces the file only after the whole export has been written. Only its owner may read it.
-pub(super) async fn export(client: &AgentClient, file: &Path, as_json: bool) -> CommandOutcome {
+pub(super) async fn export(client: &AgentClient, file: &Path, is_counted: bool, as_json: bool) -> CommandOutcome {
     if file == Path::new("-") {
-        return write_states(client, file, io::stdout()).await.map(drop);
+        return write_states(client, file, is_counted, io::stdout()).await.map(drop);
     }
     let io = |error: io::Error| wrong(file, error);
     let count = match fs::metadata(file) {
         // A pipe or a device cannot be replaced.
-        Ok(existing) if !existing.is_file() => write_states(client, file, File::create(file).map_err(io)?).await?,
+        Ok(existing) if !existing.is_file() => {
+            write_states(client, file, is_counted, File::create(file).map_err(io)?).await?
+        }
         Ok(_) if is_backup(file) => {
             return Err(wrong(file, "it is a backup, so it was not replaced. Choose another name"));
         }
@@ -59,7 +65,7 @@ pub(super) async fn export(client: &AgentClient, file: &Path, as_json: bool) -> 
             let folder = target.parent().unwrap_or(&target);
             let partial = NamedTempFile::with_prefix_in(".odeon-export-", folder).map_err(io)?;
             let count = tokio::select! {
-                count = write_states(client, file, partial.as_file()) => count?,
+                count = write_states(client, file, is_counted, partial.as_file()) => count?,
                 _ = crate::signals::wait() => return Err(wrong(file, "the export was interrupted, and the file is unchanged")),
             };
             partial.as_file().sync_all().map_err(io)?;
@@ -79,7 +85,12 @@ fn is_backup(file: &Path) -> bool {
         && head == *b"odeon-backup "
 }
 
-async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Result<u64, CommandFailure> {
+async fn write_states(
+    client: &AgentClient,
+    file: &Path,
+    is_counted: bool,
+    out: impl Write,
+) -> Result<u64, CommandFailure> {
     let (mut out, mut count, mut delivering) = (BufWriter::new(out), 0, 0);
     state::each(client, true, |stored| {
         let (fields, shapes) = state::read(&stored.name, stored.state.as_deref())?;
@@ -89,12 +100,15 @@ async fn write_states(client: &AgentClient, file: &Path, out: impl Write) -> Res
         if let Some(declaration) = stored.declaration {
             line["declaration"] = declaration.into();
         }
+        if !is_counted { line["counted"] = false.into(); }
         count += 1;
         writeln!(out, "{line}").map_err(|error| wrong(file, error))
     })
     .await?;
-    let last = json!({ "format": FORMAT, "states": count });
-    writeln!(out, "{last}").and_then(|()| out.flush()).map_err(|error| wrong(file, error))?;
+    if is_counted {
+        writeln!(out, "{}", json!({ "format": FORMAT, "states": count })).map_err(|error| wrong(file, error))?;
+    }
+    out.flush().map_err(|error| wrong(file, error))?;
     if delivering > 0 {
         eprintln!(
             "warning: {} had unfinished deliveries. If actors ran during the export, importing it can lose or repeat deliveries. \
@@ -117,7 +131,7 @@ enum Line {
 }
 
 fn parse(line: &str) -> Result<Line, String> {
-    let entry: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
+    let entry = nesting::parse(line, LINE_DEPTH_MAX).map_err(|error| error.to_string())?;
     match (entry["format"].as_u64(), entry["states"].as_u64()) {
         (Some(format), _) if format > WORKFLOW_FORMAT => {
             return Err(format!("it has format {format}, which needs a later release"));
@@ -126,15 +140,15 @@ fn parse(line: &str) -> Result<Line, String> {
         _ => {}
     }
     let text = |key: &str| entry[key].as_str().map(str::to_owned).ok_or_else(|| format!("it has no {key}"));
-    let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| error.to_string())?;
     let (name, type_name) = (text("name")?, text("type")?);
+    let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| format!("{name}: {error}"))?;
     check_name(&name).map_err(|error| error.to_string())?;
     if state.len() > STATE_BYTES_MAX {
         return Err(format!("its state has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
     }
     let imported =
         ImportedState { name, type_name, state: hex(&state), declaration: text("declaration").ok(), replace: false };
-    Ok(Line::State(imported, entry["format"].is_u64()))
+    Ok(Line::State(imported, entry["format"].is_u64() && entry["counted"] != false))
 }
 
 /// Returns the numbered lines that are not blank, from the start of the input.

@@ -16,10 +16,13 @@ use odeon_protocol::{
 };
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// The entry among the shapes that lists the fields in their saved order, each with its name and aliases. The order tells which version
 /// wrote the state last.
 const FIELDS: &str = "#fields";
+/// The entry among the shapes that has the bytes of each field whose JSON would be written back differently, such as a map in another order.
+const EXACT: &str = "#exact";
 
 /// Converts a saved state to JSON. Returns the field values and the field schemas, which [`state_from_json`] needs to convert back.
 /// The actor's reminders, deliveries and idempotency keys are the entry `#workflow` among the schemas.
@@ -28,15 +31,22 @@ const FIELDS: &str = "#fields";
 ///
 /// Fails if the bytes are not a saved state that this version can read.
 pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
-    let (mut values, mut shapes) = (Map::new(), Map::new());
+    let (mut values, mut shapes, mut exact) = (Map::new(), Map::new(), Map::new());
     let fields = read_fields(state)?;
     if !fields.is_sorted() || fields.iter().any(|field| !field.aliases.is_empty()) {
         let names = |field: &SavedField| Value::from([std::slice::from_ref(&field.name), &field.aliases].concat());
         shapes.insert(FIELDS.to_owned(), fields.iter().map(names).collect());
     }
     for field in fields {
-        values.insert(field.name.clone(), json::of_field(&field));
+        let value = json::of_field(&field);
+        if bytes_of(&field.shape, &value).as_ref() != Ok(&field.value) {
+            exact.insert(field.name.clone(), hex(&field.value).into());
+        }
+        values.insert(field.name.clone(), value);
         shapes.insert(field.name, hex(&field.shape).into());
+    }
+    if !exact.is_empty() {
+        shapes.insert(EXACT.to_owned(), exact.into());
     }
     if let Some(record) = value_of_field(state, WORKFLOW_FIELD) {
         shapes.insert(WORKFLOW_FIELD.to_owned(), hex(record).into());
@@ -56,8 +66,8 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
     let mut state = Vec::new();
     begin_state(&mut state);
     let listed = shapes.get(FIELDS).and_then(|listed| Vec::<Vec<String>>::deserialize(listed).ok()).unwrap_or_default();
-    let position = |name: &String| listed.iter().position(|names| names.first() == Some(name));
-    let mut values: Vec<_> = values.iter().collect();
+    let position = |name: &str| listed.iter().position(|names| names.first().is_some_and(|first| first == name));
+    let mut values = by_stored_name(values, shapes, &listed);
     values.sort_by_key(|(name, _)| position(name).unwrap_or(usize::MAX));
     for (name, value) in values {
         let wrong = |why: &str| Error::other(format!("field `{name}`: {why}"));
@@ -66,19 +76,15 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
             .and_then(Value::as_str)
             .and_then(unhex)
             .ok_or_else(|| wrong("its schema is missing or is not valid hexadecimal"))?;
-        let mut written = Vec::new();
-        match (Shape::read(&shape), value.get(BYTES).and_then(Value::as_str)) {
-            (Some(Shape::Opaque(_)), Some(bytes)) => {
-                written = unhex(bytes).ok_or_else(|| wrong("its bytes are not valid hexadecimal"))?
-            }
-            (Some(shape), _) => match json::write(&shape, value, &mut written) {
-                Ok(()) => {}
-                Err(why) => written = value[BYTES].as_str().and_then(unhex).ok_or_else(|| wrong(&why))?,
-            },
-            (None, _) => return Err(wrong("its schema is corrupt")),
-        }
         let aliases = position(name).map(|at| listed[at][1..].to_vec()).unwrap_or_default();
-        append_field(&mut state, &SavedField { name: name.clone(), aliases, shape, value: Vec::new() }, &written);
+        let exact = shapes.get(EXACT).and_then(|exact| exact[name].as_str()).and_then(unhex);
+        let has_exact = exact.is_some();
+        let mut field = SavedField { name: name.to_owned(), aliases, shape, value: exact.unwrap_or_default() };
+        // An edited value takes precedence over the exact bytes.
+        if !has_exact || json::of_field(&field) != *value {
+            field.value = bytes_of(&field.shape, value).map_err(|why| wrong(&why))?;
+        }
+        append_field(&mut state, &field, &field.value);
     }
     if let Some(record) = shapes.get(WORKFLOW_FIELD) {
         let invalid = || Error::other(format!("`{WORKFLOW_FIELD}` is not valid hexadecimal"));
@@ -86,6 +92,33 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
         WorkflowRecord::of_state(&state).map_err(unreadable_state)?;
     }
     Ok(state)
+}
+
+/// Returns each field's stored name, with the value that it has under its newest name.
+fn by_stored_name<'a>(
+    values: &'a Map<String, Value>,
+    shapes: &Map<String, Value>,
+    listed: &'a [Vec<String>],
+) -> Vec<(&'a str, &'a Value)> {
+    let mut values: BTreeMap<_, _> = values.iter().map(|(name, value)| (name.as_str(), value)).collect();
+    for (stored, aliases) in listed.iter().filter_map(|names| names.split_first()) {
+        let names = json::newest_first(stored, aliases, |alias| shapes.contains_key(alias));
+        let given: Vec<_> = names.filter_map(|name| values.remove(name)).collect();
+        values.extend(given.first().map(|newest| (stored.as_str(), *newest)));
+    }
+    values.into_iter().collect()
+}
+
+/// Serializes the value of a field, which may be given as its bytes.
+fn bytes_of(shape: &[u8], value: &Value) -> Result<Vec<u8>, String> {
+    let mut written = Vec::new();
+    match (Shape::read(shape).ok_or("its schema is corrupt")?, value[BYTES].as_str()) {
+        (Shape::Opaque(_), Some(bytes)) => Ok(unhex(bytes).ok_or("its bytes are not valid hexadecimal")?),
+        (shape, bytes) => match json::write(&shape, value, &mut written) {
+            Ok(()) => Ok(written),
+            Err(why) => bytes.and_then(unhex).ok_or(why),
+        },
+    }
 }
 
 #[cfg(test)]
@@ -114,6 +147,14 @@ mod tests {
         values["votes"] = json!("many");
         let error = state_from_json(&values, &shapes).unwrap_err().to_string();
         assert!(error.contains("field `votes`: invalid type: string \"many\""), "{error}");
+    }
+
+    #[test]
+    fn json_that_is_too_deep_to_show_is_written_back() {
+        let deep = crate::Json((0..200).fold(Value::Null, |inner, _| Value::Array(vec![inner])));
+        let state = Durable::whole().write(&deep, &[]).unwrap();
+        let (values, shapes) = state_to_json(&state).unwrap();
+        assert_eq!(state_from_json(&values, &shapes).unwrap(), state);
     }
 
     #[test]
