@@ -6,7 +6,7 @@ use crate::{
     store::{backups::restore, format_2, load, raise, text, value, worker},
 };
 
-fn with_state(url: &str) -> Vec<&str> {
+pub(super) fn with_state(url: &str) -> Vec<&str> {
     [&worker()[..], &["--state", url]].concat()
 }
 

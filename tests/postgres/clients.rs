@@ -23,17 +23,23 @@ impl<'a> Clients<'a> {
 
     #[track_caller]
     pub(super) fn connect(&mut self, url: &str, variables: Variables<'_>) {
-        self.compare(url, variables, None);
+        self.compare(url, variables, true, None);
     }
 
     /// Both clients must fail, and Odeon's error must contain `reason`.
     #[track_caller]
     pub(super) fn are_refused(&mut self, url: &str, variables: Variables<'_>, reason: &str) {
-        self.compare(url, variables, Some(reason));
+        self.compare(url, variables, false, Some(reason));
+    }
+
+    /// Odeon must be stricter than libpq.
+    #[track_caller]
+    pub(super) fn only_psql_connects(&mut self, url: &str, reason: &str) {
+        self.compare(url, &[], true, Some(reason));
     }
 
     #[track_caller]
-    fn compare(&mut self, url: &str, variables: Variables<'_>, reason: Option<&str>) {
+    fn compare(&mut self, url: &str, variables: Variables<'_>, psql_connects: bool, reason: Option<&str>) {
         let run = |program: PathBuf, args: &[&str]| {
             let mut command = Command::new(program);
             command.args(args).current_dir(self.server.path("")).stdin(Stdio::null());
@@ -44,12 +50,12 @@ impl<'a> Clients<'a> {
         };
         let psql = run(installed("psql"), &[url, "-Xwc", "SELECT"]);
         let odeon = run(executable("odeon"), &["state", "adopt", url]);
-        let is_expected = match (reason, &psql, &odeon) {
-            (None, None, None) => true,
-            (Some(reason), Some(_), Some(error)) => error.contains(reason) && !error.contains("hush"),
+        let is_expected = match (reason, &odeon) {
+            (None, None) => true,
+            (Some(reason), Some(error)) => error.contains(reason) && !error.contains("hush"),
             _ => false,
         };
-        if !is_expected {
+        if !is_expected || psql.is_none() != psql_connects {
             let line = std::panic::Location::caller().line();
             self.wrong.push(format!("line {line}: {url} {variables:?}\n  psql: {psql:?}\n  odeon: {odeon:?}"));
         }

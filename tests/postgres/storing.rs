@@ -1,9 +1,10 @@
 //! Durability under unsafe server settings, bad requests, and metrics.
 
-use super::{pooler::Pooler, server::Postgres};
+use super::{backups::with_state, pooler::Pooler, server::Postgres};
 use crate::{
     boards::{score, worker},
-    harness::{Agent, Convention, free_address, http, wait_for},
+    harness::{Agent, Convention, copy_of_data, free_address, http, wait_for},
+    store::{counter, format_2, raise},
 };
 
 const SCORE: &str = r#"{"player": "ann", "points": 1}"#;
@@ -75,6 +76,21 @@ fn a_database_that_cannot_store_every_name_is_refused_at_start() {
     let (data, url) = (tempfile::tempdir().expect("a folder"), format!("{}?dbname=latin", server.url()));
     let ran = Agent::fails("h1", "127.0.0.1", data.path(), &["--bootstrap", "--state", &url]);
     assert!(ran.code == 6 && ran.err.contains("LATIN1") && ran.err.contains("--encoding=UTF8"), "{ran:?}");
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn existing_tables_open_in_a_database_with_another_encoding() {
+    let (server, data) = (Postgres::new(), copy_of_data("2"));
+    server.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0");
+    let url = format!("{}?dbname=latin", server.url());
+    let dump = std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there");
+    server.run("psql", &[&url, "-Xc", &dump]);
+    let agent = format_2::start(&data.path().join("postgres-h1"), &with_state(&url));
+    format_2::assert_complete(&agent);
+    let refused = agent.odeon(&["state", "show", &counter("€")]);
+    assert!(refused.code != 0 && refused.err.contains("LATIN1") && refused.err.contains("pg_dump"), "{refused:?}");
+    assert_eq!(raise(&agent, "é", 5), 5);
 }
 
 #[test]

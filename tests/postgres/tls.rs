@@ -83,6 +83,25 @@ fn sslmode_decides_about_encryption_as_in_psql() {
 
 #[test]
 #[ignore = "needs Postgres"]
+fn a_root_certificate_in_the_url_requires_tls_unless_sslmode_is_set() {
+    let server = Postgres::new();
+    self_sign(&server, "db", "db.test");
+    self_sign(&server, "other", "other");
+    let roots = |file: &str| format!("{}?sslrootcert={file}", server.url());
+    let mut clients = Clients::of(&server);
+    clients.only_psql_connects(&roots("db.crt"), "does not support TLS");
+    clients.connect(&roots("db.crt&sslmode=prefer"), &[]);
+    clients.connect(&server.url(), &[("PGSSLROOTCERT", "db.crt")]);
+
+    serve(&server, "db");
+    clients.connect(&roots("db.crt"), &[]);
+    clients.only_psql_connects(&roots("other.crt"), UNTRUSTED);
+    clients.only_psql_connects(&roots("missing.crt"), "does not exist");
+    clients.are_refused(&roots("db.crt"), &[("PGSSLMODE", "verify-full")], WRONG_HOST);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
 fn server_certificates_are_verified_as_in_psql() {
     let server = Postgres::new();
     self_sign(&server, "root", "root");

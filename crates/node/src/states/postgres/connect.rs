@@ -5,6 +5,7 @@ use super::{
     fault::{FaultKind, Outcome, PostgresFault, within},
     session::Session,
     socket::{Address, Socket},
+    tables,
     tls::SslMode,
     url::Server,
 };
@@ -124,16 +125,16 @@ impl Connector {
     }
 }
 
-/// Checks that the database accepts writes and can store every actor name.
+/// Checks that the database accepts writes. One that has no tables yet must also be able to store every actor name.
 async fn check_suitable(session: &Session) -> Outcome<()> {
     let probe = "SELECT current_setting('transaction_read_only')::boolean, current_setting('server_encoding')";
     for row in session.query(probe, &[]).await? {
         let encoding: &str = row.try_get(1)?;
         // SQL_ASCII stores any bytes unchanged.
-        if !["UTF8", "SQL_ASCII"].contains(&encoding) {
+        if !["UTF8", "SQL_ASCII"].contains(&encoding) && !tables::exist(session).await? {
             return Err(PostgresFault::settings(
                 format!("the database has the encoding {encoding}, which cannot store every actor name"),
-                "Create one with `createdb --encoding=UTF8 --template=template0`, and move existing tables with `pg_dump`",
+                "Create one with `createdb --encoding=UTF8 --template=template0`",
             ));
         }
         if row.try_get(0)? {

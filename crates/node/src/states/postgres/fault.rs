@@ -108,6 +108,8 @@ impl From<&DbError> for PostgresFault {
             return Self::read_only();
         } else if *code == SqlState::QUERY_CANCELED || *code == SqlState::LOCK_NOT_AVAILABLE {
             (Temporary, CHECK_LOAD)
+        } else if *code == SqlState::UNTRANSLATABLE_CHARACTER {
+            (Data, "Use another actor name, or move the tables with `pg_dump` to a database that has the encoding UTF8")
         } else if ["22", "23", "54", "P0", "XX001"].iter().any(|class| code.code().starts_with(class)) {
             // An invalid value, a violated constraint, an exceeded limit, an exception in a trigger, or a corrupt row.
             (Data, "Check the server's log, and any constraints or triggers on odeon_states")

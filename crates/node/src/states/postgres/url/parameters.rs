@@ -75,6 +75,7 @@ impl Parameters {
     /// Fills in missing parameters, first from the service file and then from the environment.
     pub(super) fn add_defaults(&mut self, environment: Environment<'_>) -> Result<(), String> {
         self.home = environment("HOME").map(PathBuf::from);
+        let names_roots = self.get("sslrootcert").is_some();
         let service = self.values.get("service").cloned().or_else(|| environment("PGSERVICE"));
         if let Some(service) = service.filter(|service| !service.is_empty()) {
             self.add_service(&service, environment)?;
@@ -83,6 +84,10 @@ impl Parameters {
             if let Some(value) = variable.and_then(environment) {
                 self.values.entry(name).or_insert(value);
             }
+        }
+        // libpq's default would fall back to plain text if the server fails the check that the URL asks for.
+        if names_roots && self.get("sslmode").is_none() {
+            self.set("sslmode", "verify-ca".to_owned());
         }
         if environment("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
             self.values.entry("sslmode").or_insert_with(|| "require".to_owned());
