@@ -1,6 +1,7 @@
 //! Tests operator commands on the built-in state store, with real processes.
 
 pub(crate) mod backups;
+mod fork;
 pub(crate) mod format_2;
 mod lifecycle;
 pub(crate) mod load;
@@ -50,7 +51,7 @@ fn states(agent: &Agent) -> Value {
 
 /// Waits until `odeon status` shows this many replicas and no problem with any of them.
 #[track_caller]
-fn until_replicated(agent: &Agent, count: usize) {
+pub(crate) fn until_replicated(agent: &Agent, count: usize) {
     wait_for(&format!("{count} healthy replicas"), || {
         let states = states(agent);
         let is_healthy = |replica: &Value| replica["complete"] == true && replica["behind"] == 0;

@@ -101,6 +101,14 @@ pub enum AgentEnd {
          continue with the voter's, evict this host and let it join with an empty data directory"
     )]
     VoterIsOldCopy,
+    /// This host has committed entries that a quorum of the voters has lost.
+    #[error(
+        "the cluster's history has forked, because a voter was started from an old copy of its data directory. This host has \
+         acknowledged changes that the running voters lack, and has kept them. To continue with them, stop the other voters and \
+         run `odeon recover` here, which discards what those have accepted since. To discard this host's changes instead, evict \
+         it and let it join with an empty data directory"
+    )]
+    Forked,
     /// The cluster uses a higher feature level than this agent supports.
     #[error(
         "this Odeon build has feature level {has}, but the cluster requires level {needs}. Install a build with level \

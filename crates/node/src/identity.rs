@@ -39,6 +39,8 @@ pub(crate) const DIRECTORY: &str = "directory.redb";
 pub(crate) const STATES: &str = "states.redb";
 /// The format version of the record. Any other version is rejected.
 const VERSION: u32 = 1;
+/// The number of hosts whose notices of a fork are kept.
+const FORKS_MAX: usize = 16;
 
 /// The reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -186,6 +188,9 @@ struct IdentityRecord {
     /// The cluster that this host left most recently. The Raft log belongs to that cluster.
     #[serde(default)]
     left: Option<ConventionId>,
+    /// The incarnations that stopped because the log has forked, latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    forks: Vec<(NodeId, Boot)>,
 }
 
 /// An open data directory. Dropping it releases the lock.
@@ -239,6 +244,7 @@ impl DataDir {
                 key: new_key().map_err(DataDirError::Key)?,
                 belonging: None,
                 left: None,
+                forks: Vec::new(),
             },
         };
         let had_raft = record.belonging.as_ref().is_some_and(|belonging| belonging.raft);
@@ -274,7 +280,15 @@ impl DataDir {
     pub fn prepare(path: &Path, host: &str, key: String, belonging: Belonging) -> Result<Self, DataDirError> {
         let lock = lock_empty(path)?;
         let belonging = Some(belonging);
-        let record = IdentityRecord { version: VERSION, host: host.into(), boot: Boot(0), key, belonging, left: None };
+        let record = IdentityRecord {
+            version: VERSION,
+            host: host.into(),
+            boot: Boot(0),
+            key,
+            belonging,
+            left: None,
+            forks: Vec::new(),
+        };
         write(path, &record)?;
         Ok(Self::of(path, record, lock))
     }
@@ -385,6 +399,20 @@ impl DataDir {
     /// Returns `Io` for file system errors. The record in memory is then unchanged.
     pub fn update(&self, change: impl FnOnce(&mut Option<Belonging>)) -> Result<(), DataDirError> {
         self.change(|record| change(&mut record.belonging))
+    }
+
+    /// Records that an incarnation of another host has stopped because the log has forked.
+    pub(crate) fn note_fork(&self, host: NodeId, boot: Boot) -> Result<(), DataDirError> {
+        self.change(|record| {
+            record.forks.retain(|(other, _)| *other != host);
+            record.forks.insert(0, (host, boot));
+            record.forks.truncate(FORKS_MAX);
+        })
+    }
+
+    /// Returns the incarnation that [`Self::note_fork`] has recorded for a host.
+    pub(crate) fn fork_of(&self, host: NodeId) -> Option<Boot> {
+        self.record.lock().forks.iter().find(|(other, _)| *other == host).map(|(_, boot)| *boot)
     }
 
     fn change(&self, change: impl FnOnce(&mut IdentityRecord)) -> Result<(), DataDirError> {

@@ -215,6 +215,7 @@ fn failure_of_end(why: &AgentEnd) -> CommandFailure {
         | AgentEnd::Outdated { .. }
         | AgentEnd::Replaced
         | AgentEnd::OldCopy
+        | AgentEnd::Forked
         | AgentEnd::VoterIsOldCopy => ExitStatus::Refused,
         _ => ExitStatus::Failed,
     };

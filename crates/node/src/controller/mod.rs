@@ -341,6 +341,7 @@ impl Controller {
             Some(convention::BootEnd::Superseded) => Err(AgentEnd::Superseded),
             Some(convention::BootEnd::OldCopy) => Err(AgentEnd::OldCopy),
             Some(convention::BootEnd::VoterIsOldCopy) => Err(AgentEnd::VoterIsOldCopy),
+            Some(convention::BootEnd::Forked) => Err(AgentEnd::Forked),
             Some(convention::BootEnd::Outdated { has, needs }) => Err(AgentEnd::Outdated { has, needs }),
             Some(_) if self.leaving.is_none() => Err(AgentEnd::NotMember),
             _ => Ok(()),

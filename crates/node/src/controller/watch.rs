@@ -214,6 +214,7 @@ impl Controller {
                     BootEnd::Failed => "a component of the agent has failed",
                     BootEnd::Superseded => "the cluster's name directory was recovered without this host",
                     BootEnd::OldCopy | BootEnd::VoterIsOldCopy => "the only voter has an old copy of its data",
+                    BootEnd::Forked => "this host has changes that the running voters have lost",
                     BootEnd::Outdated { .. } => {
                         "this version of Odeon is too old for the features that the cluster now uses"
                     }

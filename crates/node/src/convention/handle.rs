@@ -62,6 +62,8 @@ pub enum BootEnd {
     OldCopy,
     /// It is a standby, and the only voter has an older log.
     VoterIsOldCopy,
+    /// It has committed entries that a quorum of the voters has lost.
+    Forked,
     /// The agent is too old for the commands that the log may contain.
     Outdated {
         /// The agent's feature level.

@@ -4,8 +4,8 @@ use crate::convention::{
     handle::BootEnd,
     health::{gossip::GossipView, missing::MissingLinks},
     log::{
-        copies::DirectoryCopies, leader::Leading, leadership::LeadershipView, lease::Lease, lineage::LineageCheck,
-        proposals::Proposals, raft::RaftGroup,
+        copies::DirectoryCopies, fork::ForkCheck, leader::Leading, leadership::LeadershipView, lease::Lease,
+        lineage::LineageCheck, proposals::Proposals, raft::RaftGroup,
     },
     peers::{connections::PeerConnections, own_ip},
 };
@@ -40,6 +40,7 @@ pub(crate) struct ConventionCore {
     pub(crate) group: Option<RaftGroup>,
     pub(crate) leadership: LeadershipView,
     pub(crate) lineage: LineageCheck,
+    pub(crate) forks: ForkCheck,
     /// The address that other agents should dial.
     pub(crate) advertise: Option<String>,
     pub(crate) witness: bool,

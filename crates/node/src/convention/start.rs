@@ -7,6 +7,7 @@ use crate::convention::{
     health::{gossip::GossipView, missing::MissingLinks},
     log::{
         copies::DirectoryCopies,
+        fork::ForkCheck,
         leader::Leading,
         leadership::LeadershipView,
         lease::Lease,
@@ -341,6 +342,7 @@ pub(super) async fn build(
         copies: Arc::new(DirectoryCopies::new(group.as_ref().map(|group| group.machine.clone()), version)),
         leadership: LeadershipView::new(me, group.clone()),
         lineage: LineageCheck::default(),
+        forks: ForkCheck::default(),
         group,
         data,
         states,

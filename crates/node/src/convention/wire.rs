@@ -3,13 +3,16 @@
 
 use crate::convention::{
     error::CallError,
-    log::store::{SnapshotMeta, TypeConfig, Vote},
+    log::{
+        fork::Comparison,
+        store::{EntryMark, SnapshotMeta, TypeConfig, Vote},
+    },
 };
 use odeon_cluster::directory::{Delta, History};
 #[cfg(feature = "next-level")]
 use odeon_protocol::level::{added, is_default};
 use odeon_protocol::{
-    NodeId,
+    Boot, NodeId,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_transport::{
@@ -65,12 +68,19 @@ pub(crate) enum Request {
     },
     /// To the leader: checks the token of a remote client.
     VerifyClient(ClientProof),
+    /// Carries the sender's last committed entry. See [`crate::convention::log::fork`].
+    Compare(EntryMark),
+    /// This incarnation of the sender stops, because it has committed entries that the quorum lacks.
+    Forked(Boot),
 }
 
 impl Request {
     /// Returns whether only members of the Raft group may send this request.
     pub(crate) const fn is_of_the_log(&self) -> bool {
-        matches!(self, Self::Append(_) | Self::Vote(_) | Self::Snapshot { .. } | Self::Stand)
+        matches!(
+            self,
+            Self::Append(_) | Self::Vote(_) | Self::Snapshot { .. } | Self::Stand | Self::Compare(_) | Self::Forked(_)
+        )
     }
 
     /// Requests that the name directory needs to make progress are urgent, because the handlers of other requests may be waiting for them.
@@ -112,6 +122,7 @@ pub(crate) enum ConventionReply {
     History(History),
     /// Whether the proof is valid, or `None` if the token is unknown.
     Verified(Option<bool>),
+    Compared(Box<Comparison>),
 }
 
 /// An agent's description of itself.

@@ -65,7 +65,7 @@ pub struct HostReport {
     pub name: String,
     /// The address that is dialled to reach it.
     pub address: String,
-    /// Its state, as `odeon hosts` shows it.
+    /// Its state, as `odeon hosts` shows it, or `forked` if it stopped because it has changes that the voters have lost.
     pub state: String,
     /// Whether it was queried. In a large cluster, not all hosts are.
     pub asked: bool,

@@ -47,6 +47,7 @@ fn a_boot_from_the_future_is_still_exceeded() {
         key: "key".into(),
         belonging: None,
         left: None,
+        forks: Vec::new(),
     };
     write(dir.path(), &record).unwrap();
     assert_eq!(open(dir.path(), "one").unwrap().boot(), Boot(far.0 + 1));

@@ -51,6 +51,14 @@ fn host(host: &HostReport, is_led: bool) -> Option<Finding> {
     if matches!(state.as_str(), "up" | "left") {
         return None;
     }
+    if state == "forked" {
+        let text = format!(
+            "{name} has stopped, because it has acknowledged changes that the running voters lack. One of them was started from \
+             an old copy of its data directory, so states may be outdated and revoked tokens may be valid. Keep the data \
+             directory of {name}. To continue with it, stop the other voters and run `odeon recover` on {name}"
+        );
+        return Some(Finding::look("fork", text));
+    }
     let why = host.silence.as_ref().map(|silence| format!(" ({})", told(silence))).unwrap_or_default();
     let advice = match state.as_str() {
         "draining" => "It accepts no new actors until you run `odeon undrain` or restart its agent".to_owned(),

@@ -12,6 +12,7 @@ use crate::convention::{
         missing,
         status::{self, HostRole, HostState, HostStatus},
     },
+    log::fork,
     shared::ConventionCore,
     wire::{About, ConventionReply, Request},
 };
@@ -126,7 +127,7 @@ pub(in crate::convention) async fn examine(shared: &Arc<ConventionCore>) -> Doct
     let answers = ask_all(shared, asked).await;
     let dialled_back = have_dialled(shared, &answers).await;
     let mut hosts: Vec<HostReport> = answers.into_iter().map(|(_, host)| host).collect();
-    hosts.extend(left_out.iter().filter(|host| host.state != HostState::Up).map(seen));
+    hosts.extend(left_out.iter().filter(|host| host.state != HostState::Up).map(|host| seen(shared, host)));
     DoctorFacts {
         host: shared.data.host().to_owned(),
         version: env!("CARGO_PKG_VERSION").into(),
@@ -145,11 +146,11 @@ pub(in crate::convention) async fn examine(shared: &Arc<ConventionCore>) -> Doct
 }
 
 /// Builds a host's report from local knowledge, without querying it.
-fn seen(host: &HostStatus) -> HostReport {
+fn seen(shared: &ConventionCore, host: &HostStatus) -> HostReport {
     HostReport {
         name: host.name.clone(),
         address: host.address.clone(),
-        state: host.state.word().into(),
+        state: if fork::has_stopped(shared, host.node) { "forked" } else { host.state.word() }.into(),
         ..HostReport::default()
     }
 }
@@ -184,7 +185,7 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
         version: about.as_ref().map(|about| shortened(&about.version)),
         feature_level: about.map(|about| about.feature_level),
         clock,
-        ..seen(host)
+        ..seen(shared, host)
     }
 }
 

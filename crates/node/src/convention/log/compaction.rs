@@ -55,8 +55,15 @@ impl LogCompaction {
 /// Runs until Raft stops.
 pub(crate) async fn run(group: RaftGroup) {
     let (mut compaction, mut metrics) = (LogCompaction::default(), group.raft.metrics());
+    let mut persisted = group.log.committed();
     while metrics.changed().await.is_ok() {
+        let committed = group.log.committed();
         sleep(INTERVAL).await;
+        // A restarted host protects only the entries that it knows to be committed, and an idle log has no write that would record that.
+        if committed == group.log.committed() && committed != persisted {
+            group.log.persist_committed();
+            persisted = committed;
+        }
         let snapshot = metrics.borrow().snapshot.map_or(0, |last| last.index);
         let progress = {
             let machine = group.machine.read();

@@ -8,7 +8,7 @@
 //!   itself.
 
 use crate::convention::{
-    log::store::SharedMachine,
+    log::{fork, store::SharedMachine},
     shared::ConventionCore,
     wire::{FollowStep, Request},
 };
@@ -67,10 +67,10 @@ fn feeders(shared: &ConventionCore) -> Vec<NodeId> {
     feeders
 }
 
-async fn follow_one(shared: &ConventionCore, voter: NodeId) -> io::Result<()> {
+async fn follow_one(shared: &Arc<ConventionCore>, voter: NodeId) -> io::Result<()> {
     let control = timeout(DIAL, shared.peers.control(voter)).await.map_err(|_| io::ErrorKind::TimedOut)?;
     let control = control.map_err(io::Error::other)?;
-    if !shared.lineage.may_follow(shared, voter).await {
+    if !shared.lineage.may_follow(shared, voter).await || !fork::logs_match(shared, voter).await {
         return Err(io::Error::other("cannot confirm that the voter's log continues this host's log"));
     }
     let request = Request::Follow { after: shared.copies.version() };

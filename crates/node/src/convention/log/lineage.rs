@@ -122,7 +122,7 @@ async fn ask(shared: &ConventionCore, host: NodeId, standby: NodeId) -> Option<H
     }
 }
 
-fn history(group: &RaftGroup, standby: NodeId) -> History {
+pub(super) fn history(group: &RaftGroup, standby: NodeId) -> History {
     let logged = group.log.last_index();
     let machine = group.machine.read();
     let applied = machine.applied().map_or(0, |entry| entry.index);

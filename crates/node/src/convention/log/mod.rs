@@ -6,6 +6,7 @@ pub(crate) mod confirm;
 pub(crate) mod copies;
 pub(crate) mod find_leader;
 pub(crate) mod follow;
+pub(crate) mod fork;
 pub(crate) mod leader;
 pub(crate) mod leadership;
 pub(crate) mod lease;

@@ -5,7 +5,7 @@ use crate::convention::{
     clock::wall,
     handle::BootEnd,
     health::{doctor, gossip},
-    log::{follow, lineage, proposals, store::level_of},
+    log::{follow, fork, lineage, proposals, store::level_of},
     membership::{
         admission::{self, authority, seen_address},
         recovered,
@@ -84,7 +84,8 @@ impl Home for Server {
                             if !is_own(from, &vote) {
                                 return not_its_own(from, &vote);
                             }
-                            if !shared.lineage.may_follow(&shared, from).await {
+                            if !shared.lineage.may_follow(&shared, from).await || !fork::logs_match(&shared, from).await
+                            {
                                 return unchecked_leader();
                             }
                             install(&shared, vote, Snapshot { meta, snapshot: Box::new(snapshot) }).await
@@ -219,8 +220,12 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
             ConventionReply::Peer(answer_peer(shared, of, seen_at, request).await)
         }
         Request::OnBehalf { .. } => ConventionReply::Refused("only a voter may relay requests".into()),
+        Request::Compare(committed) => fork::compare(shared, from, committed),
+        Request::Forked(boot) => fork::take_notice(shared, from, boot).await,
         Request::History { standby } => lineage::answer(shared, standby).await,
         Request::Append(_) if !shared.lineage.may_follow(shared, from).await => unchecked_leader(),
+        Request::Append(ref rpc) if !fork::may_append(shared, from, rpc).await => unchecked_leader(),
+        Request::Vote(_) if !fork::may_elect(shared, from).await => unchecked_leader(),
         Request::Append(_) | Request::Vote(_) => answer_raft(shared, from, request).await,
         Request::Snapshot { .. } | Request::Follow { .. } => {
             ConventionReply::Refused("this request is not valid as a plain call".into())
@@ -238,7 +243,7 @@ fn no_voter() -> ConventionReply {
 }
 
 fn unchecked_leader() -> ConventionReply {
-    ConventionReply::Refused("this standby cannot confirm that the leader's log continues its own".into())
+    ConventionReply::Refused("this host cannot confirm that the sender's log continues its own".into())
 }
 
 /// Returns whether a vote names its sender, as the vote of every leader and candidate does.

@@ -199,7 +199,7 @@ pub(super) fn put(database: &Database, group: &WriteGroup<'_>, committed: Option
                 Write::Vote { vote, .. } => drop(meta.insert(VOTE, encode(vote)?.as_slice())?),
                 Write::Truncate { from, .. } => log.retain_in(*from.., |_, _| false)?,
                 Write::Part { part, .. } => put_part(&transaction, &mut meta, part)?,
-                Write::Purge { .. } | Write::Close { .. } => {}
+                Write::Purge { .. } | Write::Committed | Write::Close { .. } => {}
             }
         }
         if let Some(upto) = group.purge {

@@ -2,12 +2,14 @@
 
 use super::{
     LogEntry, LogId, Medium, OpenError, StorageError, Store, TypeConfig, Vote,
+    committed::{CommittedLog, EntryMark},
     machine::{DirectoryMachine, SharedMachine},
     writer::Write,
 };
 use odeon_protocol::limits::LOG_BYTES;
 use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError,
+    raft::AppendEntriesRequest,
     storage::{LogFlushed, RaftLogStorage},
 };
 use parking_lot::RwLock;
@@ -55,6 +57,44 @@ impl RaftLog {
     /// Returns the number of the recovery that created the log, or 0 for none.
     pub(crate) fn recovery(&self) -> u64 {
         self.shared.read().recovery
+    }
+
+    /// Returns the last entry that Raft has reported as committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.store.committed()
+    }
+
+    /// Writes the commit index to disk soon. Otherwise it is written only with the next entry or vote.
+    pub(crate) fn persist_committed(&self) {
+        // Raft notices by itself if the writer has stopped.
+        drop(self.store.write(Write::Committed));
+    }
+
+    /// Identifies the last committed entry for another host.
+    pub(crate) fn committed_mark(&self) -> Option<EntryMark> {
+        self.committed_part(&self.shared.read()).map(|log| log.mark())
+    }
+
+    /// Returns whether an entry that another host has committed contradicts this host's committed entries.
+    pub(crate) fn contradicts(&self, mark: EntryMark) -> bool {
+        self.committed_part(&self.shared.read()).is_some_and(|log| log.contradicts(mark))
+    }
+
+    /// Returns whether a leader's message contradicts this host's committed entries.
+    pub(crate) fn is_contradicted_by(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let kept = self.shared.read();
+        let Some(log) = self.committed_part(&kept) else { return false };
+        let contradicts = |id| log.contradicts(EntryMark { id, digest: None });
+        // A leader that was replaced may have entries that were never committed, and Raft rejects those.
+        let is_current = kept.vote.is_none_or(|own| own.leader_id <= rpc.vote.leader_id);
+        rpc.leader_commit.is_some_and(contradicts)
+            || is_current
+                && (rpc.prev_log_id.is_some_and(contradicts)
+                    || rpc.entries.iter().any(|entry| log.contradicts_entry(entry)))
+    }
+
+    fn committed_part<'a>(&self, kept: &'a LogCache) -> Option<CommittedLog<'a>> {
+        Some(CommittedLog { entries: &kept.entries, last: self.committed().max(kept.purged)? })
     }
 }
 

@@ -6,6 +6,7 @@
 //!   other writes do not wait for all of it.
 //! - **ST-3.** The unpurged log is also kept in memory, so entries are readable as soon as `append` returns.
 
+mod committed;
 mod file;
 mod log;
 mod machine;
@@ -14,6 +15,7 @@ mod rebuild;
 mod writer;
 
 pub(crate) use crate::medium::Medium;
+pub(crate) use committed::EntryMark;
 pub(crate) use file::{OpenError, level_of};
 pub(crate) use log::{RaftLog, open};
 pub(crate) use machine::SharedMachine;

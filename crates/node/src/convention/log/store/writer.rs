@@ -59,6 +59,8 @@ pub(super) enum Write {
         part: SnapshotPart,
         done: WriteDone,
     },
+    /// Causes a transaction, which writes the commit index. It is not acknowledged.
+    Committed,
     /// Closes the file; nothing is written after it.
     Close {
         done: oneshot::Sender<()>,
@@ -99,7 +101,7 @@ pub(crate) struct Store {
 /// The state that the store and its writer share.
 #[derive(Debug, Default)]
 struct WriterState {
-    /// Written with the next transaction. It needs no transaction of its own, because it only avoids reapplying entries.
+    /// Written with the next transaction. Raft does not wait for it, because it only avoids reapplying entries and reveals forks.
     committed: Mutex<Option<LogId>>,
     /// Whether a write is waiting for disk space.
     full: AtomicBool,
@@ -345,7 +347,7 @@ impl Write {
         };
         match self {
             Self::Close { done } => drop(done.send(())),
-            Self::Purge { .. } => {}
+            Self::Purge { .. } | Self::Committed => {}
             Self::Append { done, .. } => done.log_io_completed(result),
             Self::Vote { done, .. } | Self::Truncate { done, .. } | Self::Part { done, .. } => drop(done.send(result)),
         }
