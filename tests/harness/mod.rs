@@ -327,6 +327,10 @@ impl Drop for Agent {
 pub(crate) struct Following(Child);
 
 impl Following {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        Self(command.stdin(Stdio::null()).spawn().expect("the program starts"))
+    }
+
     /// Stops the process with `SIGSTOP`.
     pub(crate) fn suspend(&self) {
         let pid = rustix::process::Pid::from_child(&self.0);

@@ -3,7 +3,7 @@
 use super::server::Postgres;
 use crate::{
     harness::{Convention, copy_of_data},
-    store::{backups::restore, format_2, load, raise, text, value, worker},
+    store::{backups::restore, format_2, format_3, load, raise, text, value, worker},
 };
 
 pub(super) fn with_state(url: &str) -> Vec<&str> {
@@ -37,4 +37,12 @@ fn the_tables_of_format_2_open() {
     let (server, data) = (Postgres::new(), copy_of_data("2"));
     server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
     format_2::assert_complete(&format_2::start(&data.path().join("postgres-h1"), &with_state(&server.url())));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn the_tables_of_format_3_open() {
+    let (server, data) = (Postgres::new(), copy_of_data("3"));
+    server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
+    format_3::assert_complete(&format_3::start(&data.path().join("postgres-h1"), &["--state", &server.url()]), 1);
 }

@@ -3,6 +3,7 @@
 pub(crate) mod backups;
 mod fork;
 pub(crate) mod format_2;
+pub(crate) mod format_3;
 mod lifecycle;
 pub(crate) mod load;
 mod old_voter;
