@@ -30,4 +30,5 @@ mod rebalancing;
 mod recovery;
 mod states;
 mod store;
+mod upgrade;
 mod workflows;

@@ -41,9 +41,14 @@ fn address(key: impl std::fmt::Display) -> Address {
 
 impl Load {
     pub(crate) fn start(agent: &Agent) -> Self {
+        Self::paced(agent, PAUSE)
+    }
+
+    /// Each client waits for `pause` after each reply.
+    pub(crate) fn paced(agent: &Agent, pause: Duration) -> Self {
         let shared = Arc::new(Mutex::new(Shared { socket: agent.data.join("agent.sock"), ..Shared::default() }));
         let runtime = runtime();
-        (0..COUNTERS).for_each(|key| drop(runtime.spawn(raise_for_ever(shared.clone(), key))));
+        (0..COUNTERS).for_each(|key| drop(runtime.spawn(raise_for_ever(shared.clone(), key, pause))));
         let load = Self { shared, _runtime: runtime };
         load.continues();
         load
@@ -71,7 +76,7 @@ impl Load {
     }
 }
 
-async fn raise_for_ever(shared: Arc<Mutex<Shared>>, key: usize) {
+async fn raise_for_ever(shared: Arc<Mutex<Shared>>, key: usize, pause: Duration) {
     let name = address(format!("load{key}"));
     loop {
         let socket = lock(&shared).socket.clone();
@@ -82,7 +87,7 @@ async fn raise_for_ever(shared: Arc<Mutex<Shared>>, key: usize) {
                     let before = std::mem::replace(&mut shared.acknowledged[key], value);
                     shared.lost.extend((value <= before).then(|| format!("{name} replied {value} after {before}")));
                 }
-                sleep(PAUSE).await;
+                sleep(pause).await;
             }
         }
         sleep(PAUSE).await;

@@ -10,7 +10,6 @@ mod old_voter;
 mod removal;
 mod repair;
 pub(crate) mod tiers;
-mod upgrade;
 
 use crate::harness::{Agent, Convention, executable, odeon, wait_for};
 use serde_json::{Value, json};

@@ -15,18 +15,20 @@ use std::{
 use tokio::{sync::Mutex, task::JoinSet, time::sleep};
 
 const AT_ONCE: usize = 256;
+/// A number of asks that is never reached.
+const ENDLESS: usize = usize::MAX / 2;
 /// An ask is repeated for at most this long. It is less than the time for which an idempotency key is kept.
 const PATIENCE: Duration = Duration::from_secs(55);
 
-pub(super) struct Request {
-    pub(super) name: String,
-    pub(super) message: &'static str,
-    pub(super) fields: Value,
-    pub(super) repeat: Repeat,
+pub(crate) struct Request {
+    pub(crate) name: String,
+    pub(crate) message: &'static str,
+    pub(crate) fields: Value,
+    pub(crate) repeat: Repeat,
 }
 
 /// What happens after an error.
-pub(super) enum Repeat {
+pub(crate) enum Repeat {
     /// The ask is repeated only if it has not run.
     IfNotRun,
     /// The message is idempotent.
@@ -35,7 +37,7 @@ pub(super) enum Repeat {
 }
 
 /// Asks that run on a background thread.
-pub(super) struct Asks {
+pub(crate) struct Asks {
     begun: Arc<AtomicUsize>,
     thread: thread::JoinHandle<Vec<Value>>,
 }
@@ -46,9 +48,29 @@ struct Host {
 }
 
 impl Asks {
-    pub(super) fn begin(
+    pub(crate) fn begin(
         convention: &Convention,
         count: usize,
+        request: impl Fn(usize) -> Request + Send + Sync + 'static,
+    ) -> Self {
+        Self::spawn(convention, count, (AT_ONCE, None), request)
+    }
+
+    /// Sends up to ten asks a second until [`Self::stop`] is called.
+    pub(crate) fn steady(convention: &Convention, request: impl Fn(usize) -> Request + Send + Sync + 'static) -> Self {
+        Self::spawn(convention, ENDLESS, (3, Some(Duration::from_millis(300))), request)
+    }
+
+    /// Waits for the asks in flight, and returns the number of all asks.
+    pub(crate) fn stop(self) -> usize {
+        self.begun.store(ENDLESS, Ordering::Relaxed);
+        self.replies().len()
+    }
+
+    fn spawn(
+        convention: &Convention,
+        count: usize,
+        (at_once, pause): (usize, Option<Duration>),
         request: impl Fn(usize) -> Request + Send + Sync + 'static,
     ) -> Self {
         let host =
@@ -62,13 +84,16 @@ impl Asks {
                 let (mut replies, (hosts, request)) = (Vec::new(), &*shared);
                 while let Some(index) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count) {
                     replies.push((index, ask(hosts, index, request(index)).await));
+                    if let Some(pause) = pause {
+                        sleep(pause).await;
+                    }
                 }
                 replies
             }
         };
         let thread = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-            let clients = async { JoinSet::from_iter((0..AT_ONCE).map(|_| client())).join_all().await };
+            let clients = async { JoinSet::from_iter((0..at_once).map(|_| client())).join_all().await };
             let mut replies = runtime.block_on(clients).concat();
             replies.sort_by_key(|(index, _)| *index);
             replies.into_iter().map(|(_, reply)| reply).collect()
@@ -76,18 +101,18 @@ impl Asks {
         Self { begun, thread }
     }
 
-    pub(super) fn begun(&self) -> usize {
+    pub(crate) fn begun(&self) -> usize {
         self.begun.load(Ordering::Relaxed)
     }
 
     /// Waits for the replies, and returns them in the order of the requests.
-    pub(super) fn replies(self) -> Vec<Value> {
+    pub(crate) fn replies(self) -> Vec<Value> {
         self.thread.join().expect("every ask succeeds")
     }
 }
 
 /// Sends an idempotent message without fields to the actors `TYPE/0`, `TYPE/1` and so on.
-pub(super) fn read_all(convention: &Convention, kind: &'static str, count: usize, message: &'static str) -> Vec<Value> {
+pub(crate) fn read_all(convention: &Convention, kind: &'static str, count: usize, message: &'static str) -> Vec<Value> {
     let request =
         move |key| Request { name: format!("{kind}/{key}"), message, fields: Value::Null, repeat: Repeat::Always };
     Asks::begin(convention, count, request).replies()

@@ -1,7 +1,7 @@
 //! Deliveries, reminders, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
 #![expect(clippy::print_stdout, reason = "the figures are what a long run is for")]
 
-mod clients;
+pub(crate) mod clients;
 mod operations;
 mod scale;
 pub(crate) mod transfers;
@@ -45,7 +45,7 @@ pub(crate) fn set_alarm(agent: &Agent, key: &str, at: u64) {
 
 /// Waits until no reminder is left. That wakes no actor.
 #[track_caller]
-fn until_no_reminder_is_left(agent: &Agent) {
+pub(crate) fn until_no_reminder_is_left(agent: &Agent) {
     wait_for("all reminders to fire", || {
         let listed = agent.odeon(&["reminders", "--limit", "1", "--json"]);
         (listed.code == 0 && listed.json() == json!([])).then_some(())

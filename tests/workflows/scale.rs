@@ -91,7 +91,7 @@ fn an_account_with_200_000_senders_has_a_small_state() {
     const SENDERS: usize = 200_000;
     let convention = start(3, &[]);
     Asks::begin(&convention, SENDERS, |index| request((index + 1, 0, 1), Repeat::WithKey("once".into()))).replies();
-    assert_eq!(until_received(&convention, 1, SENDERS)[0]["balance"], SENDERS);
+    assert_eq!(until_received(&convention, "probe.payer", 1, SENDERS)[0]["balance"], SENDERS);
     let size = wait_within(Duration::from_secs(60), "the receipts to be released", || {
         let states = convention.agents[0].json(&["state", "list"]);
         let account = states.as_array()?.iter().find(|state| state["name"] == "probe.payer/0")?;
@@ -121,7 +121,7 @@ fn transfers_beside_a_plain_durable_counter() {
         let began = Instant::now();
         Asks::begin(&convention, COUNT, |index| request(transfer(index, ACTORS), Repeat::IfNotRun)).replies();
         deposits += COUNT;
-        until_received(&convention, ACTORS, deposits);
+        until_received(&convention, "probe.payer", ACTORS, deposits);
         let transfers = COUNT as f64 / began.elapsed().as_secs_f64();
         println!("round {round}: counter {counter:.0}/s, transfers {transfers:.0}/s, ratio {:.2}", transfers / counter);
     }

@@ -1,0 +1,153 @@
+//! Clusters of earlier releases are upgraded host by host under load. `.ci/long upgrade` builds their programs and runs these tests.
+
+mod flows;
+
+use crate::{
+    harness::{Agent, Convention, executable},
+    store::{
+        counter,
+        load::{self, Load},
+        text, until_replicated, value,
+    },
+};
+use flows::Flows;
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+const RELEASE_0_1_1: &str = "5030ccd";
+const RELEASE_0_1_2: &str = "2a2c64c";
+/// The earlier programs are not optimized, so a higher rate would leave no processor time for the upgrade.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Returns a file that `programs.sh` has built.
+fn previous(commit: &str, name: &str) -> PathBuf {
+    PathBuf::from(std::env::var_os("ODEON_PREVIOUS").expect("ODEON_PREVIOUS names a folder")).join(commit).join(name)
+}
+
+/// Three hosts with large states, and with counters that are raised all the time.
+struct Upgrade {
+    convention: Convention,
+    load: Load,
+    large: usize,
+    flows: Option<Flows>,
+}
+
+impl Upgrade {
+    /// `payers` are the actor types that make transfers. There are none if the release has no workflows.
+    fn begin(convention: Convention, payers: &'static [&'static str]) -> Self {
+        let large = load::fill(&convention.agents[0], 5);
+        until_replicated(&convention.agents[0], 3);
+        let flows = (!payers.is_empty()).then(|| Flows::start(&convention, payers));
+        let upgrade = Self { load: Load::paced(&convention.agents[0], PAUSE), convention, large, flows };
+        upgrade.work_continues();
+        upgrade
+    }
+
+    #[track_caller]
+    fn work_continues(&self) {
+        self.load.continues();
+        self.flows.iter().for_each(Flows::continues);
+    }
+
+    /// Restarts one host after the other with today's agent.
+    fn restart_hosts(&mut self, args: &[&str], while_down: impl Fn(&Agent)) {
+        for index in 0..3 {
+            self.load.fall_back_to(&self.convention.agents[(index + 1) % 3]);
+            assert!(self.convention.agents[index].stop());
+            self.work_continues();
+            let agent = &mut self.convention.agents[index];
+            while_down(agent);
+            agent.again_as(&executable("odeon"), args);
+            agent.ready();
+            self.work_continues();
+        }
+        until_replicated(&self.convention.agents[0], 3);
+    }
+
+    /// Checks the results. The last host then has to have every state without the other two.
+    fn finish(self) {
+        let Self { convention, load, large, flows } = self;
+        if let Some(flows) = flows {
+            flows.finish(&convention);
+        }
+        load.fall_back_to(&convention.agents[2]);
+        for index in [0, 1] {
+            convention.agents[index].json(&["leave"]);
+        }
+        load.continues();
+        load::assert_at_least(&convention.agents[2], load.acknowledged());
+        load::assert_filled(&convention.agents[2], large);
+    }
+}
+
+/// The second host is then refilled from one replica of each release.
+fn wipe_second_replica(agent: &Agent) {
+    if agent.name == "h2" {
+        std::fs::remove_file(agent.data.join("states.redb")).expect("it is there");
+    }
+}
+
+/// Deploys the probe's workflows, and the Python ledger with the `odeon` package that is in the folder `python`.
+fn deploy_workflows(agent: &Agent, probe: &Path, python: &Path) {
+    agent.json(&["deploy", "probe", text(probe), "--", "workflows", "v1"]);
+    let (script, bundle) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/data/3/ledger.py"), agent.data.with_extension("bundle"));
+    let packed =
+        Command::new("python3").args(["-m", "odeon.bundle", script, text(&bundle)]).env("PYTHONPATH", python).status();
+    assert!(packed.expect("python3 starts").success());
+    agent.json(&["deploy", "ledger", text(&bundle)]);
+}
+
+/// Upgrades the agents first, which then run the earlier worker, and afterwards the worker.
+fn upgrade_hosts_with_workers(commit: &str, worker_args: &str, payers: &'static [&'static str]) {
+    let [old, new] =
+        [previous(commit, "probe"), executable("probe")].map(|probe| format!("{} {worker_args}", text(&probe)));
+    let mut upgrade = Upgrade::begin(Convention::of(&previous(commit, "odeon"), 3, &["--worker", &old]), payers);
+    upgrade.restart_hosts(&["--worker", &old], |_| {});
+    upgrade.restart_hosts(&["--worker", &new], |_| {});
+    upgrade.finish();
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_1_with_a_deployment() {
+    let convention = Convention::of(&previous(RELEASE_0_1_1, "odeon"), 3, &[]);
+    convention.agents[0].json(&["deploy", "probe", text(&previous(RELEASE_0_1_1, "probe"))]);
+    let mut upgrade = Upgrade::begin(convention, &[]);
+    upgrade.restart_hosts(&[], wipe_second_replica);
+    let agent = &upgrade.convention.agents[0];
+    let refused = agent.odeon(&["ask", &counter("old"), "Raise", "--idempotency-key", "k"]);
+    assert!(refused.code != 0 && refused.err.contains("earlier version"), "{refused:?}");
+    assert_eq!(value(agent, "old"), 0, "a worker of the previous release must not ignore the key");
+    agent.json(&["deploy", "probe", text(&executable("probe"))]);
+    upgrade.finish();
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_1_with_workers() {
+    upgrade_hosts_with_workers(RELEASE_0_1_1, "", &[]);
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_2_with_rust_and_python_deployments() {
+    let (old, args) = (|name| previous(RELEASE_0_1_2, name), ["--python", "python3"]);
+    let convention = Convention::of(&old("odeon"), 3, &args);
+    deploy_workflows(&convention.agents[0], &old("probe"), &old("python"));
+    let mut upgrade = Upgrade::begin(convention, &["probe.payer", "ledger.payer"]);
+    upgrade.restart_hosts(&args, wipe_second_replica);
+    let python = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../python"));
+    deploy_workflows(&upgrade.convention.agents[0], &executable("probe"), python);
+    upgrade.work_continues();
+    upgrade.finish();
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_2_with_workers() {
+    upgrade_hosts_with_workers(RELEASE_0_1_2, "workflows v1", &["probe.payer"]);
+}
