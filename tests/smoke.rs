@@ -9,5 +9,6 @@ mod kept_data;
 mod one_host;
 mod processes;
 mod reference;
+mod releases;
 mod three_hosts;
 mod tidy;
