@@ -148,6 +148,19 @@ fn an_upgrade_between_compatible_types_is_applied_once() {
 }
 
 #[test]
+fn a_state_that_an_earlier_release_converted_keeps_its_value_when_its_field_is_widened() {
+    versions! {
+        First { amount: u32, factor: u32 }
+        Second { amount: u32 }
+        Third { amount: u64 }
+    }
+    let durable =
+        Durable::whole().upgrade_from(|actor: &mut Third, old: First| actor.amount = (old.amount * old.factor).into());
+    assert_eq!(load_with(&durable, &saved(&Second { amount: 500 }, &[])).0.amount, 500);
+    assert_eq!(load_with(&durable, &saved(&First { amount: 5, factor: 100 }, &[])).0.amount, 500);
+}
+
+#[test]
 fn upgrades_chain_and_a_purged_field_is_removed() {
     versions! { Noted { cents: u32, note: u8, other: u8 } }
     assert_eq!(load_actor::<Amount>(&saved(&Euros { euros: 2 }, &[])).0.amount, "2 EUR");

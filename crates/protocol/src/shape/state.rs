@@ -67,12 +67,34 @@ impl StateSchema {
         let similar: Vec<_> = upgrades()
             .filter(|route| {
                 let (fit, direct) = (likeness(saved, self.fields(*route)), likeness(saved, &self.own));
-                let is_better =
-                    if is_unreadable { fit.1 > 0 } else { fit > direct && self.overwritten(saved, *route).is_empty() };
+                let is_converted = || is_clean(Route::Direct) && self.shows_conversion(saved, *route);
+                let is_better = match is_unreadable {
+                    true => fit.1 > 0,
+                    false => fit > direct && self.overwritten(saved, *route).is_empty() && !is_converted(),
+                };
                 !exact.contains(route) && is_better && is_clean(*route)
             })
             .collect();
         [exact, similar, vec![Route::Direct]].concat()
+    }
+
+    /// Returns whether the state differs from the route's earlier type in a way in which the current type does too.
+    ///
+    /// The first release with `upgrade_from` saved no marker, so this is the only sign that it has converted a state. For example, the
+    /// state lacks a field that the conversion consumes, or it has a wider number than the earlier type.
+    fn shows_conversion(&self, saved: &[ShapeField], route: Route) -> bool {
+        let changes = |route| self.compare(saved, route).map(|found| found.changes).unwrap_or_default();
+        let direct = changes(Route::Direct);
+        changes(route).iter().filter(|change| change.kind != ChangeKind::Renamed).any(|change| {
+            let mut same_field = direct.iter().filter(|other| other.source == change.source);
+            !same_field.any(|other| other.depends_on_value() || !change.depends_on_value())
+        })
+    }
+
+    /// Returns whether this version's type has saved the state. The writer's own fields come first.
+    #[must_use]
+    pub fn has_written(&self, saved: &[ShapeField]) -> bool {
+        leads(saved, &self.own)
     }
 
     /// Returns whether the state has every field of the route's type, with the same shape.
@@ -283,6 +305,15 @@ mod tests {
         assert_eq!(route("a b c", &["a"], "a b"), Direct);
         assert_eq!(route("a", &["a b"], "a b"), Upgrade(0));
         assert_eq!(route("a", &["a b"], "a dropped"), Direct);
+    }
+
+    #[test]
+    fn a_state_that_was_converted_without_a_marker_is_not_converted_again() {
+        assert_eq!(route("amount+", &["amount factor"], "amount"), Direct);
+        assert_eq!(route("amount+ added", &["amount factor"], "amount"), Direct);
+        assert_eq!(route("amount", &["amount factor note"], "amount note"), Direct);
+        assert_eq!(route("a+ b+ c+", &["a b c"], "a+ b c"), Direct);
+        assert_eq!(route("amount+", &["amount factor"], "amount factor"), Upgrade(0));
     }
 
     #[test]
