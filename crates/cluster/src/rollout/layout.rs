@@ -3,7 +3,8 @@
 //! A dormant actor skips versions. Reading its state directly has to give the same result as if the running version had saved it first.
 
 use super::{
-    plan::{describe_rename, first_route, is_top_level},
+    plan::{first_route, is_top_level},
+    renames::{RenameRule, describe_rename},
     schema::WorkerSchema,
 };
 use odeon_protocol::{
@@ -18,6 +19,10 @@ use odeon_protocol::{
 pub(super) struct Layout {
     /// What happens to every value with this layout.
     pub(super) findings: Vec<(Severity, String)>,
+    /// The changes that the new version makes to such a value, without the fields that the running version drops or adds too.
+    pub(super) new_changes: Vec<ShapeChange>,
+    /// Whether the running version saves this layout. The comparison of the two versions has then listed its changes.
+    is_covered: bool,
     /// The ways in which the new version and the running one try to read it, or why they cannot.
     new: Vec<Comparison>,
     old: Vec<Comparison>,
@@ -143,17 +148,16 @@ impl Layout {
         let old = old.and_then(|old| Reading::new(old, type_name, saved));
         let Some(new) = Reading::new(new, type_name, saved) else { return Self::default() };
         let mut layout = Self {
-            findings: Vec::new(),
             new: new.comparisons(),
             old: old.as_ref().map(Reading::comparisons).unwrap_or_default(),
             incompatible: new.route.clone().err(),
             may_hide_upgrade,
+            ..Self::default()
         };
         let bytes = |fields: &[ShapeField]| Shape::Struct(fields.to_vec()).to_bytes();
-        // The comparison of the two versions has covered the layout that the running version saves.
-        let is_covered = old.as_ref().is_some_and(|old| bytes(&old.schema.own) == bytes(saved));
-        if new.route.is_ok() && !is_covered {
-            layout.list_renames(|name| new.is_purged(name));
+        layout.is_covered = old.as_ref().is_some_and(|old| bytes(&old.schema.own) == bytes(saved));
+        layout.find_new_changes(|name| new.is_purged(name));
+        if new.route.is_ok() && !layout.is_covered {
             layout.list_conflicts(old.as_ref(), &new);
             layout.list_leftovers(&new);
         }
@@ -169,7 +173,7 @@ impl Layout {
             Some(Ok(found)) => layout.new.push(found),
             found => layout.incompatible = found.and_then(Result::err),
         }
-        layout.list_renames(|_| false);
+        layout.find_new_changes(|_| false);
         if let Some((old, new)) = old.and_then(args).zip(args(new)) {
             layout.list_misplaced([written, &old, &new]);
         }
@@ -206,8 +210,7 @@ impl Layout {
         Self::changes(&self.old).iter().any(|old| old.source == source && is_dropped(old))
     }
 
-    /// Lists the fields that the running version reads and the new one would replace by defaults.
-    fn list_renames(&mut self, is_purged: impl Fn(&str) -> bool) {
+    fn find_new_changes(&mut self, is_purged: impl Fn(&str) -> bool) {
         let (mut changes, old) = (Self::changes(&self.new).to_vec(), Self::changes(&self.old));
         let is_old = |change: &ShapeChange| match change.kind {
             ChangeKind::Added { .. } => {
@@ -217,14 +220,22 @@ impl Layout {
         };
         let is_known = !self.may_hide_upgrade || suspected_renames(old).is_empty();
         changes.retain(|change| !(is_known && is_old(change) || is_dropped(change) && is_purged(&change.source)));
-        for rename in suspected_renames(&changes) {
-            self.findings.push((Severity::DataLoss, format!("in an older stored value, {}", describe_rename(&rename))));
+        self.new_changes = changes;
+    }
+
+    /// Lists the fields that the running version reads and the new one would replace by defaults.
+    pub(super) fn with_renames(mut self, rule: RenameRule) -> Self {
+        let changes = if self.is_covered { &[] } else { &self.new_changes[..] };
+        for rename in suspected_renames(changes) {
+            let severity = if rule.counts(&rename) { Severity::DataLoss } else { Severity::Note };
+            self.findings.push((severity, format!("in an older stored value, {}", describe_rename(&rename))));
         }
         for change in changes.iter().filter(|change| matches!(change.kind, ChangeKind::Replaced | ChangeKind::Swapped))
         {
             let text = format!("field `{}` would be overwritten with the value of another field", change.path);
             self.findings.push((Severity::DataLoss, text));
         }
+        self
     }
 
     fn list_misplaced(&mut self, shapes: [&Shape; 3]) {

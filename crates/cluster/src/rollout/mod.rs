@@ -7,7 +7,7 @@
 //! | `duty` | what the directory asks of one host |
 //! | `host` | the state machine that starts, checks, switches and retires the versions on one host |
 //! | `health` | which failures count against a new version |
-//! | `schema`, `plan`, `scan`, `layout`, `removed`, `waiting` | what the new version will do to messages and to the stored states |
+//! | `schema`, `plan`, `scan`, `layout`, `removed`, `renames`, `waiting` | what the new version will do to messages and to the stored states |
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
 
 mod details;
@@ -18,6 +18,7 @@ mod interpreter;
 mod layout;
 mod plan;
 mod removed;
+mod renames;
 mod request;
 mod scan;
 mod schema;
@@ -32,6 +33,7 @@ pub use host::{BuildState, Census, Evacuate, HostRollout, HostStatus, ProcessSta
 pub use interpreter::BuildHosts;
 pub use plan::{Direction, Plan, Question};
 pub use removed::RemovedTypes;
+pub use renames::RenameRule;
 pub use request::{Announcement, Request, Response, Target, respond};
 pub use scan::StateScan;
 pub use schema::WorkerSchema;

@@ -1,13 +1,13 @@
 //! Compares two versions of a worker, and lists what will happen to states, messages and arguments.
 
-use super::schema::{MessageSchema, TypeSchema, WorkerSchema};
+use super::{
+    renames::{RenameRule, describe_rename},
+    schema::{MessageSchema, TypeSchema, WorkerSchema},
+};
 use odeon_protocol::{
     deployment::{SampleKind, ShapeSample},
     rollout::{PlanItem, RolloutTerms, Severity},
-    shape::{
-        ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema, SuspectedRename,
-        suspected_renames,
-    },
+    shape::{ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema},
 };
 use std::collections::BTreeSet;
 
@@ -52,10 +52,16 @@ impl Plan {
     /// Compares the types of the running version with those of the new one.
     #[must_use]
     pub fn compare(old: &WorkerSchema, new: &WorkerSchema) -> Self {
+        Self::compare_under(RenameRule::AnyTypes, old, new)
+    }
+
+    /// Does the same as [`Self::compare`] under another rule for renames.
+    #[must_use]
+    pub fn compare_under(rule: RenameRule, old: &WorkerSchema, new: &WorkerSchema) -> Self {
         let mut plan = Self::default();
         for (name, before) in &old.types {
             match new.types.get(name) {
-                Some(after) => TypeComparison { plan: &mut plan, name, old, new }.run(before, after),
+                Some(after) => TypeComparison { plan: &mut plan, name, old, new, rule }.run(before, after),
                 None => plan.add(Severity::Note, format!("the type {name}"), "it is removed"),
             }
         }
@@ -151,19 +157,6 @@ pub(super) fn first_route(schema: &StateSchema, saved: &[ShapeField]) -> Result<
     first.or_else(|why| tried.find(Result::is_ok).unwrap_or(Err(why)))
 }
 
-pub(super) fn describe_rename(SuspectedRename { from, to }: &SuspectedRename) -> String {
-    let (parent, former) = from.rsplit_once('.').unwrap_or(("", from));
-    let is_moved = to.iter().all(|to| to.rsplit_once('.').map_or("", |(parent, _)| parent) != parent);
-    let advice = match is_moved {
-        true => "To move a value to another struct, use `upgrade_from`".to_owned(),
-        false => format!("If this is a rename, add `#[data(was = \"{former}\")]`"),
-    };
-    format!(
-        "field `{from}` is removed and `{}` is added, so the value would be replaced by a default. {advice}",
-        to.join("` or `")
-    )
-}
-
 /// Returns whether a saved state has this as a field of its own, which is carried if it is dropped.
 pub(super) fn is_top_level(fields: &[ShapeField], path: &str) -> bool {
     !path.is_empty() && fields.iter().any(|field| field.current_name() == path)
@@ -174,6 +167,7 @@ struct TypeComparison<'a> {
     name: &'a str,
     old: &'a WorkerSchema,
     new: &'a WorkerSchema,
+    rule: RenameRule,
 }
 
 impl TypeComparison<'_> {
@@ -261,7 +255,7 @@ impl TypeComparison<'_> {
     fn check_fingerprints(&mut self, subject: &str, before: &Shape, after: &Shape) {
         let changes =
             Comparison::of_whole(&before.without_aliases(), after).map(|found| found.changes).unwrap_or_default();
-        for rename in suspected_renames(&changes) {
+        for rename in self.rule.find(&changes) {
             let text = format!(
                 "field `{}` has to keep its oldest name, `{}`, in its `was`",
                 rename.to.join("`, `"),
@@ -340,7 +334,7 @@ impl TypeComparison<'_> {
                 );
             }
         }
-        let renames = suspected_renames(&changes);
+        let renames = self.rule.find(&changes);
         renames.iter().for_each(|rename| self.plan.add(Severity::DataLoss, subject, describe_rename(rename)));
         for change in changes.iter().filter(|change| {
             renames.iter().all(|rename| rename.from != change.source && !rename.to.contains(&change.path))
@@ -359,7 +353,7 @@ impl TypeComparison<'_> {
 
     /// Lists what the running version would do to a value of the new one.
     fn back(&mut self, subject: &str, usage: Usage<'_>, is_renamed: bool, changes: &[ShapeChange]) {
-        if let Some(rename) = suspected_renames(changes).first().filter(|_| !is_renamed) {
+        if let Some(rename) = self.rule.find(changes).first().filter(|_| !is_renamed) {
             let why = format!("it does not know `{}`, and would reset `{}`", rename.from, rename.to.join("`, `"));
             return self.plan.unreadable(Direction::Back, subject, &why);
         }
@@ -388,7 +382,7 @@ fn place(path: &str) -> String {
     if path.is_empty() { "the value".to_owned() } else { format!("field `{path}`") }
 }
 
-fn describe(ShapeChange { path, source, kind }: &ShapeChange, usage: Usage<'_>, saved: &[ShapeField]) -> String {
+fn describe(ShapeChange { path, source, kind, .. }: &ShapeChange, usage: Usage<'_>, saved: &[ShapeField]) -> String {
     let (field, is_stored) = (place(path), matches!(usage, Usage::State(_) | Usage::Args));
     let unfit =
         if is_stored { "Every stored value has to fit" } else { "A value that does not fit is returned to its sender" };

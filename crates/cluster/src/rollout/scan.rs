@@ -7,6 +7,7 @@ use super::{
     details::DetailScan,
     layout::Layout,
     plan::{Direction, Plan, Question},
+    renames::RenameRule,
     schema::WorkerSchema,
     waiting::RemovedMessages,
 };
@@ -18,16 +19,33 @@ use odeon_protocol::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of layouts that are remembered at a time.
-const LAYOUTS_MAX: usize = 256;
+pub(super) const LAYOUTS_MAX: usize = 256;
 /// The number of different findings. The rollout is refused if there are more, because they could not all be shown.
-const FINDINGS_MAX: usize = 256;
+pub(super) const FINDINGS_MAX: usize = 256;
 /// A finding names at most this many actors.
 const EXAMPLES_MAX: usize = 5;
 
+/// The actors to which a finding applies.
 #[derive(Debug, Default)]
-struct Affected {
+pub(super) struct Affected {
     count: u64,
     examples: Vec<String>,
+}
+
+impl Affected {
+    pub(super) fn add(&mut self, example: &str) {
+        self.count += 1;
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(example.to_owned());
+        }
+    }
+
+    /// Appends the actors to the text of their finding.
+    pub(super) fn describe(&self, text: &str) -> String {
+        let more = self.count - self.examples.len() as u64;
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        format!("{text}. This affects {}{more}", self.examples.join(", "))
+    }
 }
 
 /// See the module documentation.
@@ -35,6 +53,7 @@ struct Affected {
 pub struct StateScan<'a> {
     old: Option<&'a WorkerSchema>,
     new: &'a WorkerSchema,
+    rule: RenameRule,
     /// The types whose states or arguments the new version reads differently.
     state_types: BTreeSet<&'a str>,
     args_types: BTreeSet<&'a str>,
@@ -62,6 +81,7 @@ impl<'a> StateScan<'a> {
         Self {
             old,
             new,
+            rule: RenameRule::default(),
             state_types,
             args_types,
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
@@ -70,6 +90,12 @@ impl<'a> StateScan<'a> {
             findings: BTreeMap::new(),
             questions: Vec::new(),
         }
+    }
+
+    /// Sets the rule for renames.
+    #[must_use]
+    pub fn under(self, rule: RenameRule) -> Self {
+        Self { rule, ..self }
     }
 
     /// Returns whether the stored states have to be read.
@@ -119,7 +145,7 @@ impl<'a> StateScan<'a> {
             } else {
                 Layout::of_args(self.old, self.new, &type_name, &saved[0].shape)
             };
-            self.layouts.insert(key.clone(), layout);
+            self.layouts.insert(key.clone(), layout.with_renames(self.rule));
             if self.new.is_legacy && self.questions.len() < LAYOUTS_MAX {
                 let kind = if is_state { SampleKind::State } else { SampleKind::Args };
                 let sample = ShapeSample { type_name: type_name.as_str().into(), kind, bytes: sample.to_vec().into() };
@@ -144,19 +170,13 @@ impl<'a> StateScan<'a> {
         if self.findings.len() >= FINDINGS_MAX && !self.findings.contains_key(&key) {
             key = (key.0, "stored values".to_owned(), "there are too many different findings to list".to_owned());
         }
-        let affected = self.findings.entry(key).or_default();
-        affected.count += 1;
-        if affected.examples.len() < EXAMPLES_MAX {
-            affected.examples.push(example);
-        }
+        self.findings.entry(key).or_default().add(&example);
     }
 
     /// Adds the findings to a plan.
     pub fn finish(self, plan: &mut Plan) {
-        for ((severity, subject, text), Affected { count, examples }) in self.findings {
-            let more = count - examples.len() as u64;
-            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-            plan.add(severity, subject, format!("{text}. This affects {}{more}", examples.join(", ")));
+        for ((severity, subject, text), affected) in self.findings {
+            plan.add(severity, subject, affected.describe(&text));
         }
         self.questions.into_iter().for_each(|question| plan.ask(question));
     }

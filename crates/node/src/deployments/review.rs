@@ -5,7 +5,7 @@ use crate::{convention::ConventionHandle, router::RouterHandle, states::StateKee
 use odeon_cluster::{
     Directory, Liveness,
     directory::Command,
-    rollout::{Direction, Plan, RemovedTypes, RolloutDuty, StateScan, WorkerSchema},
+    rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
 };
 use odeon_protocol::{
     WorkerId,
@@ -103,11 +103,14 @@ impl Review {
                 old.get_or_insert_with(WorkerSchema::default).extend(&schema);
             }
         }
-        let mut plan = old.as_ref().map(|old| Plan::compare(old, &new)).unwrap_or_default();
+        let has_version = directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some());
+        let is_next_version = !self.duty.terms.is_rollback && (has_version || !self.old.is_empty());
+        let rule = if is_next_version { RenameRule::AnyTypes } else { RenameRule::CompatibleTypes };
+        let mut plan = old.as_ref().map(|old| Plan::compare_under(rule, old, &new)).unwrap_or_default();
         self.notes.iter().for_each(|note| plan.add(Severity::Note, self.convention.name(), note));
         if self.duty.is_first {
             self.check_removed_types(&directory, &mut plan).await?;
-            if old.is_none() && directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some()) {
+            if old.is_none() && has_version {
                 let text = "it is not running or not responding here, so this host has not compared its messages or \
                      checked that a rollback is possible";
                 plan.add(
@@ -129,7 +132,7 @@ impl Review {
             let knows_states =
                 stopped.is_empty() || stopped.iter().any(|(_, hosts)| hosts.contains(&self.convention.me()));
             let scan = StateScan::new(old.as_ref().filter(|_| knows_states), &new, !stopped.is_empty());
-            let scanned = self.scan(&directory, scan).await;
+            let scanned = self.scan(&directory, scan.under(rule)).await;
             self.state.lock().progress = None;
             scanned?.finish(&mut plan);
         }

@@ -3,7 +3,6 @@
 //! It follows the same rules as [`Conversion`]. The property test in `odeon-cluster` checks that the two agree.
 
 use super::{Conversion, FieldDefault, Plain, Shape, ShapeField, ValueCheck, pair};
-use crate::planted::{self, Fault};
 
 /// One difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +13,8 @@ pub struct ShapeChange {
     pub source: String,
     /// What happens to the values there.
     pub kind: ChangeKind,
+    /// The type of a field that only one side has.
+    pub shape: Option<Shape>,
 }
 
 /// What happens to the values of one field.
@@ -104,7 +105,12 @@ impl Comparison {
     }
 
     fn note(&mut self, place: &Place, kind: ChangeKind) {
-        self.changes.push(ShapeChange { path: place.path.clone(), source: place.source.clone(), kind });
+        self.changes.push(ShapeChange { path: place.path.clone(), source: place.source.clone(), kind, shape: None });
+    }
+
+    fn unpaired(&mut self, field: &ShapeField, parent: &Place, kind: ChangeKind) {
+        let Place { path, source } = parent.within(field.current_name(), field.current_name());
+        self.changes.push(ShapeChange { path, source, kind, shape: Some(field.shape.clone()) });
     }
 
     fn converted(&mut self, written: &Shape, own: &Shape, place: &Place, fit: Fit) {
@@ -174,8 +180,9 @@ impl Comparison {
                 None => {
                     let is_replaced = own.iter().any(|own| own.current_name() == name);
                     if !field.shape.is_empty() {
-                        self.note(
-                            &place.within(name, name),
+                        self.unpaired(
+                            field,
+                            place,
                             if is_replaced { ChangeKind::Replaced } else { ChangeKind::Dropped },
                         );
                     }
@@ -186,8 +193,7 @@ impl Comparison {
         for (_, field) in own.iter().enumerate().filter(|(index, _)| !pairs.contains(&Some(*index))) {
             let is_optional_in_json =
                 matches!(field.default, Some(FieldDefault::Declared)) || matches!(field.shape, Shape::Option(_));
-            let name = field.current_name();
-            self.note(&place.within(name, name), ChangeKind::Added { is_optional_in_json });
+            self.unpaired(field, place, ChangeKind::Added { is_optional_in_json });
         }
         checks
     }
@@ -237,32 +243,4 @@ impl Place {
             |parent: &str, name: &str| if parent.is_empty() { name.to_owned() } else { format!("{parent}.{name}") };
         Self { path: join(&self.path, own), source: join(&self.source, written) }
     }
-}
-
-/// A field that is dropped while others are added. It was probably renamed or moved, and its values would become defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SuspectedRename {
-    /// The dropped field.
-    pub from: String,
-    /// The added fields that it may have become.
-    pub to: Vec<String>,
-}
-
-/// Finds the structs that both lose and gain a field, and the fields that move to another struct under the same name.
-#[must_use]
-pub fn suspected_renames(changes: &[ShapeChange]) -> Vec<SuspectedRename> {
-    fn split(path: &str) -> (&str, &str) {
-        path.rsplit_once('.').unwrap_or(("", path))
-    }
-    if planted::is(Fault::NoRenameCheck) {
-        return Vec::new();
-    }
-    let suspect = |dropped: &ShapeChange| {
-        let (parent, name) = split(&dropped.path);
-        let added = changes.iter().filter(|change| matches!(change.kind, ChangeKind::Added { .. }));
-        let related = added.filter(|added| split(&added.path).0 == parent || split(&added.path).1 == name);
-        let to: Vec<_> = related.map(|added| added.path.clone()).collect();
-        (!to.is_empty()).then(|| SuspectedRename { from: dropped.source.clone(), to })
-    };
-    changes.iter().filter(|change| change.kind == ChangeKind::Dropped).filter_map(suspect).collect()
 }

@@ -8,7 +8,7 @@
 //! | `tree` | the parsed shape and its bytes |
 //! | `names` | which written field belongs to which of the reader's, also after renames |
 //! | `conversion`, `read` | reading a value of another shape |
-//! | `changes`, `check` | listing the differences of two shapes, and testing one value against them |
+//! | `changes`, `renames`, `check` | listing the differences of two shapes, and testing one value against them |
 //! | `details`, `formats` | testing a value against the sets and the parsed strings of its reader |
 //! | `saved`, `state` | the format of a saved state, and the choice between reading and upgrading it |
 //! | `json`, `library` | showing a value as JSON, and reading it back |
@@ -24,16 +24,18 @@ pub mod json_schema;
 mod library;
 mod names;
 mod read;
+mod renames;
 mod saved;
 mod state;
 mod tree;
 
-pub use changes::{ChangeKind, Comparison, Fit, ShapeChange, SuspectedRename, suspected_renames};
+pub use changes::{ChangeKind, Comparison, Fit, ShapeChange};
 pub use check::{Misfit, ValueCheck};
 pub use conversion::{Conversion, FieldStep};
 pub use formats::TextFormat;
 pub use names::pair;
 pub use read::{Postcard, Unfit, next, unfit};
+pub use renames::{SuspectedRename, suspected_renames};
 pub use saved::{SavedField, SavedStateError, append_field, begin_state, read_fields, value_of_field};
 pub use state::{CONVERTED, Route, StateSchema};
 pub use tree::{FieldDefault, Plain, Shape, ShapeField, tag};

@@ -1,6 +1,6 @@
 //! The plans for typical edits.
 
-use crate::rollout::{Plan, StateScan, WorkerSchema};
+use crate::rollout::{Plan, RenameRule, StateScan, WorkerSchema};
 use odeon_protocol::{
     Address,
     deployment::{DescribedShape, MessageDescription, StateDescription, TypeDescription},
@@ -103,6 +103,28 @@ fn a_rename_without_was_is_refused_and_names_both_fields() {
     }
     let plan = Plan::compare(&with_message(1, "cents", Plain::U8), &with_message(1, "amount", Plain::U8));
     assert_worst(&plan, Severity::DataLoss, &["`cents`", "`amount`"]);
+}
+
+#[test]
+fn a_rollback_and_a_first_deploy_suspect_only_fields_of_compatible_types() {
+    for (old, new, is_refused) in [
+        ("a notes:string", "a visits", false),
+        ("a notes:{x}", "a visits:{y}", false),
+        ("a notes:A|B", "a visits:C|D", false),
+        ("a notes", "a visits:?u64", true),
+        ("a notes:{x}", "a visits:{x,y}", true),
+    ] {
+        let (rule, after) = (RenameRule::CompatibleTypes, with_state(new));
+        let (mut first_deploy, mut scan) = (Plan::default(), StateScan::new(None, &after, false).under(rule));
+        scan.check_state("t/key", "t", &saved(Shape::Struct(fields(old, ' ')), &[vec![0], vec![0]]));
+        scan.finish(&mut first_deploy);
+        for plan in [first_deploy, Plan::compare_under(rule, &with_state(old), &after)] {
+            assert_eq!(plan.refusal(&RolloutTerms::default(), false).is_some(), is_refused, "{plan:#?}");
+            assert!(["`notes`", "`visits`"].iter().all(|field| plan.items().any(|item| item.text.contains(field))));
+        }
+        let over_running = plan(old, new, old, 0).refusal(&RolloutTerms::default(), false).unwrap();
+        assert_eq!(over_running.contains("was ="), is_refused, "{over_running}");
+    }
 }
 
 #[test]
