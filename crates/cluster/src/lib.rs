@@ -25,7 +25,7 @@
 //! | [`rate`] | rate limiting |
 //!
 //! Without the feature `agent`, only the modules that a worker also needs are compiled: capabilities, requirements, hosts, placement,
-//! troupes, workflows and rate limits.
+//! troupes, workflows, rate limits and the review of schemas.
 
 #[cfg(feature = "agent")]
 pub mod anti_entropy;
@@ -51,7 +51,6 @@ pub mod reassignment;
 #[cfg(feature = "agent")]
 pub mod rebalance;
 pub mod requirement;
-#[cfg(feature = "agent")]
 pub mod rollout;
 #[cfg(feature = "agent")]
 pub mod siblings;

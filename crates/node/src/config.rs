@@ -69,6 +69,8 @@ pub struct AgentConfig {
     pub state: Option<crate::PostgresUrl>,
     /// Whether the host is a witness, which votes in the name directory's Raft group but runs no actors.
     pub witness: bool,
+    /// Whether a worker may start although it seems to rename a stored field without `was`, which resets the value.
+    pub allow_data_loss: bool,
     /// How long a surplus member of a troupe (pool) may be idle before it is retired. A shorter time frees memory sooner, and a longer time
     /// avoids restarting members under bursty load.
     pub troupe_idle: Duration,
@@ -190,6 +192,7 @@ impl AgentConfig {
             worker_listen: BTreeMap::new(),
             state: None,
             witness: false,
+            allow_data_loss: false,
             troupe_idle: Duration::from_secs(30),
             rebalances: true,
             tiers: TierLimits::default(),

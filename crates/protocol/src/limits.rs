@@ -176,6 +176,9 @@ pub const HTTP_HEAD_WAIT: Duration = Duration::from_secs(15);
 pub const HTTP_BODY_WAIT: Duration = Duration::from_secs(60);
 /// The maximum number of types in one worker's `Hello`.
 pub const TYPES_MAX: usize = 4096;
+
+/// The durable types whose schemas a host or a state folder records. The oldest record makes room, and its type is then reviewed again.
+pub const SCHEMA_RECORDS_MAX: usize = 4096;
 /// The maximum number of creations per agent that wait for a suitable host. Further ones fail immediately if no host is suitable.
 pub const CREATIONS_WAITING_MAX: usize = 4096;
 /// The maximum number of child exit notifications that wait for the parents' host to accept them.

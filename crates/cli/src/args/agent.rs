@@ -95,6 +95,18 @@ pub(crate) struct AgentArgs {
         default_missing_value = "true"
     )]
     pub(crate) witness: Option<bool>,
+    /// Accept a worker that seems to rename a stored field without `was`, although that resets the value.
+    #[arg(
+        long,
+        env = "ODEON_ALLOW_DATA_LOSS",
+        value_name = "BOOL",
+        value_parser = BoolishValueParser::new(),
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub(crate) allow_data_loss: Option<bool>,
     /// The log filter: a level, or several `MODULE=LEVEL` separated by commas [default: $RUST_LOG, else info].
     #[arg(long, value_name = "FILTER", env = "ODEON_LOG")]
     pub(crate) log: Option<String>,

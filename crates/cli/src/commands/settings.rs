@@ -55,6 +55,8 @@ struct File {
     #[serde(alias = "trace-sample")]
     trace_sample: Option<f64>,
     witness: Option<bool>,
+    #[serde(alias = "allow-data-loss")]
+    allow_data_loss: Option<bool>,
     #[serde(alias = "leave-on-stop")]
     leave_on_stop: Option<bool>,
     log: Option<String>,
@@ -175,6 +177,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.advertise = args.advertise.or(file.advertise);
     config.socket = args.socket.or(file.socket).map(at_home);
     config.bootstrap = args.bootstrap.or(file.bootstrap).unwrap_or(false);
+    config.allow_data_loss = args.allow_data_loss.or(file.allow_data_loss).unwrap_or(false);
     config.witness = args.witness.or(file.witness).unwrap_or(false);
     let named = or_else(args.join, file.join.0);
     let named = named.iter().flat_map(|text| text.split(',')).map(str::trim).filter(|text| !text.is_empty());
@@ -240,6 +243,7 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
         ("dormant_max", now.tiers.dormant_max == new.tiers.dormant_max),
         ("otlp_endpoint", now.otlp_endpoint == new.otlp_endpoint),
         ("trace_sample", now.trace_sample == new.trace_sample),
+        ("allow_data_loss", now.allow_data_loss == new.allow_data_loss),
         ("witness", now.witness == new.witness),
     ];
     same.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect()

@@ -105,8 +105,8 @@ impl Controller {
             return waited < CALL_WAIT;
         }
         if !self.runs_type(&wanted.spec.type_name) && self.awaits_type(&wanted.spec.type_name) {
-            // The type's worker is restarting on this host.
-            return waited < CALL_WAIT;
+            // The type's worker is restarting on this host. Its review may take longer than that.
+            return waited < CALL_WAIT || waited < wait_of(&wanted.spec) && self.reviews_type(&wanted.spec.type_name);
         }
         waited < FACTS_WAIT && hosts.iter().filter(|host| host.liveness != Liveness::Down).count() > 1
     }
@@ -134,6 +134,15 @@ impl Controller {
 
     fn no_host(&self, spec: &Spec, none: &NoHost, hosts: &[HostView]) -> Refusal {
         let type_name = &spec.type_name;
+        if let Some(why) = self.refused_build(|_, name| name == &**type_name) {
+            return refusal(Reason::NoHost, format!("the build on {} is refused: {why}", self.parts.config.name));
+        }
+        if self.reviews_type(type_name) {
+            return refusal(
+                Reason::NoHost,
+                format!("the stored states of {type_name} are still being reviewed. See `odeon health`"),
+            );
+        }
         let known = hosts.iter().any(|host| host.types.contains(type_name)) || self.types.policy(type_name).is_some();
         if known {
             return none.clone().into();

@@ -7,6 +7,7 @@ use odeon_cluster::{
     names::{NameEvent, wait_of},
     requirement,
     rollout::RolloutEvent,
+    rollout::start::Admission,
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
@@ -259,7 +260,14 @@ impl Controller {
 
     /// Returns whether a worker that runs the type is expected to start or restart soon.
     pub(super) fn awaits_type(&self, type_name: &str) -> bool {
-        self.units.values().any(|unit| unit.brings(type_name))
+        let is_refused = |process| matches!(self.deployments.gate.admission(process, type_name), Admission::Refused(_));
+        self.units.values().any(|unit| unit.brings(type_name) && !unit.worker.is_some_and(is_refused))
+            || self.reviews_type(type_name)
+    }
+
+    /// Returns whether a worker will run the type if it passes its review.
+    pub(super) fn reviews_type(&self, type_name: &str) -> bool {
+        self.withheld().any(|(_, name, admission)| name == type_name && admission == Admission::Pending)
     }
 
     pub(super) fn dedicated_ready(&mut self, unit: u32, worker: WorkerId) {

@@ -133,6 +133,9 @@ impl Controller {
     pub(super) fn worker_list(&self) -> Vec<WorkerRow> {
         let rows = self.units.iter().map(|(id, unit)| {
             let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
+            let refused = self
+                .refused_build(|process, _| Some(process) == unit.worker)
+                .map(|why| format!("its build is refused: {why}"));
             WorkerRow {
                 id: WorkerId(*id).to_string(),
                 name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
@@ -143,7 +146,7 @@ impl Controller {
                 restarts: unit.starts.saturating_sub(1),
                 types: unit.types.clone(),
                 listeners: self.listeners.of(unit.first).into_iter().collect(),
-                why: unit.why.clone().or_else(|| unit.outdated.clone()),
+                why: unit.why.clone().or(refused).or_else(|| unit.outdated.clone()),
                 own_process: unit.dedicated,
                 messages: worker.map(|worker| worker.said.to_json()),
             }
@@ -181,6 +184,7 @@ impl Controller {
                 let facts = doctor::DoctorFacts {
                     database: controller.parts.states.database(),
                     database_fault,
+                    schema_problems: controller.parts.schemas.records().problems(crate::convention::clock::unix_now()),
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,
                     set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
@@ -202,6 +206,7 @@ impl Controller {
         let waiting_for = match has_started {
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))
+                .or_else(|| self.awaited_build())
                 .or(replica),
             false if !self.parts.convention.is_ready() => workers.or_else(|| Some("cluster membership".to_owned())),
             false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),

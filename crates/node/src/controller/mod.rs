@@ -116,6 +116,7 @@ pub(crate) struct Parts {
     pub(crate) states: StateKeeper,
     pub(crate) workflows: crate::workflows::Workflows,
     pub(crate) builds: crate::builds::BuildStore,
+    pub(crate) schemas: crate::deployments::schemas::SchemaFile,
     pub(crate) kit: workers::Kit,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) event_log: EventLog,
@@ -453,6 +454,7 @@ impl Controller {
             ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
             ToAgent::Deleted { serial } => self.on_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
+            ToAgent::Described { request: deployments::GATE_REQUEST, samples } => self.on_described(process, samples),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)
             }

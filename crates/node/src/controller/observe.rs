@@ -69,6 +69,7 @@ impl Controller {
                 reply(Ok(json!(self.parts.config.recent_log.select(&query, &self.parts.config.name))))
             }
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
+            HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {

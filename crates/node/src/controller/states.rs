@@ -15,7 +15,9 @@ use odeon_protocol::{
     state::{UnsavedStates, unhex},
 };
 use serde_json::json;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+const DESCRIPTION_POLL: Duration = Duration::from_millis(5);
 
 impl Controller {
     pub(super) fn on_load_state(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
@@ -24,11 +26,18 @@ impl Controller {
         if let Err(why) = self.check_holder(process, &name, epoch) {
             return loaded(Err(why));
         }
-        let metrics = self.parts.metrics.clone();
+        if self.deployments.gate.awaits_description(process) {
+            // An actor in a process of its own starts before that process has described its types.
+            return self
+                .later(DESCRIPTION_POLL, move |controller| controller.on_load_state(process, request, (name, epoch)));
+        }
+        let (metrics, check) = (self.parts.metrics.clone(), self.load_check(process, &name));
         let reply = move |outcome| {
             metrics.states_loaded.add(u64::from(matches!(outcome, Ok(StateOutcome::Loaded(Some(_))))));
             loaded(match outcome {
-                Ok(StateOutcome::Loaded(state)) => Ok(state),
+                Ok(StateOutcome::Loaded(state)) => {
+                    check.zip(state.as_ref()).and_then(|(check, state)| check(&state.0)).map_or(Ok(state), Err)
+                }
                 Ok(StateOutcome::Saved | StateOutcome::Read(_)) => Ok(None),
                 Err(why) => Err(why),
             });

@@ -5,11 +5,13 @@
 //! |---|---|
 //! | `operator` | `odeon deploy`, `rollback` and `undeploy`, on the host that is asked |
 //! | `review` | compares a staged version with the running one and with the stored states |
+//! | `schemas` | records the schemas of durable types, and reviews a worker that starts without a rollout |
 //! | `report` | `odeon deployments` |
 
 pub(crate) mod operator;
 pub(crate) mod report;
 pub(crate) mod review;
+pub(crate) mod schemas;
 
 use crate::{controller::send_order, convention::ConventionHandle, task::boxed};
 use odeon_cluster::Liveness;

@@ -6,6 +6,7 @@ use odeon_cluster::{
     Directory, Liveness,
     directory::Command,
     rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
+    states::ListedState,
 };
 use odeon_protocol::{
     WorkerId,
@@ -13,6 +14,7 @@ use odeon_protocol::{
     deployment::RolloutStage,
     limits::STOP_GRACE,
     rollout::{RolloutStep, Severity},
+    state::StateSave,
 };
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
@@ -212,14 +214,7 @@ impl Review {
         let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
         loop {
             let (states, next) = self.states.page(after, true).await.map_err(unreadable)?;
-            for listed in states.chunks(CHECKS_PER_TURN) {
-                for (save, state) in
-                    listed.iter().filter_map(|listed| Some((&listed.save, listed.save.state.as_ref()?)))
-                {
-                    scan.check_state(&save.name, &save.type_name, &state.0);
-                }
-                yield_now().await;
-            }
+            check_page(&states, |save, state| scan.check_state(&save.name, &save.type_name, state)).await;
             (after, count) = (next, count + states.len() as u64);
             let is_running = |directory: &Directory| {
                 directory
@@ -283,6 +278,16 @@ impl Review {
         let (request, answer) = self.questions.open(worker);
         self.router.control_if_there(worker, &question(request)).then_some(())?;
         timeout(within, answer).await.ok()?.ok()
+    }
+}
+
+/// Passes each state of a page to `check`, and lets other tasks run in between.
+pub(super) async fn check_page(page: &[ListedState], mut check: impl FnMut(&StateSave, &[u8])) {
+    for listed in page.chunks(CHECKS_PER_TURN) {
+        for ListedState { save, .. } in listed {
+            save.state.iter().for_each(|state| check(save, &state.0));
+        }
+        yield_now().await;
     }
 }
 

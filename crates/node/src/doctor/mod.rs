@@ -45,6 +45,9 @@ pub struct DoctorFacts {
     pub database_fault: Option<String>,
     /// Durable actors of this host whose saves fail.
     pub unsaved: Vec<odeon_protocol::state::UnsavedStates>,
+    /// What the recent builds of `--worker` do to stored values.
+    #[serde(default)]
+    pub schema_problems: Vec<String>,
     /// The results of the hosts that were asked to dial this host back.
     pub dialled_back: Vec<DialBack>,
     /// The agent's UDP socket.

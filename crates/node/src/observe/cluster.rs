@@ -2,6 +2,7 @@
 
 use super::{Answers, HostQuery, Observer, events, journal, stats, unix_millis};
 use crate::controller::refusal;
+use odeon_cluster::rollout::start::SchemaRecords;
 use odeon_protocol::{
     Reason,
     api::{ActorRow, Event, ListQuery, Listed, LogLine, Page, RecentQuery, Stats, TypeDetail},
@@ -50,6 +51,15 @@ impl Observer {
         let rows = given.into_iter().flat_map(|(_, rows)| rows);
         let unique: BTreeMap<_, _> = rows.map(|row| (row.key().into_owned(), row)).collect();
         Ok(Page { missing, ..query.select(unique.into_values()) })
+    }
+
+    /// Returns the newest records of these types that the other hosts have.
+    pub(crate) async fn schemas(&self, types: Vec<String>) -> SchemaRecords {
+        let (me, mut newest) = (self.convention.me(), SchemaRecords::default());
+        for (_, records) in self.ask(&HostQuery::Schemas(types), |node| node != me).await.given {
+            newest.merge(records);
+        }
+        newest
     }
 
     /// Describes one type, or all types. If hosts differ during a rollout, this host's version is preferred.

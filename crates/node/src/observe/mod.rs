@@ -68,6 +68,8 @@ pub(crate) enum HostQuery {
     },
     /// Which of these instances are deactivated.
     Deactivated(Vec<Direct>),
+    /// The recorded schemas of these types.
+    Schemas(Vec<String>),
 }
 
 /// The answers of the hosts to one query.

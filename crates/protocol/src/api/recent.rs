@@ -75,6 +75,10 @@ pub enum EventKind {
     ActorPanicked,
     /// A handler has been running for ten seconds.
     HandlerStuck,
+    /// A worker gets no actors of a type, because it would reset a stored value.
+    BuildRefused,
+    /// A worker has started that drops a stored value, or cannot read it.
+    SchemaChanged,
     /// An operator's command has changed something.
     Command,
     /// A kind of a later release.

@@ -1,3 +1,4 @@
 mod evolution;
 mod plans;
 mod requests;
+mod starts;

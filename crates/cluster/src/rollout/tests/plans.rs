@@ -10,7 +10,7 @@ use odeon_protocol::{
 };
 
 /// Parses `name:type name>alias:type`. A type is a number, `?type`, `{name:type,…}` or `A|B`.
-fn fields(text: &str, separator: char) -> Vec<ShapeField> {
+pub(super) fn fields(text: &str, separator: char) -> Vec<ShapeField> {
     fn shape(text: &str) -> Shape {
         match (text.strip_prefix('?'), text.strip_prefix('{'), Plain::named(text)) {
             (Some(inner), ..) => Shape::Option(shape(inner).into()),
@@ -49,7 +49,7 @@ pub(super) fn worker(state: Option<StateDescription>, messages: Vec<MessageDescr
 }
 
 /// Returns a worker with the state `own`, or `own <- earlier` for an upgrade.
-fn with_state(text: &str) -> WorkerSchema {
+pub(super) fn with_state(text: &str) -> WorkerSchema {
     let mut types = text.split(" <- ").map(of);
     worker(
         Some(StateDescription { own: types.next().unwrap(), upgrades: types.collect(), purged: vec!["purged".into()] }),

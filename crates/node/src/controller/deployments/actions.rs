@@ -18,6 +18,7 @@ use crate::{
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::{
+    Directory,
     evacuation::{Departure, MoveKind, MovePlan},
     names::NameEvent,
     rollout::{Census, Evacuate, RolloutAction, RolloutDuty, RolloutEvent},
@@ -68,7 +69,13 @@ impl Controller {
                 self.deployments.handle(name, RolloutEvent::Launched(id, version));
             }
             RolloutAction::Offer(id) => {
-                let Some(WorkerUnit { launch, .. }) = self.units.get(&id) else { return };
+                let Some(WorkerUnit { launch, schema, .. }) = self.units.get(&id) else { return };
+                if let Some(schema) = schema {
+                    let generation = self.parts.convention.directory(Directory::version);
+                    let records = self.parts.schemas.records().for_deployed(schema, generation);
+                    self.parts.schemas.add(records);
+                }
+                self.deployments.gate.outdate();
                 let version = launch.version.as_ref().map(|version| version.number);
                 info!(deployment = name, version, "version activated");
                 self.units
@@ -213,6 +220,8 @@ impl Controller {
                 if duty.terms.is_rollback { "a few seconds".to_owned() } else { format!("{} s", MOVE_WAIT.as_secs()) };
             notes.push(format!("anonymous actors cannot move, so {count} of them will be stopped after {wait}"));
         }
+        // A refused build has not saved the stored states, so a comparison with it would prove nothing.
+        old.retain(|unit| self.withheld().all(|(process, ..)| Some(process) != unit.worker));
         let reviewed = |unit: &WorkerUnit| Reviewed {
             worker: process(unit).map(|(id, _)| id),
             types: process(unit).map(|(_, worker)| worker.types.clone()).unwrap_or_default(),

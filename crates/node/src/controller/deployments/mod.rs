@@ -1,8 +1,10 @@
 //! Connects each deployment's [`HostRollout`] to this host's workers, and carries out its actions.
 
 mod actions;
+mod gate;
 mod units;
 
+pub(super) use gate::GATE_REQUEST;
 pub(super) use units::Service;
 
 use super::{ActorRecord, Controller, Parts, go_on};
@@ -21,7 +23,7 @@ use crate::{
 use odeon_cluster::{
     directory::{Command, Directory, Role},
     names::NameContext,
-    rollout::{DeployDuty, Failure, HostRollout, RolloutEvent},
+    rollout::{DeployDuty, Failure, HostRollout, RolloutEvent, start::BuildGate},
 };
 use odeon_protocol::{
     ExitCause, Serial, WorkerId,
@@ -41,6 +43,7 @@ pub(super) struct Deployments {
     /// What the agent is waiting for before it is ready.
     pub(super) awaited: Option<String>,
     pub(super) questions: WorkerQuestions,
+    pub(super) gate: BuildGate,
     fetches: Fetches,
     by_name: BTreeMap<String, Deployment>,
 }
@@ -70,7 +73,13 @@ impl Deployments {
         };
         tokio::spawn(boxed(async move { _ = stop.run_until_cancelled(background).await }));
         let awaited = Some("cluster membership".to_owned());
-        Self { awaited, questions: WorkerQuestions::default(), fetches, by_name: BTreeMap::new() }
+        Self {
+            awaited,
+            questions: WorkerQuestions::default(),
+            gate: BuildGate::default(),
+            fetches,
+            by_name: BTreeMap::new(),
+        }
     }
 
     fn handle(&mut self, name: &str, event: RolloutEvent) {

@@ -8,7 +8,10 @@ use crate::{
     observe::events::event,
     workers::{Build, DEPLOYED_BUILD},
 };
-use odeon_cluster::{names::NameEvent, rollout::ProcessState};
+use odeon_cluster::{
+    names::NameEvent,
+    rollout::{ProcessState, start::Admission},
+};
 use odeon_protocol::{
     Serial, WorkerId,
     api::EventKind,
@@ -68,6 +71,10 @@ impl Controller {
                 self.remote_clients.add(id, client);
             }
             _ => self.admit_client(id, &hello)?,
+        }
+        let is_deployed = |unit| self.units.get(&unit).is_some_and(|unit| unit.launch.version.is_some());
+        if keeps_states && self.workers.get(&id).is_some_and(|worker| !is_deployed(worker.unit)) {
+            self.deployments.gate.hold(id);
         }
         let welcome = Welcome {
             convention: self.parts.convention.id(),
@@ -129,11 +136,18 @@ impl Controller {
             self.capabilities_changed();
             return self.dedicated_ready(unit, id);
         }
-        match self.units.get(&unit) {
-            Some(unit) => self.activate_siblings(unit.first),
-            None => self.offer_types(&[id]),
-        }
+        self.offer_process(id);
         self.reconcile_deployments();
+    }
+
+    /// Lets a process take actors, as far as its siblings and its review allow that.
+    pub(in crate::controller) fn offer_process(&mut self, id: WorkerId) {
+        let Some(worker) = self.workers.get(&id).filter(|worker| !worker.dedicated) else { return };
+        match self.units.get(&worker.unit) {
+            Some(unit) => self.activate_siblings(unit.first),
+            None if worker.takes_actors() => self.offer_types(&[id]),
+            None => {}
+        }
     }
 
     /// Gives all workers the time of day that this host has chosen.
@@ -149,9 +163,17 @@ impl Controller {
 
     /// Makes these processes available for new actors of their types.
     pub(super) fn offer_types(&mut self, processes: &[WorkerId]) {
+        let gate = &self.deployments.gate;
+        // Siblings take actors together (SI-1).
+        if processes.iter().any(|id| gate.awaits_description(*id)) {
+            return;
+        }
         for (id, worker) in processes.iter().filter_map(|id| Some((*id, self.workers.get(id)?))) {
             let build = self.units.get(&worker.unit).map_or_else(Build::default, |unit| unit.build);
-            self.types.add((id, build), &worker.types);
+            let mut types = worker.types.clone();
+            types.retain(|info| gate.admission(id, &info.name) == Admission::Open);
+            self.types.remove(id);
+            self.types.add((id, build), &types);
         }
         self.say_outdated();
         self.capabilities_changed();
@@ -204,6 +226,7 @@ impl Controller {
         if let Some(worker) = self.workers.get_mut(&process) {
             (worker.durable, worker.stateless) = (durable, stateless);
         }
+        self.review_process(process);
     }
 
     pub(in crate::controller) fn on_load(&mut self, process: WorkerId, actors: u64, waiting: u64) {

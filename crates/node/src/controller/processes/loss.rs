@@ -98,6 +98,7 @@ impl Controller {
 
     fn worker_lost(&mut self, process: WorkerId, cause: &ExitCause) {
         let Some(worker) = self.workers.remove(&process) else { return };
+        self.deployments.gate.release(process);
         self.messages.end(process, (&worker.name, worker.pid), worker.said);
         self.types.remove(process);
         self.count_processes();
@@ -106,6 +107,9 @@ impl Controller {
         self.actors_lost(process, cause);
         self.capabilities_changed();
         self.rest_if_quiet();
+        if worker.unit == EMBEDDED {
+            self.report_registered();
+        }
     }
 
     /// Records that the named actors of a process have paused because the lease expired at `pause_at`.

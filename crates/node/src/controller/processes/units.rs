@@ -145,7 +145,10 @@ impl Controller {
             Some(why) => format!("worker {}: {why}", unit.launch.program().display()),
             None => format!("worker {} (starting)", unit.launch.program().display()),
         });
-        let waiting = waiting.or_else(|| self.deployments.awaited.clone());
+        let waiting = waiting.or_else(|| self.deployments.awaited.clone()).or_else(|| {
+            let (_, type_name, _) = self.withheld().next()?;
+            self.awaited_build().or_else(|| Some(format!("the review of the stored states of {type_name}")))
+        });
         self.parts.registered.send_if_modified(|state| {
             let changed = *state != waiting;
             state.clone_from(&waiting);

@@ -8,8 +8,9 @@ const TONES = {
   good: ['up', 'live', 'idle', 'running', 'deployed', 'complete', 'host_up', 'quorum_regained', 'host_joined', 'rollout_finished'],
   busy: ['joining', 'starting', 'fetching', 'checking', 'checked', 'moving', 'trial', 'leader', 'rollout_started', 'leader_changed'],
   warn: ['suspect', 'draining', 'waiting', 'stopping', 'restarting', 'saving', 'unplaced', 'warn', 'aborted', 'stopped', 'rolled back',
-    'worker_exited', 'handler_stuck', 'no_rollback'],
-  bad: ['down', 'failed', 'paused', 'error', 'host_down', 'quorum_lost', 'rollout_failed', 'actor_panicked', 'incompatible', 'data_loss'],
+    'worker_exited', 'handler_stuck', 'no_rollback', 'schema_changed'],
+  bad: ['down', 'failed', 'paused', 'error', 'host_down', 'quorum_lost', 'rollout_failed', 'actor_panicked', 'incompatible', 'data_loss',
+    'build_refused'],
 };
 
 export const toneOf = (state) => Object.keys(TONES).find((tone) => TONES[tone].includes(state)) ?? 'plain';

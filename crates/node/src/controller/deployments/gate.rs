@@ -1,0 +1,130 @@
+//! Connects the [`BuildGate`](odeon_cluster::rollout::start::BuildGate) to the workers that no deployment has started.
+
+use crate::{
+    controller::{Controller, refusal},
+    convention::clock::unix_now,
+    deployments::schemas::WorkerReview,
+    observe::events::event,
+};
+use odeon_cluster::rollout::{
+    WorkerSchema,
+    start::{Admission, Verdict},
+};
+use odeon_protocol::{
+    Reason, WorkerId,
+    api::EventKind,
+    control::{FromAgent, Refusal},
+    deployment::ShapeSample,
+};
+use std::{sync::Arc, time::Duration};
+use tracing::{error, warn};
+
+/// The number of the gate's request for a description. Those of a rollout begin at 1.
+pub(in crate::controller) const GATE_REQUEST: u64 = 0;
+/// The delay before a postponed review is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Decides whether an actor may start from the state that was loaded for it.
+pub(in crate::controller) type LoadCheck = Box<dyn FnOnce(&[u8]) -> Option<Refusal> + Send>;
+
+fn with_remedy(why: &str) -> String {
+    format!(
+        "{why}. No state was changed. Start a corrected build or the previous one, or accept the loss with \
+         `odeon agent --allow-data-loss` or ODEON_ALLOW_DATA_LOSS=1"
+    )
+}
+
+impl Controller {
+    /// Begins the review of a process that has listed its durable types.
+    pub(in crate::controller) fn review_process(&mut self, process: WorkerId) {
+        let worker = self.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let Some(worker) = worker else { return };
+        if !worker.durable.is_empty() || worker.types.iter().any(|info| self.parts.schemas.records().has(&info.name)) {
+            return self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
+        }
+        self.deployments.gate.release(process);
+        self.offer_process(process);
+    }
+
+    pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
+        let worker = self.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let Some(worker) = worker else { return };
+        if let Some(review) = self.deployments.gate.described(process, WorkerSchema::new(samples, &worker.types)) {
+            self.run_review(review, false);
+        }
+        self.offer_process(process);
+    }
+
+    fn run_review(&self, number: u64, is_retry: bool) {
+        let Some(build) = self.deployments.gate.schema(number) else { return };
+        let (file, allow_data_loss) = (self.parts.schemas.clone(), self.parts.config.allow_data_loss);
+        let review = WorkerReview { cluster: self.observer(), file, build, allow_data_loss };
+        self.begin(self.parts.stop.clone().run_until_cancelled_owned(review.run()), move |controller, result| {
+            let refused = match result.filter(|_| controller.deployments.gate.schema(number).is_some()) {
+                None => return,
+                Some(Ok(verdict)) => {
+                    controller.report_verdict(&verdict);
+                    controller.parts.schemas.add(verdict.accepted);
+                    Some(verdict.refused)
+                }
+                Some(Err(why)) => {
+                    if !is_retry {
+                        warn!("the stored states cannot be reviewed yet, so each is checked when it is loaded: {why}");
+                    }
+                    controller.later(RETRY_DELAY, move |controller| controller.run_review(number, true));
+                    None
+                }
+            };
+            let processes = controller.deployments.gate.reviewed(number, refused);
+            processes.into_iter().for_each(|process| controller.offer_process(process));
+        });
+    }
+
+    fn report_verdict(&self, Verdict { refused, accepted }: &Verdict) {
+        let (log, host) = (&self.parts.event_log, &self.parts.config.name);
+        for why in refused.values() {
+            error!("a worker's build is refused: {}", with_remedy(why));
+            log.record_once(event(EventKind::BuildRefused, host, why));
+        }
+        for problem in accepted.problems(unix_now()) {
+            warn!("a worker's build changes stored data: {problem}");
+            log.record(event(EventKind::SchemaChanged, host, problem));
+        }
+    }
+
+    /// Returns the process, the type and the admission of everything that the gate holds back.
+    pub(in crate::controller) fn withheld(&self) -> impl Iterator<Item = (WorkerId, &str, Admission<'_>)> {
+        let workers = self.workers.iter().filter(|(_, worker)| !worker.dedicated && worker.takes_actors());
+        let types = workers.flat_map(|(process, worker)| worker.types.iter().map(|info| (*process, &*info.name)));
+        types
+            .map(|(process, name)| (process, name, self.deployments.gate.admission(process, name)))
+            .filter(|(.., admission)| *admission != Admission::Open)
+    }
+
+    /// Returns why the first of the selected types of this host's processes is refused.
+    pub(in crate::controller) fn refused_build(&self, is_selected: impl Fn(WorkerId, &str) -> bool) -> Option<String> {
+        self.withheld().find_map(|(process, name, admission)| match admission {
+            Admission::Refused(why) if is_selected(process, name) => Some(with_remedy(why)),
+            _ => None,
+        })
+    }
+
+    /// Returns what a host with a refused build is waiting for.
+    pub(in crate::controller) fn awaited_build(&self) -> Option<String> {
+        self.refused_build(|_, _| true)
+            .map(|why| format!("another build of its worker, because this one is refused: {why}"))
+    }
+
+    /// Returns the check for an actor that starts although its type has not passed the review, for example in a process of its own.
+    pub(in crate::controller) fn load_check(&self, process: WorkerId, name: &Arc<str>) -> Option<LoadCheck> {
+        let (gate, (_, record)) = (&self.deployments.gate, self.records.of_name(name).next()?);
+        let refuse = |why: &str| refusal(Reason::StartFailed, with_remedy(why));
+        if let Admission::Refused(why) = gate.admission(process, &record.type_name) {
+            let refusal = refuse(why);
+            return Some(Box::new(|_| Some(refusal)));
+        }
+        let build = gate.undecided(process).filter(|_| !self.parts.config.allow_data_loss)?;
+        let (file, name, type_name) = (self.parts.schemas.clone(), name.clone(), record.type_name.clone());
+        Some(Box::new(move |state| file.refusal_for(&build, &name, &type_name, state).as_deref().map(refuse)))
+    }
+}

@@ -1,0 +1,115 @@
+//! Keeps this host's records of schemas, and reviews a worker that starts without a rollout. The rules are in
+//! [`odeon_cluster::rollout::start`].
+
+use super::review::check_page;
+use crate::{convention::clock::unix_now, identity, observe::Observer};
+use odeon_cluster::{
+    Directory, Liveness,
+    rollout::{
+        WorkerSchema,
+        start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
+    },
+};
+use odeon_protocol::control::Refusal;
+use parking_lot::{Mutex, MutexGuard};
+use serde_json::json;
+use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
+use tokio::time::timeout;
+use tracing::warn;
+
+/// When all hosts start together, a review waits this long for their replicas.
+const REPLICA_WAIT: Duration = Duration::from_secs(5);
+
+/// The records and their file. Clones share them. Losing the file only makes the next review read the stored states.
+#[derive(Clone)]
+pub(crate) struct SchemaFile {
+    records: Arc<Mutex<SchemaRecords>>,
+    /// It is locked while the file is written.
+    path: Option<Arc<Mutex<PathBuf>>>,
+}
+
+impl SchemaFile {
+    /// Reads the file in a data directory. Without one, the records are only kept in memory.
+    pub(crate) fn open(data: Option<&PathBuf>) -> Self {
+        let path = data.map(|data| data.join(SchemaRecords::FILE));
+        let read = |path: &PathBuf| {
+            let read: io::Result<_> = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            read.inspect_err(|error| warn!(file = %path.display(), %error, "ignoring the recorded schemas")).ok()
+        };
+        let records = path.as_ref().filter(|path| path.exists()).and_then(read).unwrap_or_default();
+        Self { records: Arc::new(Mutex::new(records)), path: path.map(|path| Arc::new(Mutex::new(path))) }
+    }
+
+    pub(crate) fn records(&self) -> MutexGuard<'_, SchemaRecords> {
+        self.records.lock()
+    }
+
+    /// Adds newer records, and writes the file in the background.
+    pub(crate) fn add(&self, newer: SchemaRecords) {
+        let has_changed = self.records().merge(newer);
+        let (Some(path), records) = (self.path.clone().filter(|_| has_changed), self.records.clone()) else { return };
+        tokio::task::spawn_blocking(move || {
+            let path = path.lock();
+            let text = json!(*records.lock()).to_string();
+            if let Err(error) = identity::replace(&path, text.as_bytes()) {
+                warn!(file = %path.display(), %error, "the schemas cannot be recorded, so the next start reviews them again");
+            }
+        });
+    }
+
+    /// Checks one state for a build whose review has no verdict yet. Returns why its actor must not start.
+    pub(crate) fn refusal_for(
+        &self,
+        build: &WorkerSchema,
+        name: &str,
+        type_name: &str,
+        state: &[u8],
+    ) -> Option<String> {
+        let changed = ChangedTypes::new(&self.records(), build);
+        let mut review = changed.review();
+        review.check_state(name, type_name, 0, state);
+        review.finish(&StartTerms::default()).refused.remove(type_name)
+    }
+}
+
+/// One review.
+pub(crate) struct WorkerReview {
+    pub(crate) cluster: Observer,
+    pub(crate) file: SchemaFile,
+    pub(crate) build: Arc<WorkerSchema>,
+    pub(crate) allow_data_loss: bool,
+}
+
+impl WorkerReview {
+    /// Returns the verdict, or why the store cannot be listed.
+    pub(crate) async fn run(self) -> Result<Verdict, Refusal> {
+        let Observer { convention, states } = &self.cluster;
+        convention.ready().await;
+        // The hosts are read first, because a host records a schema before it runs the type.
+        let hosts = convention.hosts().into_iter().filter(|host| host.liveness == Liveness::Up);
+        let running = hosts.flat_map(|host| host.types).map(|name| name.to_string()).collect();
+        self.file.add(self.cluster.schemas(self.build.names()).await);
+        let changed = ChangedTypes::new(&self.file.records(), &self.build);
+        let review = match self.scan(&changed).await {
+            Ok(review) => review,
+            Err(_) => {
+                _ = timeout(REPLICA_WAIT, states.ready()).await;
+                self.scan(&changed).await?
+            }
+        };
+        let (generation, allow_data_loss) = (convention.directory(Directory::version), self.allow_data_loss);
+        Ok(review.finish(&StartTerms { allow_data_loss, running, generation, time: unix_now() }))
+    }
+
+    async fn scan<'a>(&self, changed: &'a ChangedTypes) -> Result<StartReview<'a>, Refusal> {
+        let (mut review, mut after, states) = (changed.review(), None, &self.cluster.states);
+        let mut has_more = !changed.is_empty() && !states.is_unused();
+        while has_more {
+            let (page, next) = states.page(after, true).await?;
+            check_page(&page, |save, state| review.check_state(&save.name, &save.type_name, save.id.epoch, state))
+                .await;
+            (has_more, after) = (next.is_some(), next);
+        }
+        Ok(review)
+    }
+}
