@@ -5,6 +5,8 @@ mod incidents;
 mod scan;
 mod schemas;
 mod settings;
+mod unsaved;
+mod workers;
 
 use crate::{
     boards::{self, Game, score},

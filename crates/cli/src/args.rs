@@ -185,6 +185,9 @@ pub(crate) enum Command {
     Undeploy {
         /// The deployment.
         name: String,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Create a crate with a durable actor, a test, a Dockerfile and a compose file.
     New {
@@ -222,6 +225,9 @@ pub(crate) enum Command {
         /// End the actor at once, even in the middle of a handler. Changes that are not saved are lost.
         #[arg(long, conflicts_with = "forget")]
         kill: bool,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Delete an actor's state and free its global name.
     ///
@@ -242,9 +248,12 @@ pub(crate) enum Command {
         /// Only print what would happen.
         #[arg(long)]
         dry_run: bool,
-        /// Drain even if durable actors would lose changes that cannot be saved.
+        /// The same as --discard-unsaved.
         #[arg(long)]
         force: bool,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Let a drained host accept actors again.
     Undrain {
@@ -259,6 +268,9 @@ pub(crate) enum Command {
         /// The host to move it to.
         #[arg(value_name = "HOST")]
         to: String,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Spread durable and stateless actors evenly over the hosts.
     ///
@@ -278,6 +290,9 @@ pub(crate) enum Command {
         /// Evict at once, even if the states of durable actors become unavailable.
         #[arg(long)]
         force: bool,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Remove this host from the cluster permanently.
     ///
@@ -286,6 +301,9 @@ pub(crate) enum Command {
         /// Leave at once, even if the states of durable actors become unavailable.
         #[arg(long)]
         force: bool,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Make this host the only voter, after quorum is permanently lost.
     ///
@@ -399,11 +417,17 @@ pub(crate) enum WorkersCommand {
     Stop {
         /// The worker's id, such as `w1`. `odeon workers` shows it.
         id: String,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
     /// Stop all processes of a worker gracefully and start them again.
     Restart {
         /// The worker's id, such as `w1`. `odeon workers` shows it.
         id: String,
+        /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+        #[arg(long)]
+        discard_unsaved: bool,
     },
 }
 

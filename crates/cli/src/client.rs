@@ -217,7 +217,8 @@ impl AgentClient {
                 "{name} is an address, but only a global name can be forgotten"
             )));
         };
-        let request = OperatorCommand::Stop { target: address(name)?.to_string(), forget: true };
+        let request =
+            OperatorCommand::Stop { target: address(name)?.to_string(), forget: true, discard_unsaved: false };
         let reply = self.admin(request).await?;
         if reply["unknown"] == true {
             let text = format!("{name}: there is no global name or stored state of this name. See `odeon state list`");

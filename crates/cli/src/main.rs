@@ -177,18 +177,24 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Subscribe { topic, count } => commands::subscribe::run(client, &topic, count).await,
         Command::LogLevel { level } => membership::log_level(client, level, json).await,
         Command::Stop { target, forget: true, .. } => stop::forget(client, &target, json).await,
-        Command::Stop { target, kill, .. } => stop::run(client, &target, kill, json).await,
-        Command::Evict { name, force } => membership::evict(client, &name, force, json).await,
-        Command::Drain { name, timeout, dry_run, force } => {
-            drain::drain(client, &name, (!dry_run).then_some(timeout), force, json).await
+        Command::Stop { target, kill, discard_unsaved, .. } => {
+            stop::run(client, &target, kill, discard_unsaved, json).await
+        }
+        Command::Evict { name, force, discard_unsaved } => {
+            membership::evict(client, &name, force, discard_unsaved, json).await
+        }
+        Command::Drain { name, timeout, dry_run, force, discard_unsaved } => {
+            drain::drain(client, &name, (!dry_run).then_some(timeout), force || discard_unsaved, json).await
         }
         Command::Undrain { name } => drain::undrain(client, name, json).await,
         Command::Rebalance { dry_run } => commands::rebalance::run(client, dry_run, json).await,
-        Command::Move { target, to } => drain::move_name(client, target, to, json).await,
+        Command::Move { target, to, discard_unsaved } => {
+            drain::move_name(client, target, to, discard_unsaved, json).await
+        }
         Command::Deployments { name: Some(name), history: true } => deployments::history(client, name, json).await,
         Command::Deployments { name, .. } => deployments::list(client, name, json).await,
-        Command::Undeploy { name } => deploy::undeploy(client, name, json).await,
-        Command::Leave { force } => membership::leave(client, force, json).await,
+        Command::Undeploy { name, discard_unsaved } => deploy::undeploy(client, name, discard_unsaved, json).await,
+        Command::Leave { force, discard_unsaved } => membership::leave(client, force, discard_unsaved, json).await,
         Command::Backup { file, force, without_states } => {
             backup::backup(client, &file, force, without_states, json).await
         }

@@ -44,6 +44,7 @@ mod router;
 #[doc(hidden)]
 pub mod simulation;
 mod states;
+mod stops;
 mod task;
 mod topics;
 mod workers;

@@ -6,6 +6,7 @@ use crate::{
     Serial,
     api::{HandlerFailure, ListQuery, StuckHandler},
     histogram::Histogram,
+    state::UnsavedStates,
     trace::Span,
 };
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,8 @@ pub struct Activity {
     pub spans: Vec<Span>,
     /// The handlers that are stuck now, or `None` if the worker has no news about them.
     pub stuck: Option<Vec<StuckHandler>>,
+    /// The actors that have ended while their saves were failing.
+    pub lost: Vec<UnsavedStates>,
 }
 
 /// The messages of one type that the actors of one type have begun to handle.
@@ -86,4 +89,32 @@ pub enum WorkerQuery {
     Actors(ListQuery),
     /// Answered by a list of [`TypeDetail`](crate::api::TypeDetail)s, for this type or for all types.
     Types(Option<String>),
+    /// Saves the pending changes. Answered by a list of [`UnsavedStates`].
+    Unsaved {
+        /// One actor, or `None` for all.
+        only: Option<Serial>,
+        /// This applies to the moves from now on. `None` changes nothing.
+        discard: Option<Discard>,
+    },
+}
+
+/// The actors of a worker that may move although their changes cannot be saved.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Discard {
+    /// None of them.
+    #[default]
+    Nothing,
+    /// This one.
+    One(Serial),
+    /// All of them.
+    All,
+}
+
+impl Discard {
+    /// Returns whether it applies to an actor.
+    #[must_use]
+    pub fn covers(self, serial: Serial) -> bool {
+        self == Self::All || self == Self::One(serial)
+    }
 }

@@ -146,6 +146,8 @@ pub struct DeployRequest {
     pub no_way_back: bool,
     pub allow_data_loss: bool,
     pub force: bool,
+    /// Whether actors may lose the changes that they cannot save.
+    pub discard_unsaved: bool,
     /// The user who asks.
     pub user: Option<String>,
 }

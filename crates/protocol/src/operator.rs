@@ -58,12 +58,18 @@ pub enum OperatorCommand {
     StopWorker {
         /// Which one, as [`Workers`](Self::Workers) shows it.
         id: String,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Restart a worker.
     #[serde(rename = "workers restart")]
     RestartWorker {
         /// Which one.
         id: String,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Stop an actor.
     Stop {
@@ -72,6 +78,9 @@ pub enum OperatorCommand {
         /// Free the name, which nobody may hold.
         #[serde(default)]
         forget: bool,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// End an actor at once, without its running handler, its queued messages and `stopping`.
     Kill {
@@ -179,9 +188,12 @@ pub enum OperatorCommand {
         /// Only report.
         #[serde(default)]
         dry_run: bool,
-        /// Drain even if actors would lose changes that cannot be saved.
+        /// The earlier name of `discard_unsaved`.
         #[serde(default)]
         force: bool,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Have a drained host take actors again.
     Undrain {
@@ -194,6 +206,9 @@ pub enum OperatorCommand {
         target: String,
         /// Where to.
         host: String,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Spread durable and stateless actors evenly over the hosts. The agent replies immediately with each host's remaining moves. Repeat
     /// the command every second until there are none.
@@ -236,6 +251,9 @@ pub enum OperatorCommand {
     Undeploy {
         /// Which.
         name: String,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Remove a host permanently, after its state replica has moved.
     Evict {
@@ -244,12 +262,18 @@ pub enum OperatorCommand {
         /// Do not wait for the replica, even if states become unavailable.
         #[serde(default)]
         force: bool,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Take this host out of its convention, after its state replica has moved.
     Leave {
         /// Do not wait for the replica, even if states become unavailable.
         #[serde(default)]
         force: bool,
+        /// Proceed even if actors lose changes that cannot be saved.
+        #[serde(default)]
+        discard_unsaved: bool,
     },
     /// Write the directory, the states and the builds to a file.
     Backup {
@@ -327,12 +351,12 @@ mod tests {
     fn operator_commands_are_the_json_that_programs_send() {
         let said = [
             (r#"{"command":"hosts"}"#, OperatorCommand::Hosts),
-            (r#"{"command":"leave"}"#, OperatorCommand::Leave { force: false }),
+            (r#"{"command":"leave"}"#, OperatorCommand::Leave { force: false, discard_unsaved: false }),
             (r#"{"command":"state adopt"}"#, OperatorCommand::AdoptStore { host: None }),
             (r#"{"command":"links close","host":"h2"}"#, OperatorCommand::CloseLink { host: "h2".into() }),
             (
                 r#"{"command":"stop","target":"visits"}"#,
-                OperatorCommand::Stop { target: "visits".into(), forget: false },
+                OperatorCommand::Stop { target: "visits".into(), forget: false, discard_unsaved: false },
             ),
             (
                 r#"{"command":"capability unset","unset":["gpu"]}"#,

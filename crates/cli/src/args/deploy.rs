@@ -65,7 +65,10 @@ pub(crate) struct RolloutArgs {
     /// Accept a plan with a suspected rename or an overwritten value.
     #[arg(long)]
     pub(crate) allow_data_loss: bool,
-    /// Skip the compatibility and health checks, for emergencies.
+    /// Proceed even if actors have changes that cannot be saved. They continue from their last save.
+    #[arg(long)]
+    pub(crate) discard_unsaved: bool,
+    /// Skip the compatibility and health checks, for emergencies. It includes --discard-unsaved.
     #[arg(long)]
     pub(crate) force: bool,
 }

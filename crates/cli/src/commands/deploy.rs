@@ -63,6 +63,7 @@ fn with_options(mut deploy: Deploy, how: &RolloutArgs) -> Deploy {
     if let Some(canary) = &how.canary {
         deploy = deploy.canary(canary, how.trial.unwrap_or(CANARY_TRIAL));
     }
+    deploy = deploy.discard_unsaved(how.discard_unsaved);
     deploy.dry_run(how.dry_run).no_way_back(how.no_way_back).allow_data_loss(how.allow_data_loss).force(how.force)
 }
 
@@ -235,8 +236,13 @@ pub(crate) async fn apply(system: &System, file: &Path, how: &RolloutArgs, as_js
     Ok(())
 }
 
-pub(crate) async fn undeploy(client: &AgentClient, name: String, as_json: bool) -> CommandOutcome {
+pub(crate) async fn undeploy(
+    client: &AgentClient,
+    name: String,
+    discard_unsaved: bool,
+    as_json: bool,
+) -> CommandOutcome {
     let text = format!("stopping the workers of {name}. Its global names and their states are kept");
-    print_done(&client.admin(OperatorCommand::Undeploy { name }).await?, as_json, &text);
+    print_done(&client.admin(OperatorCommand::Undeploy { name, discard_unsaved }).await?, as_json, &text);
     Ok(())
 }

@@ -24,12 +24,18 @@ pub(crate) async fn drain(
     client: &AgentClient,
     host: &str,
     timeout: Option<Duration>,
-    force: bool,
+    discard_unsaved: bool,
     as_json: bool,
 ) -> CommandOutcome {
     let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
     let ask = |dry_run| {
-        client.get::<DrainReport>(OperatorCommand::Drain { host: host.to_owned(), timeout_ms, dry_run, force })
+        client.get::<DrainReport>(OperatorCommand::Drain {
+            host: host.to_owned(),
+            timeout_ms,
+            dry_run,
+            force: discard_unsaved,
+            discard_unsaved,
+        })
     };
     let plan = ask(true).await?;
     let Some(timeout) = timeout else {
@@ -61,6 +67,14 @@ pub(crate) async fn drain(
         if report.moving < before {
             progressed = Instant::now();
         }
+    }
+    // An actor that became unsavable during the drain is not in the plan.
+    let blocked = report.staying_names.iter().find(|stays| !plan.staying_names.contains(stays));
+    if let Some(stays) = blocked.filter(|_| !report.unsaved.is_empty()) {
+        return Err(CommandFailure::new(
+            ExitStatus::Refused,
+            format!("drain: {} is still on {host}: {}", stays.name, stays.why),
+        ));
     }
     let report = DrainReport { anew: plan.anew, anew_names: plan.anew_names, unsaved: plan.unsaved, ..report };
     let moved = many(report.moved as usize, "global name");
@@ -118,9 +132,15 @@ pub(crate) async fn undrain(client: &AgentClient, host: String, as_json: bool) -
     Ok(())
 }
 
-pub(crate) async fn move_name(client: &AgentClient, target: String, host: String, as_json: bool) -> CommandOutcome {
+pub(crate) async fn move_name(
+    client: &AgentClient,
+    target: String,
+    host: String,
+    discard_unsaved: bool,
+    as_json: bool,
+) -> CommandOutcome {
     let text = format!("{target} is on {host}");
-    let moved: Moved = client.get(OperatorCommand::Move { target, host }).await?;
+    let moved: Moved = client.get(OperatorCommand::Move { target, host, discard_unsaved }).await?;
     let note = if moved.anew {
         ". It restarted with empty state, because its type is neither durable nor stateless"
     } else {

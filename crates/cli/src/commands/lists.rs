@@ -186,11 +186,11 @@ pub(crate) async fn types(client: &AgentClient, as_json: bool) -> CommandOutcome
 pub(crate) async fn workers(client: &AgentClient, command: Option<WorkersCommand>, as_json: bool) -> CommandOutcome {
     let (order, what) = match command {
         None => return show(client, &WORKERS, as_json).await,
-        Some(WorkersCommand::Stop { id }) => {
-            (OperatorCommand::StopWorker { id: id.clone() }, format!("stopping worker {id}"))
+        Some(WorkersCommand::Stop { id, discard_unsaved }) => {
+            (OperatorCommand::StopWorker { id: id.clone(), discard_unsaved }, format!("stopping worker {id}"))
         }
-        Some(WorkersCommand::Restart { id }) => {
-            (OperatorCommand::RestartWorker { id: id.clone() }, format!("restarting worker {id}"))
+        Some(WorkersCommand::Restart { id, discard_unsaved }) => {
+            (OperatorCommand::RestartWorker { id: id.clone(), discard_unsaved }, format!("restarting worker {id}"))
         }
     };
     print_done(&client.admin(order).await?, as_json, &what);

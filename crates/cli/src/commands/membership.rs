@@ -12,9 +12,16 @@ use odeon_protocol::operator::OperatorCommand;
 use std::path::Path;
 
 /// Removes a host from the cluster permanently.
-pub(crate) async fn evict(client: &AgentClient, host: &str, force: bool, as_json: bool) -> CommandOutcome {
-    let done =
-        client.operation(OperatorCommand::Evict { host: host.to_owned(), force }, &format!("evict {host}")).await?;
+pub(crate) async fn evict(
+    client: &AgentClient,
+    host: &str,
+    force: bool,
+    discard_unsaved: bool,
+    as_json: bool,
+) -> CommandOutcome {
+    let done = client
+        .operation(OperatorCommand::Evict { host: host.to_owned(), force, discard_unsaved }, &format!("evict {host}"))
+        .await?;
     let tokens = "it can still join as a new host if it has a valid join token. See `odeon token list`";
     print_done(
         &done,
@@ -25,8 +32,8 @@ pub(crate) async fn evict(client: &AgentClient, host: &str, force: bool, as_json
 }
 
 /// Removes this host from its cluster.
-pub(crate) async fn leave(client: &AgentClient, force: bool, as_json: bool) -> CommandOutcome {
-    let done = client.operation(OperatorCommand::Leave { force }, "leave").await?;
+pub(crate) async fn leave(client: &AgentClient, force: bool, discard_unsaved: bool, as_json: bool) -> CommandOutcome {
+    let done = client.operation(OperatorCommand::Leave { force, discard_unsaved }, "leave").await?;
     print_done(&done, as_json, "this host has left the cluster, and its agent is stopping");
     Ok(())
 }

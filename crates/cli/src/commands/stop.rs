@@ -18,7 +18,13 @@ use tokio::time::{Instant, sleep};
 const KILL_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(crate) async fn run(client: &AgentClient, target: &str, kill: bool, as_json: bool) -> CommandOutcome {
+pub(crate) async fn run(
+    client: &AgentClient,
+    target: &str,
+    kill: bool,
+    discard_unsaved: bool,
+    as_json: bool,
+) -> CommandOutcome {
     let full = address(target)?.to_string();
     if kill {
         let before = client.get::<ActorDetail>(OperatorCommand::Inspect { target: full.clone() }).await;
@@ -29,7 +35,7 @@ pub(crate) async fn run(client: &AgentClient, target: &str, kill: bool, as_json:
         client.admin(OperatorCommand::Kill { target: full }).await?;
         confirm_kill(client, target, before.map(|actor| actor.epoch)).await?;
     } else {
-        client.admin(OperatorCommand::Stop { target: full, forget: false }).await?;
+        client.admin(OperatorCommand::Stop { target: full, forget: false, discard_unsaved }).await?;
         report_stuck(client, target).await?;
     }
     if as_json {

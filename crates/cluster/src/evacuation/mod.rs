@@ -6,7 +6,7 @@
 mod moves;
 mod shutdown;
 
-pub use moves::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress, Moves};
+pub use moves::{BLOCKED_AFTER, Departure, MoveAction, MoveKind, MovePlan, MoveProgress, Moves};
 pub use shutdown::{Neighbours, Shutdown};
 
 use odeon_protocol::{Serial, Time, control::Signal, limits::STOP_GRACE};

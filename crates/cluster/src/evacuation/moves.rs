@@ -3,7 +3,9 @@
 //! - **MV-1.** An actor is signalled only once a host is chosen for it. If there is none, it continues where it is.
 //! - **MV-2.** An actor that has not ended in time is killed, and continues from its last save.
 //! - **MV-3.** An optional move never kills its actor, and gives way to any other move of that actor.
+//! - **MV-4.** An actor whose changes cannot be saved is not killed. Its move waits until they can.
 
+use super::SAVE_TIME;
 use odeon_protocol::{ExitCause, NodeId, Serial, Time, control::Signal, limits::MOVES_AT_ONCE};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +17,9 @@ use std::{
 const SLOW_AFTER: Duration = Duration::from_millis(100);
 /// A host that took none of the names that it was offered is not chosen for this long.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
+
+/// Saves that fail for this long are not explained by an election or by the restart of a replica.
+pub const BLOCKED_AFTER: Duration = Duration::from_secs(10);
 
 /// A release involves no other host and no start, so this many of them count as one move.
 const RELEASES_PER_MOVE: usize = 4;
@@ -67,6 +72,8 @@ pub struct Departure {
 pub enum MoveProgress {
     /// The actor has not ended.
     Running,
+    /// The actor has not ended, and it would lose changes that cannot be saved.
+    Unsaved,
     /// It has ended, and its name is on its way.
     HandingOver,
     /// This host has nothing more to do for the name.
@@ -87,6 +94,8 @@ struct RunningMove {
     departure: Departure,
     began: Time,
     stopping_since: Option<Time>,
+    /// When its actor was last found to be unsaved.
+    unsaved_at: Option<Time>,
 }
 
 /// All moves from one host.
@@ -107,12 +116,13 @@ impl Moves {
         self.planned.len() + self.running.len()
     }
 
-    /// Like [`Self::pending`], but without optional moves that wait for a slow handler.
+    /// Like [`Self::pending`], but without optional moves that wait for a slow handler, and without those of unsaved actors.
     #[must_use]
     pub fn awaited(&self) -> usize {
         let is_awaited =
             |running: &&RunningMove| running.departure.kind != MoveKind::Optional || running.stopping_since.is_some();
-        self.planned.len() + self.running.values().filter(is_awaited).count()
+        self.planned.len()
+            + self.running.values().filter(is_awaited).filter(|running| running.unsaved_at.is_none()).count()
     }
 
     /// Returns the number of moves that have finished.
@@ -125,6 +135,12 @@ impl Moves {
     #[must_use]
     pub fn has(&self, serial: Serial) -> bool {
         self.planned.contains_key(&serial) || self.running.contains_key(&serial)
+    }
+
+    /// Returns whether a move has waited for its actor's save for so long that the operator should be told (MV-4).
+    #[must_use]
+    pub fn is_blocked(&self, serial: Serial) -> bool {
+        self.running.get(&serial).is_some_and(|of| of.unsaved_at.is_some_and(|at| at.since(of.began) >= BLOCKED_AFTER))
     }
 
     /// Plans moves. An actor that already has one keeps it, unless that one is optional.
@@ -145,7 +161,7 @@ impl Moves {
     /// Checks the running moves, and computes how many others may begin.
     pub fn follow(&mut self, now: Time, progress_of: impl Fn(Serial, &str) -> MoveProgress) -> Vec<MoveAction> {
         let (mut actions, mut active) = (Vec::new(), 0);
-        self.running.retain(|serial, RunningMove { departure, began, stopping_since }| {
+        self.running.retain(|serial, RunningMove { departure, began, stopping_since, unsaved_at }| {
             match progress_of(*serial, &departure.name) {
                 MoveProgress::Finished => {
                     self.finished += 1;
@@ -155,6 +171,8 @@ impl Moves {
                         .push(MoveAction::Finished(departure.name.clone(), down_since.map(|since| now.since(since))));
                     return false;
                 }
+                MoveProgress::Unsaved => *unsaved_at = Some(now),
+                MoveProgress::Running if unsaved_at.is_some_and(|at| now.since(at) < SAVE_TIME) => {}
                 MoveProgress::Running if departure.kind == MoveKind::Optional => {}
                 MoveProgress::Running if departure.signal != Signal::Kill && now.since(*began) >= departure.within => {
                     departure.signal = Signal::Kill;
@@ -177,7 +195,7 @@ impl Moves {
     /// Records that an actor has been signalled.
     pub fn begin(&mut self, serial: Serial, departure: Departure, now: Time) {
         self.room = self.room.saturating_sub(departure.kind.cost());
-        self.running.insert(serial, RunningMove { departure, began: now, stopping_since: None });
+        self.running.insert(serial, RunningMove { departure, began: now, stopping_since: None, unsaved_at: None });
     }
 
     /// Records that an actor takes no more messages. Returns whether it is moving.
@@ -278,6 +296,18 @@ mod tests {
         let actions = [59, 60, 61].map(|now| moves.follow(second(now), |_, _| MoveProgress::Running));
         assert_eq!(actions, [vec![], vec![MoveAction::Kill(Serial(0), "a".into())], vec![]]);
         assert_eq!(moves.next_host(Serial(0), &ExitCause::Killed, false), Some(node(2)));
+    }
+
+    #[test]
+    fn an_unsaved_actor_is_not_killed_and_gets_time_to_stop_once_it_can_be_saved() {
+        let mut moves = planned(1);
+        begin_all(&mut moves, second(0));
+        for (now, is_blocked) in [(1, false), (10, true), (3600, true)] {
+            assert_eq!(moves.follow(second(now), |_, _| MoveProgress::Unsaved), []);
+            assert_eq!((moves.is_blocked(Serial(0)), moves.awaited()), (is_blocked, 0));
+        }
+        let actions = [3601, 3605].map(|now| moves.follow(second(now), |_, _| MoveProgress::Running));
+        assert_eq!(actions, [vec![], vec![MoveAction::Kill(Serial(0), "a".into())]]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{
     Controller,
-    drain::{drain_host, move_name, order_host},
+    drain::{move_name, order_host},
     rebalance::rebalance_all,
     refusal,
 };
@@ -13,6 +13,7 @@ use crate::{
     observe::commands::event_of,
     recovery::{BackupRequest, take_backup},
     states::{KnownName, StateKeeper},
+    stops::PlannedStop,
     workers::UnitOrder,
 };
 use odeon_protocol::{
@@ -21,6 +22,7 @@ use odeon_protocol::{
     api::{Event, NewToken, TokenRow},
     control::{FromAgent, Refusal},
     directory::{Denied, Role, TokenId},
+    limits::MOVE_WAIT,
     operator::OperatorCommand,
     peer::HostOrder,
 };
@@ -92,7 +94,13 @@ impl Controller {
             }
             reply(result);
         };
-        self.execute(command, Box::new(record));
+        let Some(stop) = PlannedStop::of(&command, &self.parts.config.name) else {
+            return self.execute(command, Box::new(record));
+        };
+        self.begin(stop.check(self.parts.convention.clone()), |controller, checked| match checked {
+            Ok(()) => controller.execute(command, Box::new(record)),
+            Err(why) => record(Err(why)),
+        });
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
@@ -134,9 +142,9 @@ impl Controller {
             OperatorCommand::Health => reply(Ok(json!(self.health()))),
             OperatorCommand::Doctor => self.doctor(reply),
             OperatorCommand::Run { path, args } => reply(self.run_worker(path, args)),
-            OperatorCommand::StopWorker { id } => reply(self.tell_worker(&id, UnitOrder::Stop)),
-            OperatorCommand::RestartWorker { id } => reply(self.tell_worker(&id, UnitOrder::Restart)),
-            OperatorCommand::Stop { target, forget } => {
+            OperatorCommand::StopWorker { id, .. } => reply(self.tell_worker(&id, UnitOrder::Stop)),
+            OperatorCommand::RestartWorker { id, .. } => reply(self.tell_worker(&id, UnitOrder::Restart)),
+            OperatorCommand::Stop { target, forget, .. } => {
                 self.stop_actor(&target, if forget { Ending::Forget } else { Ending::Stop }, reply)
             }
             OperatorCommand::CreateToken { role, ttl_ms, uses } => {
@@ -150,22 +158,25 @@ impl Controller {
                 self.parts.log_level.send_replace(level.clone());
                 reply(Ok(json!({ "level": level })));
             }
-            OperatorCommand::Evict { host, force } => self.evict(host, force, reply),
+            OperatorCommand::Evict { host, force, discard_unsaved } => self.evict(host, force, discard_unsaved, reply),
             OperatorCommand::Drain { host, dry_run: true, .. } => {
                 self.answer(reply, order_host(convention, host, HostOrder::DrainReport))
             }
-            OperatorCommand::Drain { host, timeout_ms, force, .. } => {
-                self.answer(reply, drain_host(convention, host, timeout_ms, force))
+            OperatorCommand::Drain { host, timeout_ms, .. } => {
+                let within_ms = timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32);
+                self.answer(reply, order_host(convention, host, HostOrder::Drain { within_ms }))
             }
             OperatorCommand::Undrain { host } => self.answer(reply, order_host(convention, host, HostOrder::Undrain)),
-            OperatorCommand::Move { target, host } => self.answer(reply, move_name(convention, states, target, host)),
+            OperatorCommand::Move { target, host, .. } => {
+                self.answer(reply, move_name(convention, states, target, host))
+            }
             OperatorCommand::Rebalance { dry_run } => self.answer(reply, rebalance_all(convention, !dry_run)),
             OperatorCommand::Upload { upload, bytes } => self.answer(reply, operator().upload(upload, bytes)),
             OperatorCommand::Deploy(request) => self.answer(reply, operator().deploy(*request, None)),
             OperatorCommand::RollbackTo { version, request } => {
                 self.answer(reply, operator().deploy(*request, Some(version)))
             }
-            OperatorCommand::Undeploy { name } => self.answer(reply, operator().undeploy(name)),
+            OperatorCommand::Undeploy { name, .. } => self.answer(reply, operator().undeploy(name)),
             OperatorCommand::Deployments => self.answer(reply, report::list(convention)),
             OperatorCommand::History { name } => {
                 reply(convention.directory(|directory| report::history(directory, &name)).map(|all| json!(all)))
@@ -173,7 +184,7 @@ impl Controller {
             OperatorCommand::StoredName { name } => {
                 reply(Ok(json!(convention.directory(|directory| directory.stored_name(&name)))))
             }
-            OperatorCommand::Leave { force } => self.leave(force, reply),
+            OperatorCommand::Leave { force, discard_unsaved } => self.leave(force, discard_unsaved, reply),
             OperatorCommand::Backup { file, force, without_states } => {
                 self.backup(BackupRequest { file, force, without_states }, reply);
             }
@@ -237,9 +248,7 @@ impl Controller {
 
     fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<Value, Refusal> {
         let unknown = || refusal(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
-        // Older agents used a different prefix for some ids.
-        let number: u32 = id.strip_prefix(['w', 'u']).and_then(|number| number.parse().ok()).ok_or_else(unknown)?;
-        let unit = self.unit_numbered(number).ok_or_else(unknown)?;
+        let unit = self.unit_with_id(id).ok_or_else(unknown)?;
         if let Some(unit) = self
             .units
             .get(&unit)

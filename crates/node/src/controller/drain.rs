@@ -1,9 +1,10 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish, refusal, removal::refuse_unsaved};
+use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish, refusal};
 use crate::{
     convention::{ConventionHandle, now},
     states::{KnownName, StateKeeper},
+    stops,
 };
 use odeon_cluster::{
     evacuation::{MoveKind, MovePlan},
@@ -14,11 +15,9 @@ use odeon_protocol::{
     api::{DrainReport, Moved, StayingName},
     control::Refusal,
     level::STATES_LEVEL,
-    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STATE_BYTES_MAX, STOP_GRACE},
+    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STOP_GRACE},
     peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
-    state::UnsavedStates,
 };
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -70,6 +69,10 @@ impl Controller {
         let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.evacuation.moves.pending());
         let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
         for serial in &named {
+            if let Some(blocked) = self.blocked_move(*serial) {
+                moving -= 1;
+                staying.push(blocked);
+            }
             let Some(record) = self
                 .records
                 .get(serial)
@@ -124,21 +127,22 @@ impl Controller {
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(refusal(why.reason, format!("{name} was not moved: {why}"))));
         }
-        // Workers report unsaved actors by type only.
-        let type_name = self.records.get(&serial).map(|record| record.type_name.clone()).unwrap_or_default();
-        let is_too_large =
-            |of: &UnsavedStates| *of.type_name == *type_name && of.bytes > STATE_BYTES_MAX as u64 * of.count;
-        if let Some(unsaved) = self.unsaved().into_iter().find(is_too_large) {
-            let text =
-                format!("{name} was not moved, because it might lose changes that cannot be saved: {}", unsaved.why);
-            return reply(Err(refusal(Reason::NoHost, text)));
-        }
         let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.workers));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
         self.answer_when_moved(serial, json!({ "anew": anew }), reply);
     }
 
+    /// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.
+    fn blocked_move(&self, serial: Serial) -> Option<(String, String)> {
+        let record = self.records.get(&serial).filter(|_| self.evacuation.moves.is_blocked(serial))?;
+        let unsaved = self.workers.get(&record.worker)?.protects(serial, &record.type_name)?;
+        Some((record.label(serial).to_string(), format!("{}. {}", stops::describe(unsaved), stops::REMEDY)))
+    }
+
     fn answer_when_moved(&self, serial: Serial, report: Value, reply: AdminReply) {
+        if let Some((name, why)) = self.blocked_move(serial) {
+            return reply(Err(refusal(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
+        }
         match self.evacuation.moves.has(serial) {
             true => self.later(POLL_INTERVAL, move |controller| controller.answer_when_moved(serial, report, reply)),
             false => reply(Ok(report)),
@@ -149,20 +153,6 @@ impl Controller {
 /// Sends an order to the host with this name.
 pub(super) async fn order_host(convention: ConventionHandle, host: String, order: HostOrder) -> Result<Value, Refusal> {
     send(&convention, convention.host_named(&host)?, order).await
-}
-
-pub(super) async fn drain_host(
-    convention: ConventionHandle,
-    host: String,
-    timeout_ms: Option<u32>,
-    force: bool,
-) -> Result<Value, Refusal> {
-    let node = convention.host_named(&host)?;
-    if !force {
-        let report = send(&convention, node, HostOrder::DrainReport).await?;
-        refuse_unsaved(&host, &DrainReport::deserialize(report).unwrap_or_default().unsaved)?;
-    }
-    send(&convention, node, HostOrder::Drain { within_ms: timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32) }).await
 }
 
 pub(crate) async fn send(convention: &ConventionHandle, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {

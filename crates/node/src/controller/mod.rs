@@ -42,6 +42,7 @@ mod tiers;
 mod troupes;
 mod types;
 mod unfit;
+mod unsaved;
 mod watch;
 
 use crate::{

@@ -94,7 +94,11 @@ impl Controller {
     }
 
     fn poll_moves(&mut self) {
+        let is_protected = |serial, record: &ActorRecord| {
+            self.workers.get(&record.worker).is_some_and(|worker| worker.protects(serial, &record.type_name).is_some())
+        };
         let progress_of = |serial, name: &str| match self.records.get(&serial) {
+            Some(record) if is_protected(serial, record) => MoveProgress::Unsaved,
             Some(_) => MoveProgress::Running,
             None if self.names.is_busy(name) => MoveProgress::HandingOver,
             None => MoveProgress::Finished,
@@ -106,6 +110,7 @@ impl Controller {
                         name = &*name,
                         "killing an actor that did not stop in time for its move; it resumes from its last save"
                     );
+                    self.report_killed(serial);
                     self.parts.router.signal(self.place(serial), None, &encode(&Signal::Kill));
                 }
                 MoveAction::Finished(name, downtime) => {

@@ -70,6 +70,7 @@ impl Controller {
             }
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
+            HostQuery::Stop(stop) => self.check_stop(stop, reply),
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
@@ -87,7 +88,7 @@ impl Controller {
         self.unit_of(process).map_or(process, WorkerId)
     }
 
-    fn local_workers(&self, is_asked: impl Fn(WorkerId) -> bool) -> LocalWorkers {
+    pub(super) fn local_workers(&self, is_asked: impl Fn(WorkerId) -> bool) -> LocalWorkers {
         let workers = self.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
         let workers = workers.map(|(process, worker)| AskedWorker {
             process: *process,
@@ -147,6 +148,7 @@ impl Controller {
         for stuck in report.stuck.iter_mut().flatten() {
             (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.shown_id(process).to_string());
         }
+        self.report_lost_changes(&report.lost);
         report.spans.drain(..).for_each(|span| self.parts.tracer.export(span));
         // One panic of each report is enough to date an incident.
         if let Some(panic) = report.failures.iter().find(|failure| failure.panicked) {

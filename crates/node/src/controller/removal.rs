@@ -1,12 +1,14 @@
-//! `odeon leave` and `odeon evict`. Both move the host's state replica away first.
+//! `odeon leave` and `odeon evict`. Both move the host's state replica away first. That may take minutes, so they then check
+//! again that its actors can be saved.
 
 use super::{Controller, admin::AdminReply, refusal};
+use crate::stops::{PlannedStop, StopScope};
 use odeon_cluster::Liveness;
-use odeon_protocol::{Reason, control::Refusal, state::UnsavedStates};
+use odeon_protocol::{Reason, control::Refusal};
 use serde_json::json;
 
 impl Controller {
-    pub(super) fn evict(&self, host: String, force: bool, reply: AdminReply) {
+    pub(super) fn evict(&self, host: String, force: bool, discards_unsaved: bool, reply: AdminReply) {
         let (convention, node) = (self.parts.convention.clone(), self.parts.convention.host_named(&host));
         let progress = self.operations.begin(format!("evict {host}{}", if force { " --force" } else { "" }));
         self.with_states(reply, |states| async move {
@@ -17,9 +19,17 @@ impl Controller {
             }
             // The others may need the vote of a running host in order to replace it.
             let is_running = node != convention.me() && convention.liveness(node) == Liveness::Up;
-            if let Err(error) = convention.evict(node).await {
+            let evicted = async {
+                if is_running && !force {
+                    PlannedStop { scope: StopScope::Host(host.clone()), discards_unsaved }
+                        .check(convention.clone())
+                        .await?;
+                }
+                convention.evict(node).await.map_err(Refusal::from)
+            };
+            if let Err(why) = evicted.await {
                 states.cancel_handover(node).await;
-                return Err(error.into());
+                return Err(why);
             }
             if is_running && !force && !convention.until_vote_has_moved(node).await {
                 let text = format!("{host} was evicted, but no other host has taken its vote. Run `odeon doctor`");
@@ -30,20 +40,20 @@ impl Controller {
     }
 
     /// Stops every actor, leaves the cluster and replies. The agent then exits.
-    pub(super) fn leave(&self, force: bool, reply: AdminReply) {
+    pub(super) fn leave(&self, force: bool, discards_unsaved: bool, reply: AdminReply) {
         let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
         let progress = self.operations.begin(format!("leave{}", if force { " --force" } else { "" }));
-        let unsaved = if force { Ok(()) } else { refuse_unsaved(convention.name(), &self.unsaved()) };
+        let stop = PlannedStop { scope: StopScope::Host(convention.name().to_owned()), discards_unsaved };
         let prepared = async move {
             let progress = progress?;
             convention.may_leave().await?;
-            unsaved?;
             if !force {
                 states.hand_over(convention.me(), &progress).await?;
+                let is_saved = stop.check(convention.clone()).await;
                 // Another host may have left meanwhile.
-                if let Err(error) = convention.may_leave().await {
+                if let Err(why) = convention.may_leave().await.map_err(Refusal::from).and(is_saved) {
                     states.cancel_handover(convention.me()).await;
-                    return Err(error.into());
+                    return Err(why);
                 }
             }
             Ok(())
@@ -57,16 +67,4 @@ impl Controller {
             Err(why) => reply(Err(why)),
         });
     }
-}
-
-/// Refuses to move actors away from a host if their changes would be lost with that.
-pub(super) fn refuse_unsaved(host: &str, unsaved: &[UnsavedStates]) -> Result<(), Refusal> {
-    let Some(first) = unsaved.first() else { return Ok(()) };
-    let count: u64 = unsaved.iter().map(|of| of.count).sum();
-    let text = format!(
-        "{count} of the durable actors on {host} cannot be saved, and would lose their changes: {}. Fix that, or use \
-         --force",
-        first.why
-    );
-    Err(refusal(Reason::NoHost, text))
 }

@@ -12,7 +12,7 @@ use odeon_protocol::{
     Direct, Reason, WorkerId,
     control::{FromAgent, Refusal, Spec, decode},
     operator::ImportedState,
-    state::{UnsavedStates, unhex},
+    state::unhex,
 };
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
@@ -59,18 +59,6 @@ impl Controller {
             return Ok(());
         }
         Err(refusal(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
-    }
-
-    pub(super) fn on_unsaved(&mut self, process: WorkerId, mut unsaved: Vec<UnsavedStates>) {
-        if let Some(worker) = self.workers.get_mut(&process) {
-            unsaved.retain(|of| worker.types.iter().any(|info| info.name == of.type_name));
-            worker.unsaved = unsaved;
-        }
-    }
-
-    /// This host's durable actors whose saves fail.
-    pub(super) fn unsaved(&self) -> Vec<UnsavedStates> {
-        UnsavedStates::by_type(self.workers.values().flat_map(|worker| worker.unsaved.clone()))
     }
 
     pub(super) fn adopt_store(&self, host: Option<&str>, reply: AdminReply) {

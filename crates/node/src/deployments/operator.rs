@@ -4,6 +4,7 @@ use crate::{
     builds::BuildStore,
     controller::refusal,
     convention::{ConventionHandle, clock::unix_now},
+    stops::{PlannedStop, StopScope},
 };
 use odeon_cluster::{
     HostView,
@@ -103,7 +104,9 @@ impl Operator {
         let mut has_aborted = false;
         loop {
             let directory = self.convention.directory(Directory::clone);
-            let (attempt, announcement) = match respond(&directory, &self.hosts, &request)? {
+            let response = respond(&directory, &self.hosts, &request)?;
+            self.check_stop(&directory, &response, &options, has_aborted).await?;
+            let (attempt, announcement) = match response {
                 Response::Abort(_) if has_aborted => return Err(Denied::RollingOut(name.clone()).into()),
                 Response::Abort(attempt) => {
                     let record = &directory.deployments()[name];
@@ -154,6 +157,26 @@ impl Operator {
             };
             return Ok(self.reply(name, attempt, &announcement, has_aborted));
         }
+    }
+
+    /// Checks that the running version can be stopped. The rollback that completes an abort always proceeds.
+    async fn check_stop(
+        &self,
+        directory: &Directory,
+        response: &Response,
+        options: &DeployRequest,
+        has_aborted: bool,
+    ) -> Result<(), Refusal> {
+        let discards_unsaved = options.discard_unsaved || options.force || has_aborted;
+        let attempt = match response {
+            _ if options.dry_run && discards_unsaved => return Ok(()),
+            Response::Begin(attempt, ..) => Some(*attempt),
+            // The command is repeated in order to release a blocked host.
+            _ if options.discard_unsaved => directory.deployments().get(&options.name).map(|record| record.attempts),
+            _ => return Ok(()),
+        };
+        let scope = StopScope::Deployment(options.name.clone(), attempt);
+        PlannedStop { scope, discards_unsaved }.check(self.convention.clone()).await
     }
 
     async fn begin(

@@ -1,7 +1,12 @@
 //! Checks a staged version: its types belong to nobody else, and its plan is acceptable under the operator's terms.
 
 use super::report::HostPlan;
-use crate::{convention::ConventionHandle, router::RouterHandle, states::StateKeeper};
+use crate::{
+    convention::ConventionHandle,
+    router::RouterHandle,
+    states::StateKeeper,
+    stops::{self, WorkerCheck},
+};
 use odeon_cluster::{
     Directory, Liveness,
     directory::Command,
@@ -90,6 +95,9 @@ pub(crate) struct Review {
     pub(crate) old: Vec<Reviewed>,
     /// Notes about this host's workers and actors.
     pub(crate) notes: Vec<String>,
+    /// The check of the old workers, and whether they may lose the changes that they cannot save.
+    pub(crate) unsaved: WorkerCheck,
+    pub(crate) discards_unsaved: bool,
 }
 
 impl Review {
@@ -139,8 +147,9 @@ impl Review {
             scanned?.finish(&mut plan);
         }
         self.ask_legacy_workers(&mut plan).await?;
+        let unsaved = self.check_unsaved(&directory, &mut plan).await;
         self.state.lock().plan = Some(HostPlan { attempt: self.duty.attempt, items: plan.items().cloned().collect() });
-        if let Some(why) = plan.refusal(&self.duty.terms, self.duty.no_way_back) {
+        if let Some(why) = plan.refusal(&self.duty.terms, self.duty.no_way_back).or(unsaved) {
             self.wait_for_first_host().await;
             return Err(why);
         }
@@ -151,6 +160,18 @@ impl Review {
             self.convention.propose(command).await.map_err(|error| error.to_string())?;
         }
         Ok(new)
+    }
+
+    /// Lists the actors that cannot be saved, and returns the refusal. The command has checked that too, but it could not know
+    /// which `--worker` the version replaces, and a long scan may have followed.
+    async fn check_unsaved(&self, directory: &Directory, plan: &mut Plan) -> Option<String> {
+        let unsaved: Vec<_> = self.unsaved.run().await.iter().map(stops::describe).collect();
+        for text in &unsaved {
+            plan.add(Severity::Note, self.convention.name(), format!("{text}. The rollout would lose those changes"));
+        }
+        let is_dry_run = directory.deployments().get(&self.name)?.rollout.as_ref()?.dry_run;
+        let refused = unsaved.first().filter(|_| !(self.discards_unsaved || is_dry_run))?;
+        Some(format!("{refused}. {}", stops::REMEDY))
     }
 
     /// Lets the first host refuse first, because only its plan covers the stored states.

@@ -220,7 +220,7 @@ pub(super) async fn stop(
         (true, true) => return Err(bad_query("kill and delete cannot be combined".to_owned())),
         (true, false) => OperatorCommand::Kill { target },
         (false, true) => OperatorCommand::Delete { name: target, force: false },
-        (false, false) => OperatorCommand::Stop { target, forget: false },
+        (false, false) => OperatorCommand::Stop { target, forget: false, discard_unsaved: false },
     };
     if shared.admin(command).await?["deleted"] == false {
         return Err(HttpError::new(

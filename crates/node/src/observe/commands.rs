@@ -10,14 +10,14 @@ use odeon_protocol::{
 pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
     let actor = |target: &str| target.strip_prefix("odeon:name/").unwrap_or(target).to_owned();
     let (subject, detail) = match command {
-        Command::Stop { target, forget: false } => (actor(target), "stop".to_owned()),
-        Command::Stop { target, forget: true } => (actor(target), "stop --forget".to_owned()),
+        Command::Stop { target, forget: false, .. } => (actor(target), "stop".to_owned()),
+        Command::Stop { target, forget: true, .. } => (actor(target), "stop --forget".to_owned()),
         Command::Delete { name, force } => (actor(name), if *force { "delete --force" } else { "delete" }.to_owned()),
         Command::Kill { target } => (actor(target), "stop --kill".to_owned()),
-        Command::Move { target, host } => (actor(target), format!("move to {host}")),
+        Command::Move { target, host, .. } => (actor(target), format!("move to {host}")),
         Command::Run { path, .. } => (here.to_owned(), format!("run {}", path.display())),
-        Command::StopWorker { id } => (here.to_owned(), format!("workers stop {id}")),
-        Command::RestartWorker { id } => (here.to_owned(), format!("workers restart {id}")),
+        Command::StopWorker { id, .. } => (here.to_owned(), format!("workers stop {id}")),
+        Command::RestartWorker { id, .. } => (here.to_owned(), format!("workers restart {id}")),
         Command::CloseLink { host } => (here.to_owned(), format!("links close {host}")),
         Command::ChangeCapabilities { set, unset } if unset.is_empty() => {
             (here.to_owned(), format!("capability set {}", set.join(" ")))
@@ -31,7 +31,7 @@ pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
         Command::Undrain { host } => (host.clone(), "undrain".to_owned()),
         Command::Evict { host, .. } => (host.clone(), "evict".to_owned()),
         Command::Rebalance { dry_run: false } => ("actors".to_owned(), "rebalance".to_owned()),
-        Command::Undeploy { name } => (name.clone(), "undeploy".to_owned()),
+        Command::Undeploy { name, .. } => (name.clone(), "undeploy".to_owned()),
         Command::CreateToken { role, .. } => {
             ("tokens".to_owned(), format!("token create --role {}", role.as_deref().unwrap_or("voter")))
         }

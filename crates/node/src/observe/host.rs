@@ -38,7 +38,7 @@ pub(crate) struct LocalWorkers {
 
 impl LocalWorkers {
     /// Returns each worker's answer, or `None` if it gave none.
-    async fn ask<T: DeserializeOwned>(&self, query: WorkerQuery) -> Vec<(&AskedWorker, Option<T>)> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, query: WorkerQuery) -> Vec<(&AskedWorker, Option<T>)> {
         let (json, deadline, mut answers) = (json!(query).to_string(), Instant::now() + WORKER_WAIT, Vec::new());
         let send = |worker: &AskedWorker| {
             let (request, answer) = self.questions.open(worker.process);

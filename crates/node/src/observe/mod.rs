@@ -70,6 +70,8 @@ pub(crate) enum HostQuery {
     Deactivated(Vec<Direct>),
     /// The recorded schemas of these types.
     Schemas(Vec<String>),
+    /// The actors that would lose changes by this stop.
+    Stop(crate::stops::PlannedStop),
 }
 
 /// The answers of the hosts to one query.

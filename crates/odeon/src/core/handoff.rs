@@ -1,7 +1,7 @@
 //! Stops an actor so that the next instance of its global name can take over.
 //!
 //! 1. The actor keeps taking messages while it has pending replies or tasks, for at most [`MOVE_OWED_WAIT`]. It also keeps taking
-//!    messages while its saves fail.
+//!    messages while its saves fail, unless an operator has accepted the loss.
 //! 2. It handles the mailbox entries that only concern this instance: returned messages and child exits. The rest of the mailbox is left
 //!    for the next instance.
 //! 3. The `stopping` hook runs, tasks that started after the order to move are awaited, and the state is saved.
@@ -49,7 +49,8 @@ pub(crate) fn order(cell: &Arc<dyn AnyCell>) {
 /// Returns whether the actor keeps running for now. If so, it is woken later to check again.
 pub(crate) fn waits(cell: &Arc<dyn AnyCell>) -> bool {
     let (head, now) = (cell.head(), clock::fine());
-    let is_unsaved = head.saves.as_ref().is_some_and(|saves| saves.is_failing());
+    let is_unsaved = head.saves.as_ref().is_some_and(|saves| saves.is_failing())
+        && !head.system.unsaved.discard.lock().covers(head.serial);
     let (waits, wakes) = head.with_extra(|extra| {
         let is_occupied = extra.is_occupied();
         let handoff = extra.handoff.as_mut().filter(|handoff| is_unsaved || is_occupied && now < handoff.until);

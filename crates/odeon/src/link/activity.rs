@@ -4,7 +4,10 @@
 
 use super::Link;
 use crate::{
-    core::activity::{inspect, stuck::BusyActors},
+    core::{
+        activity::{inspect, stuck::BusyActors},
+        unsaved,
+    },
     system::SystemInner,
 };
 use odeon_protocol::{
@@ -13,7 +16,7 @@ use odeon_protocol::{
 };
 use serde_json::{Value, json};
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -82,9 +85,33 @@ impl Link {
         }
     }
 
+    /// Reports the actors whose saves fail, and those that have ended like that.
+    pub(super) fn say_unsaved(&self) {
+        let Some(system) = self.system() else { return };
+        let lost = system.unsaved.take_lost();
+        if !lost.is_empty() && self.reports_activity.load(Ordering::Relaxed) {
+            self.say(&ToAgent::Activity(json!(Activity { lost, ..Activity::default() }).to_string()));
+        }
+        let mut observed = self.observed.lock();
+        let unsaved = system.unsaved.by_type(None);
+        if std::mem::replace(&mut observed.had_unsaved, !unsaved.is_empty()) || observed.had_unsaved {
+            self.say(&ToAgent::Unsaved(unsaved));
+        }
+    }
+
     /// Answers a query in the background.
     pub(super) fn answer_query(self: &Arc<Self>, request: u64, query: &str) {
         let (Some(system), link, query) = (self.system(), self.clone(), serde_json::from_str(query)) else { return };
+        if let Ok(WorkerQuery::Unsaved { only, discard }) = query {
+            if let Some(discard) = discard {
+                *system.unsaved.discard.lock() = discard;
+            }
+            return drop(system.tokio.clone().spawn(async move {
+                let unsaved = unsaved::check(&system, only).await;
+                link.say_unsaved();
+                link.say(&ToAgent::QueryAnswer { request, json: json!(unsaved).to_string() });
+            }));
+        }
         drop(system.tokio.clone().spawn_blocking(move || {
             let answer = query.map_or(Value::Null, |query| link.look_up(&system, query));
             link.say(&ToAgent::QueryAnswer { request, json: answer.to_string() });
@@ -98,6 +125,7 @@ impl Link {
                 inspect::detail(&cell, busy_for)
             })),
             WorkerQuery::Actors(query) => json!(inspect::list(system, &query)),
+            WorkerQuery::Unsaved { only, .. } => json!(system.unsaved.by_type(only)),
             WorkerQuery::Types(name) => {
                 let kinds =
                     system.kinds().into_iter().filter(|kind| name.as_ref().is_none_or(|name| name == kind.name));
@@ -107,12 +135,14 @@ impl Link {
     }
 }
 
-/// The state of the search for stuck handlers.
+/// The state of the reports, and of the search for stuck handlers.
 #[derive(Default)]
 pub(super) struct Observed {
     busy: BusyActors,
     /// Whether a handler has run since the last scan.
     has_run: bool,
+    /// Whether the last report had actors whose saves fail.
+    had_unsaved: bool,
 }
 
 impl Observed {

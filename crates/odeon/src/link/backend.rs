@@ -86,7 +86,7 @@ impl Backend for LinkBackend {
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let target = Address::named(name, false).to_string();
-        let answer = self.operate(&OperatorCommand::Stop { target, forget: true });
+        let answer = self.operate(&OperatorCommand::Stop { target, forget: true, discard_unsaved: false });
         let is_free =
             |said: String| serde_json::from_str(&said).is_ok_and(|said: serde_json::Value| said["free"] == true);
         Box::pin(async move { answer.await.map(is_free) })
@@ -213,6 +213,7 @@ impl Backend for LinkBackend {
     fn closed(&self) {
         self.0.receiving.report();
         self.0.say_counts();
+        self.0.say_unsaved();
         self.0.say_last(&ToAgent::Stopped);
         self.0.outbox.close();
     }

@@ -229,14 +229,11 @@ async fn report_lazily(link: Arc<Link>) {
 
 /// Reports the load of this process to the agent whenever it has changed, and reports the states whose saves fail.
 async fn report_load(link: Arc<Link>) {
-    let (mut told, mut had_unsaved) = ((0, 0), false);
+    let mut told = (0, 0);
     loop {
         sleep(LOAD_EVERY).await;
         let Some(system) = link.system() else { continue };
-        let unsaved = system.unsaved.by_type();
-        if std::mem::replace(&mut had_unsaved, !unsaved.is_empty()) || had_unsaved {
-            link.say(&ToAgent::Unsaved(unsaved));
-        }
+        link.say_unsaved();
         let actors = system.registry.len() as u64;
         let cells = if actors <= WEIGHED_MAX { system.registry.all() } else { Vec::new() };
         let waiting = cells.iter().map(|cell| cell.head().load().0 as u64).sum();

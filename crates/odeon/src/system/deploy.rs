@@ -7,7 +7,7 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
-    api::Deployment,
+    api::{Deployment, DeploymentHost},
     deployment::DeployRequest,
     limits::{BUILD_BYTES_MAX, LARGE_FRAME_BYTES},
     operator::OperatorCommand,
@@ -149,6 +149,12 @@ impl Deploy {
     /// Sets whether to accept a plan that contains a suspected rename or an overwritten value.
     pub fn allow_data_loss(mut self, allow: bool) -> Self {
         self.request.allow_data_loss = allow;
+        self
+    }
+
+    /// Proceeds even if actors have changes that cannot be saved. They continue from their last save. The schema checks stay on.
+    pub fn discard_unsaved(mut self, discard: bool) -> Self {
+        self.request.discard_unsaved = discard;
         self
     }
 
@@ -337,6 +343,9 @@ impl Rollout {
                     "{name} was removed, rolled back or redeployed in the meantime. See `odeon deployments`"
                 ))
             })?;
+            if let Some(host) = now.hosts.iter().find(|host| host.state == DeploymentHost::BLOCKED) {
+                return Err(Error::NoHost(format!("{name}: {} is {}", host.host, host.detail)));
+            }
             let reports = now.hosts.iter().map(|host| (&*host.host, &*host.detail));
             for (host, does) in reports.filter(|_| reports_last || !is_done(now)) {
                 if self.reported.insert(host.to_owned(), does.to_owned()).is_none_or(|before| before != does) {

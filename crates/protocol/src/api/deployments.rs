@@ -58,6 +58,11 @@ pub struct DeploymentHost {
     pub silence_p99_ms: Option<u64>,
 }
 
+impl DeploymentHost {
+    /// The state of a host whose previous version keeps running, because one of its actors cannot be saved.
+    pub const BLOCKED: &str = "blocked";
+}
+
 /// One entry in the history of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -79,6 +79,8 @@ pub enum EventKind {
     BuildRefused,
     /// A worker has started that drops a stored value, or cannot read it.
     SchemaChanged,
+    /// Actors have stopped with changes that could not be saved.
+    ChangesLost,
     /// An operator's command has changed something.
     Command,
     /// A kind of a later release.

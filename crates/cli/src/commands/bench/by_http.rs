@@ -31,7 +31,7 @@ pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duratio
         );
     }
     let rate = times.len() as f64 / from.elapsed().as_secs_f64();
-    client.admin(OperatorCommand::Stop { target: echo, forget: false }).await?;
+    client.admin(OperatorCommand::Stop { target: echo, forget: false, discard_unsaved: false }).await?;
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e6;
     Ok(json!({ "rate": rate, "p50": at(0.5), "p99": at(0.99) }))

@@ -11,6 +11,7 @@
 //! - **HR-2.** A host has finished its step when the moved actors have started and the trial has passed without a failure.
 //! - **HR-3.** A failure counts only if the current version does not fail in the same way on any host.
 //! - **HR-4.** A version that is being reverted cannot delay that for more than a few seconds.
+//! - **HR-5.** A version keeps running while one of its actors cannot be saved, unless its own rollout has failed or was aborted.
 
 mod retirement;
 mod status;
@@ -26,7 +27,7 @@ use odeon_protocol::{
     deployment::{BuildId, DeployStep, DeployedTypes, RolloutStage, WorkerVersion},
     rollout::FailureMark,
 };
-use retirement::Retirement;
+use retirement::{Cause, Retirement};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -180,7 +181,7 @@ impl HostRollout {
                 let (phase, process, downtimes) = (Phase::Starting, ProcessState::Starting, BTreeMap::new());
                 self.units.insert(id, Unit { version, attempt, phase, is_offered: false, process, downtimes });
             }
-            RolloutEvent::Replaces(id) => drop(self.retiring.insert(id, Retirement::new(now, true, false))),
+            RolloutEvent::Replaces(id) => drop(self.retiring.insert(id, Retirement::new(now, true, Cause::Replaced))),
             RolloutEvent::Process(id, process) => self.process_changed(id, process),
             RolloutEvent::Ended(id) => drop((self.units.remove(&id), self.retiring.remove(&id))),
             RolloutEvent::Checked(id, attempt, result) => {
@@ -327,9 +328,12 @@ impl HostRollout {
             }
         };
         for (id, unit) in self.units.extract_if(.., |_, unit| is_obsolete(unit)) {
-            let is_reverted =
-                unit.phase != Phase::Active || rollout.as_ref().is_some_and(|rollout| rollout.terms.is_rollback);
-            self.retiring.insert(id, Retirement::new(now, unit.process == ProcessState::Running, is_reverted));
+            let cause = match rollout {
+                _ if unit.phase != Phase::Active => Cause::Abandoned,
+                Some(rollout) if rollout.terms.is_rollback => Cause::RolledBack,
+                _ => Cause::Replaced,
+            };
+            self.retiring.insert(id, Retirement::new(now, unit.process == ProcessState::Running, cause));
             actions.push(RolloutAction::Retire(id));
         }
         for (id, unit) in &mut self.units {

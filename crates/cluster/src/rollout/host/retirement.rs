@@ -24,6 +24,8 @@ pub struct Evacuate {
     pub anonymous_until: Time,
     /// Named actors that have been starting since before this time are killed. They have handled no message, so nothing is lost.
     pub started_before: Time,
+    /// Whether the version's rollout has failed or was aborted. Its actors then leave even if they cannot be saved.
+    pub is_abandoned: bool,
 }
 
 /// The actors that are left in a retiring version.
@@ -35,6 +37,16 @@ pub struct Census {
     pub starting: usize,
     /// Whether any of them is moving, or any actor is anonymous. The other names are released when the worker stops.
     pub is_awaited: bool,
+    /// Whether any of them would lose changes that cannot be saved. The worker then keeps running.
+    pub has_unsaved: bool,
+}
+
+/// Why a version retires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Replaced,
+    RolledBack,
+    Abandoned,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,15 +63,15 @@ enum Step {
 pub(super) struct Retirement {
     step: Step,
     is_running: bool,
-    is_reverted: bool,
+    cause: Cause,
     /// The names that are left, once they have been counted, and when that number last changed.
     names: Option<usize>,
     progressed: Time,
 }
 
 impl Retirement {
-    pub(super) const fn new(now: Time, is_running: bool, is_reverted: bool) -> Self {
-        Self { step: Step::Emptying(now), is_running, is_reverted, names: None, progressed: now }
+    pub(super) const fn new(now: Time, is_running: bool, cause: Cause) -> Self {
+        Self { step: Step::Emptying(now), is_running, cause, names: None, progressed: now }
     }
 
     pub(super) fn names(&self) -> usize {
@@ -81,21 +93,30 @@ impl Retirement {
         }
     }
 
+    const fn is_reverted(&self) -> bool {
+        !matches!(self.cause, Cause::Replaced)
+    }
+
     /// Returns the time for an actor to end, and the grace period after that.
     const fn patience(&self) -> (Duration, Duration) {
-        if self.is_reverted { (REVERT_WAIT, REVERT_GRACE) } else { (MOVE_WAIT, STOP_GRACE) }
+        if self.is_reverted() { (REVERT_WAIT, REVERT_GRACE) } else { (MOVE_WAIT, STOP_GRACE) }
     }
 
     pub(super) fn next_action(&mut self, unit: u32, now: Time) -> Option<RolloutAction> {
         let (within, grace) = self.patience();
         let (step, action) = match self.step {
             Step::Emptying(at) if now >= at => {
-                let order = Evacuate { within, anonymous_until: self.progressed + within, started_before: now - grace };
+                let order = Evacuate {
+                    within,
+                    anonymous_until: self.progressed + within,
+                    started_before: now - grace,
+                    is_abandoned: self.cause == Cause::Abandoned,
+                };
                 (Step::Emptying(now + COUNT_INTERVAL), RolloutAction::Evacuate(unit, order))
             }
             Step::MayStop => (Step::Stopping(now), RolloutAction::Stop(unit)),
             // The agent kills any other worker after the full grace period.
-            Step::Stopping(since) if self.is_reverted && now.since(since) >= 2 * grace => {
+            Step::Stopping(since) if self.is_reverted() && now.since(since) >= 2 * grace => {
                 (Step::Killed, RolloutAction::Kill(unit))
             }
             _ => return None,
@@ -105,14 +126,15 @@ impl Retirement {
     }
 
     pub(super) fn counted(&mut self, now: Time, census: Census) {
-        if self.names.replace(census.names) != Some(census.names) {
+        if self.names.replace(census.names) != Some(census.names) || census.has_unsaved {
             self.progressed = now;
         }
         let ((within, grace), waited) = (self.patience(), now.since(self.progressed));
         let may_stop = match census {
+            Census { has_unsaved: true, .. } => false,
             _ if !self.is_running || waited > within + grace => true,
             // A start that blocks its thread cannot be killed.
-            Census { names, starting, .. } if starting > 0 && self.is_reverted => {
+            Census { names, starting, .. } if starting > 0 && self.is_reverted() => {
                 starting == names && waited > 2 * grace
             }
             Census { is_awaited, .. } => !is_awaited && waited >= COUNT_INTERVAL,

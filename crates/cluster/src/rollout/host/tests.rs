@@ -102,7 +102,7 @@ impl Host {
 fn a_host_is_done_after_its_names_have_moved_and_started_and_the_trial_has_passed() {
     let mut host = Host::running_version_1();
     host.switch(RolloutTerms::default());
-    host.census = Census { names: 5, starting: 0, is_awaited: true };
+    host.census = Census { names: 5, starting: 0, is_awaited: true, has_unsaved: false };
     assert_eq!((host.run(20), host.state()), (vec![Retire(1), Offer(2)], "moving"));
     host.census = Census::default();
     host.start_actor(2, 7);
@@ -121,7 +121,7 @@ fn a_version_that_hangs_in_its_start_fails_and_is_killed_within_seconds() {
     host.event(RolloutEvent::OthersFailures(Vec::new()));
     host.assert_failed("t/7 has not started after 10 s");
     host.revert();
-    host.census = Census { names: 1, starting: 1, is_awaited: true };
+    host.census = Census { names: 1, starting: 1, is_awaited: true, has_unsaved: false };
     assert_eq!(host.run(5), [Launch(version(1)), Retire(2), Offer(1), Stop(2), Kill(2)]);
 }
 
@@ -167,8 +167,20 @@ fn a_slow_actor_gets_a_minute_in_a_rollout_and_seconds_in_a_rollback() {
     for (is_rollback, seconds) in [(false, 70), (true, 7)] {
         let mut host = Host::running_version_1();
         host.switch(RolloutTerms { is_rollback, ..RolloutTerms::default() });
-        host.census = Census { names: 1, starting: 0, is_awaited: true };
+        host.census = Census { names: 1, starting: 0, is_awaited: true, has_unsaved: false };
         assert_eq!([host.run(seconds), host.run(1)], [vec![Retire(1), Offer(2)], vec![Stop(1)]]);
+    }
+}
+
+#[test]
+fn a_version_is_not_stopped_while_one_of_its_actors_cannot_be_saved() {
+    for is_rollback in [false, true] {
+        let mut host = Host::running_version_1();
+        host.switch(RolloutTerms { is_rollback, ..RolloutTerms::default() });
+        host.census = Census { names: 1, starting: 0, is_awaited: false, has_unsaved: true };
+        assert_eq!((host.run(300), host.step()), (vec![Retire(1), Offer(2)], None));
+        host.census = Census::default();
+        assert_eq!(host.run(2), [Stop(1)]);
     }
 }
 
@@ -188,7 +200,7 @@ fn the_offered_version_stays_until_the_next_one_runs() {
 fn the_trial_begins_as_soon_as_the_last_move_has_finished() {
     let mut host = Host::running_version_1();
     host.switch(RolloutTerms::default());
-    host.census = Census { names: 5, starting: 0, is_awaited: true };
+    host.census = Census { names: 5, starting: 0, is_awaited: true, has_unsaved: false };
     assert_eq!(host.run(0), [Retire(1), Offer(2)]);
     host.census = Census::default();
     assert_eq!((host.run(0), host.state()), (vec![], "moving"));

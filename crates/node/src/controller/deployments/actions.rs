@@ -121,10 +121,15 @@ impl Controller {
 
     /// Moves the names of a retiring unit to the offered version, or to other hosts if there is none.
     fn evacuate(&mut self, name: &str, id: u32, order: Evacuate) -> Census {
+        let processes: Vec<_> = family_of(&self.units, id).into_iter().filter_map(|(_, worker)| worker).collect();
+        if order.is_abandoned
+            || self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name))
+        {
+            self.discard_unsaved(processes.clone());
+        }
         let Some(rollout) = self.deployments.by_name.get(name).map(|deployment| &deployment.rollout) else {
             return Census::default();
         };
-        let processes: Vec<_> = family_of(&self.units, id).into_iter().filter_map(|(_, worker)| worker).collect();
         let is_own = |record: &ActorRecord| processes.contains(&record.worker);
         let (me, mut named, mut starting) = (self.me(), Vec::new(), 0);
         let is_replaced =
@@ -152,7 +157,9 @@ impl Controller {
         self.end_nameless(is_own, order.anonymous_until);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
-        Census { names: named.len(), starting, is_awaited }
+        let has_unsaved =
+            processes.iter().filter_map(|process| self.workers.get(process)).any(|worker| worker.protected().is_some());
+        Census { names: named.len(), starting, is_awaited, has_unsaved }
     }
 
     fn begin_review(&self, name: String, id: u32) {
@@ -238,6 +245,11 @@ impl Controller {
             new: reviewed(new),
             old: old.into_iter().map(reviewed).collect(),
             notes,
+            unsaved: self.check_workers(&workers, None, None),
+            discards_unsaved: self
+                .parts
+                .convention
+                .directory(|directory| self.deployments.is_discarding(directory, name)),
         })
     }
 }

@@ -17,18 +17,22 @@ use crate::{
     },
     event::ControllerEvent,
     queue::Queue,
+    stops,
     task::boxed,
     workers::WorkerLaunch,
 };
 use odeon_cluster::{
     directory::{Command, Directory, Role},
+    evacuation::BLOCKED_AFTER,
     names::NameContext,
     rollout::{DeployDuty, Failure, HostRollout, RolloutEvent, start::BuildGate},
 };
 use odeon_protocol::{
     ExitCause, Serial, WorkerId,
+    api::DeploymentHost,
     deployment::{DeployStep, WorkerVersion},
     directory::Proven,
+    limits::DEPLOYMENTS_MAX,
     rollout::{FailureMark, KEY_REJECTED},
 };
 use parking_lot::Mutex;
@@ -46,6 +50,8 @@ pub(super) struct Deployments {
     pub(super) gate: BuildGate,
     fetches: Fetches,
     by_name: BTreeMap<String, Deployment>,
+    /// The deployments whose last command had `--discard-unsaved`, with the number of its rollout. An undeploy has no number.
+    discarding: BTreeMap<String, Option<u64>>,
 }
 
 #[derive(Default)]
@@ -79,6 +85,7 @@ impl Deployments {
             gate: BuildGate::default(),
             fetches,
             by_name: BTreeMap::new(),
+            discarding: BTreeMap::new(),
         }
     }
 
@@ -86,6 +93,20 @@ impl Deployments {
         if let Some(deployment) = self.by_name.get_mut(name) {
             deployment.rollout.handle(now(), event);
         }
+    }
+
+    /// Records whether the workers that this rollout or undeploy retires may lose the changes that they cannot save.
+    pub(super) fn set_discarding(&mut self, name: String, attempt: Option<u64>, discards: bool) {
+        self.discarding.remove(&name);
+        if self.discarding.len() > DEPLOYMENTS_MAX {
+            self.discarding.pop_first();
+        }
+        self.discarding.extend(discards.then_some((name, attempt)));
+    }
+
+    fn is_discarding(&self, directory: &Directory, name: &str) -> bool {
+        self.discarding.get(name) == Some(&directory.deployments().get(name).map(|record| record.attempts))
+            || directory.running_entry(name).is_some_and(|entry| entry.terms.force)
     }
 
     /// Passes an event to every deployment. Only the one that has the unit or the actor reacts to it.
@@ -194,6 +215,17 @@ impl Controller {
         }
     }
 
+    /// Explains why a retired version keeps running, if the cause is an actor that cannot be saved.
+    fn blocked_retirement(&self, name: &str, rollout: &HostRollout) -> Option<String> {
+        let is_retired = |id: &u32| self.units.get(id).is_some_and(|unit| unit.service == Service::Retired);
+        let processes = rollout.unit_ids().filter(is_retired).flat_map(|id| units::family_of(&self.units, id));
+        let mut unsaved = processes.filter_map(|(_, process)| self.workers.get(&process?)?.protected());
+        let cause = stops::describe(unsaved.find(|of| of.seconds >= BLOCKED_AFTER.as_secs())?);
+        let is_discarding =
+            self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name));
+        (!is_discarding).then(|| format!("waiting to stop the previous version, because {cause}. {}", stops::REMEDY))
+    }
+
     /// Returns this host's status and plan for each deployment.
     pub(super) fn deployment_report(&mut self) -> Value {
         self.reconcile_deployments();
@@ -205,6 +237,8 @@ impl Controller {
             if self.is_alone() && status.state != "stopping" {
                 (status.state, status.detail) =
                     ("waiting", "waiting for a quorum of voters. See `odeon hosts`".to_owned());
+            } else if let Some(detail) = self.blocked_retirement(name, rollout) {
+                (status.state, status.detail) = (DeploymentHost::BLOCKED, detail);
             } else if let (Some(progress), "checking") = (&review.progress, status.state) {
                 status.detail = format!("{}: {progress}", status.detail);
             } else if let (Some(stuck), "moving" | "stopping") =

@@ -98,6 +98,7 @@ impl Controller {
 
     fn worker_lost(&mut self, process: WorkerId, cause: &ExitCause) {
         let Some(worker) = self.workers.remove(&process) else { return };
+        self.report_lost_changes(&worker.unsaved);
         self.deployments.gate.release(process);
         self.messages.end(process, (&worker.name, worker.pid), worker.said);
         self.types.remove(process);

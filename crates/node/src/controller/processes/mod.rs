@@ -14,6 +14,7 @@ use counts::Said;
 use odeon_cluster::rollout::{CrashLog, WorkerSchema};
 use odeon_protocol::{
     ExitCause, Serial, Time, WorkerId,
+    activity::Discard,
     control::{ActorInfo, Hello, TypeInfo, Value},
     state::UnsavedStates,
 };
@@ -103,6 +104,8 @@ pub(super) struct WorkerProcess {
     /// The number of its deactivated actors. They are not included in `actors`.
     pub(super) deactivated: u64,
     pub(super) unsaved: Vec<UnsavedStates>,
+    /// The actors that an operator allows to lose their unsaved changes.
+    pub(super) discard: Discard,
     pub(super) capabilities: Vec<(String, Value)>,
     pub(super) actors: u64,
     pub(super) waiting: u64,
@@ -166,6 +169,7 @@ impl WorkerProcess {
             idle_types: Vec::new(),
             deactivated: 0,
             unsaved: Vec::new(),
+            discard: Discard::Nothing,
             capabilities: hello.capabilities.clone(),
             actors: 0,
             waiting: 0,

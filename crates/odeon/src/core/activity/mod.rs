@@ -170,6 +170,7 @@ impl ActivityLog {
         }
         actors.truncate(2 * ACTORS_REPORTED);
         Activity {
+            lost: Vec::new(),
             handlers: handlers.into_iter().map(named).collect(),
             actors,
             failures: failures.into(),

@@ -17,7 +17,13 @@ impl ConventionWorld {
         let leaving = self.random.below(3) as usize;
         let (askers, host) = ([(leaving + 1) % 3, (leaving + 2) % 3], self.machines[leaving].name());
         self.put_for(1000, &askers)?;
-        self.operate(OperatorCommand::Drain { host: host.clone(), timeout_ms: None, dry_run: false, force: false });
+        self.operate(OperatorCommand::Drain {
+            host: host.clone(),
+            timeout_ms: None,
+            dry_run: false,
+            force: false,
+            discard_unsaved: false,
+        });
         self.put_for(500, &askers)?;
         self.operate(OperatorCommand::Undrain { host });
         self.put_for(700, &askers)?;
@@ -66,7 +72,7 @@ impl ConventionWorld {
             let key = SAVERS.start + self.random.below(SAVERS.end - SAVERS.start);
             if self.random.chance(15) {
                 let host = format!("h{}", 1 + self.random.below(3));
-                self.operate(OperatorCommand::Move { target: name_of(key), host });
+                self.operate(OperatorCommand::Move { target: name_of(key), host, discard_unsaved: false });
             }
             let pause = self.random.below(40);
             self.idle_for(pause)?;

@@ -49,8 +49,10 @@ impl ConventionWorld {
             self.in_some_worker(|system| observers::create_mortal(system, lifetime));
             let (name, host) = (name_of(self.random.below(NAMES)), format!("h{}", 1 + self.random.below(3)));
             match self.random.below(12) {
-                0 => self.operate(OperatorCommand::Move { target: name.clone(), host }),
-                1 => self.operate(OperatorCommand::Stop { target: name.clone(), forget: false }),
+                0 => self.operate(OperatorCommand::Move { target: name.clone(), host, discard_unsaved: false }),
+                1 => {
+                    self.operate(OperatorCommand::Stop { target: name.clone(), forget: false, discard_unsaved: false })
+                }
                 _ => {}
             }
             for _ in 0..2 {
@@ -72,7 +74,9 @@ impl ConventionWorld {
             if self.now > until {
                 return Err(open);
             }
-            (0..NAMES).for_each(|key| self.operate(OperatorCommand::Stop { target: name_of(key), forget: false }));
+            (0..NAMES).for_each(|key| {
+                self.operate(OperatorCommand::Stop { target: name_of(key), forget: false, discard_unsaved: false })
+            });
             self.idle_for(1000)?;
         }
         Ok(())

@@ -170,8 +170,8 @@ impl Operator<'_> {
         self.world.machines[host].is_leaving = true;
         let (other, name) = (self.another_than(host), self.world.machines[host].name());
         let removed = match evicts {
-            true => self.command(other, OperatorCommand::Evict { host: name, force: false })?,
-            false => self.command(host, OperatorCommand::Leave { force: false })?,
+            true => self.command(other, OperatorCommand::Evict { host: name, force: false, discard_unsaved: false })?,
+            false => self.command(host, OperatorCommand::Leave { force: false, discard_unsaved: false })?,
         };
         self.world.tell(format!("the removal returns {removed:?}"));
         if removed.is_err() {
@@ -203,7 +203,7 @@ impl Operator<'_> {
             return Ok(false);
         }
         self.world.machines[host].is_leaving = true;
-        let result = self.world.machines[host].command(OperatorCommand::Leave { force: false });
+        let result = self.world.machines[host].command(OperatorCommand::Leave { force: false, discard_unsaved: false });
         while result.lock().is_none() && !is_moving(self.world) {
             self.pass(2)?;
         }
@@ -223,7 +223,8 @@ impl Operator<'_> {
         if self.status(other)?["failover"] != true {
             return Ok(false);
         }
-        let evict = OperatorCommand::Evict { host: self.world.machines[host].name(), force: false };
+        let evict =
+            OperatorCommand::Evict { host: self.world.machines[host].name(), force: false, discard_unsaved: false };
         self.destroy(host);
         let (pause, until) = (self.world.random.below(3000), self.world.now + AGREES);
         self.pass(pause)?;

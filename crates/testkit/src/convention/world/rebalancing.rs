@@ -52,7 +52,13 @@ impl ConventionWorld {
     /// Drains a host while all actors are in use, and lets it accept actors again.
     fn empty_host(&mut self, index: usize) -> Result<(), String> {
         let host = self.machines[index].name();
-        self.operate(OperatorCommand::Drain { host: host.clone(), timeout_ms: None, dry_run: false, force: false });
+        self.operate(OperatorCommand::Drain {
+            host: host.clone(),
+            timeout_ms: None,
+            dry_run: false,
+            force: false,
+            discard_unsaved: false,
+        });
         self.ask_all(2)?;
         self.operate(OperatorCommand::Undrain { host });
         self.ask_all(1)

@@ -54,8 +54,8 @@ impl ConventionWorld {
         let target = name_of(self.random.one(&SLEEPERS).unwrap_or_default());
         let host = format!("h{}", 1 + self.random.below(3));
         match self.random.chance(70) {
-            true => self.operate(OperatorCommand::Move { target, host }),
-            false => self.operate(OperatorCommand::Stop { target, forget: false }),
+            true => self.operate(OperatorCommand::Move { target, host, discard_unsaved: false }),
+            false => self.operate(OperatorCommand::Stop { target, forget: false, discard_unsaved: false }),
         }
         self.idle_for(after)
     }

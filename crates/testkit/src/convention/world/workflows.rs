@@ -48,8 +48,8 @@ impl ConventionWorld {
             let (key, to) = (self.some_journal(), self.some_journal());
             let (target, host) = (name_of(self.some_journal()), format!("h{}", 1 + self.random.below(3)));
             match self.random.below(25) {
-                0 => self.operate(OperatorCommand::Move { target, host }),
-                1 => self.operate(OperatorCommand::Stop { target, forget: false }),
+                0 => self.operate(OperatorCommand::Move { target, host, discard_unsaved: false }),
+                1 => self.operate(OperatorCommand::Stop { target, forget: false, discard_unsaved: false }),
                 _ => {}
             }
             // A burst puts several deliveries to one receiver in flight.

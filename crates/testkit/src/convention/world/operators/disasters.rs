@@ -68,7 +68,8 @@ impl Operator<'_> {
             handle.directory::<Vec<String>>(others)
         });
         for host in names.unwrap_or_default() {
-            self.command(survivor, OperatorCommand::Evict { host, force: true })?.map_err(|why| why.text)?;
+            self.command(survivor, OperatorCommand::Evict { host, force: true, discard_unsaved: false })?
+                .map_err(|why| why.text)?;
         }
         Ok(())
     }

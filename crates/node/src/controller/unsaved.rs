@@ -1,0 +1,125 @@
+//! This host's actors whose saves fail: its part of [the check before a planned stop](crate::stops), and the report of a loss.
+
+use super::{Controller, admin::AdminReply, processes::WorkerProcess};
+use crate::{
+    observe::events::event,
+    stops::{PlannedStop, StopScope, WorkerCheck},
+};
+use odeon_protocol::{
+    Serial, WorkerId,
+    activity::{Discard, WorkerQuery},
+    api::EventKind,
+    state::UnsavedStates,
+};
+use std::collections::BTreeMap;
+
+impl WorkerProcess {
+    /// Returns why an actor must not be killed for its move. A worker's periodic report has only types, so this covers the whole type.
+    pub(super) fn protects(&self, serial: Serial, type_name: &str) -> Option<&UnsavedStates> {
+        self.unsaved.iter().find(|of| of.type_name == type_name && !self.discard.covers(serial))
+    }
+
+    /// Returns why the process must not be stopped.
+    pub(super) fn protected(&self) -> Option<&UnsavedStates> {
+        self.unsaved.iter().max_by_key(|of| of.seconds).filter(|_| self.discard != Discard::All)
+    }
+}
+
+impl Controller {
+    pub(super) fn on_unsaved(&mut self, process: WorkerId, mut unsaved: Vec<UnsavedStates>) {
+        if let Some(worker) = self.workers.get_mut(&process) {
+            unsaved.retain(|of| worker.types.iter().any(|info| info.name == of.type_name));
+            worker.unsaved = unsaved;
+        }
+    }
+
+    /// This host's durable actors whose saves fail.
+    pub(super) fn unsaved(&self) -> Vec<UnsavedStates> {
+        UnsavedStates::by_type(self.workers.values().flat_map(|worker| worker.unsaved.clone()))
+    }
+
+    /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
+    pub(super) fn check_stop(&mut self, PlannedStop { scope, discards_unsaved }: PlannedStop, reply: AdminReply) {
+        let only = if let StopScope::Actor(name) = &scope { self.names.held(name) } else { None };
+        let is_stopped = |process: WorkerId, worker: &WorkerProcess| {
+            let unit = self.units.get(&worker.unit);
+            match &scope {
+                StopScope::Actor(_) => only.is_some_and(|serial| self.record_of(process, serial).is_some()),
+                StopScope::Worker(id) => {
+                    let named = self.unit_with_id(id).and_then(|named| self.units.get(&named));
+                    named.zip(unit).is_some_and(|(named, unit)| named.first == unit.first)
+                }
+                StopScope::Host(_) => true,
+                StopScope::Deployment(name, _) => {
+                    unit.is_some_and(|unit| unit.launch.version.is_some() && unit.launch.name == *name)
+                }
+            }
+        };
+        let stopped = self.workers.iter().filter(|(process, worker)| is_stopped(**process, worker));
+        let processes: Vec<_> = stopped.map(|(process, _)| *process).collect();
+        let discard = match scope {
+            // The rollout may still be refused, so its workers are told only when they retire.
+            StopScope::Deployment(name, attempt) => {
+                self.deployments.set_discarding(name, attempt, discards_unsaved);
+                Discard::Nothing
+            }
+            _ if discards_unsaved => only.map_or(Discard::All, Discard::One),
+            _ => Discard::Nothing,
+        };
+        let check = self.set_discard(&processes, only, discard);
+        self.answer(reply, async move { Ok(check.run().await) });
+    }
+
+    /// Sets the actors of these processes that may lose their changes. Running the returned check tells the processes.
+    fn set_discard(&mut self, processes: &[WorkerId], only: Option<Serial>, discard: Discard) -> WorkerCheck {
+        self.workers
+            .iter_mut()
+            .filter(|(id, _)| processes.contains(id))
+            .for_each(|(_, worker)| worker.discard = discard);
+        self.check_workers(processes, only, Some(discard))
+    }
+
+    /// Prepares a check of these processes.
+    pub(super) fn check_workers(
+        &self,
+        processes: &[WorkerId],
+        only: Option<Serial>,
+        discard: Option<Discard>,
+    ) -> WorkerCheck {
+        let only_type = only.and_then(|serial| self.records.get(&serial)).map(|record| &*record.type_name);
+        let asked = self.workers.iter().filter(|(id, worker)| processes.contains(id) && !worker.durable.is_empty());
+        let reported = asked.map(|(process, worker)| {
+            let unsaved = worker.unsaved.iter().filter(|of| only_type.is_none_or(|only| only == of.type_name));
+            (*process, unsaved.cloned().collect())
+        });
+        let reported: BTreeMap<_, _> = reported.collect();
+        let workers = self.local_workers(|process| reported.contains_key(&process));
+        WorkerCheck { workers, query: WorkerQuery::Unsaved { only, discard }, reported }
+    }
+
+    /// Lets the actors of these processes move without the changes that they cannot save.
+    pub(super) fn discard_unsaved(&mut self, mut processes: Vec<WorkerId>) {
+        processes.retain(|process| self.workers.get(process).is_some_and(|worker| worker.protected().is_some()));
+        if !processes.is_empty() {
+            let check = self.set_discard(&processes, None, Discard::All);
+            self.begin(async move { check.run().await }, |_, _| {});
+        }
+    }
+
+    /// Reports the loss if an unsaved actor is killed for its move, because a worker of an earlier release does not.
+    pub(super) fn report_killed(&self, serial: Serial) {
+        let Some(record) = self.records.get(&serial) else { return };
+        let unsaved = self.workers.get(&record.worker).into_iter().flat_map(|worker| &worker.unsaved);
+        self.report_lost_changes(&unsaved.filter(|of| *of.type_name == *record.type_name).cloned().collect::<Vec<_>>());
+    }
+
+    /// Reports actors that have ended with changes that could not be saved.
+    pub(super) fn report_lost_changes(&self, lost: &[UnsavedStates]) {
+        for UnsavedStates { type_name, count, why, .. } in lost {
+            let actors = if *count == 1 { "an actor has".to_owned() } else { format!("{count} actors have") };
+            let detail = format!("{actors} stopped and lost the changes since the last save: {why}");
+            tracing::error!(r#type = type_name, "{detail}");
+            self.parts.event_log.record_once(event(EventKind::ChangesLost, type_name, detail));
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The check before every planned stop of actors. It refuses the stop if an actor has changes that cannot be saved.
+//!
+//! Any agent asks the affected hosts, and each of those has its workers save their changes now. The same request tells the hosts
+//! whether the operator has passed `--discard-unsaved`, because they check again before they end an actor that is moving.
+
+use crate::{
+    controller::{refusal, send_order},
+    convention::ConventionHandle,
+    observe::{HostQuery, host::LocalWorkers},
+    task::boxed,
+};
+use odeon_cluster::{Directory, HostView, Liveness};
+use odeon_protocol::{
+    Address, NodeId, Reason, WorkerId, activity::WorkerQuery, api::DrainReport, control::Refusal, level::QUERIES_LEVEL,
+    operator::OperatorCommand as Command, peer::HostOrder, state::UnsavedStates,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// A host that takes longer cannot refuse the stop, because operators also stop things in order to repair such a host.
+const HOST_WAIT: Duration = Duration::from_secs(2);
+/// A refusal has at most this many causes.
+const CAUSES_SHOWN: usize = 5;
+
+/// The actors that a command stops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StopScope {
+    Actor(Arc<str>),
+    /// A worker of the host that is asked, by the id that `odeon workers` shows.
+    Worker(String),
+    Host(String),
+    /// A deployment, and the number of the rollout that replaces its workers. There is none if it is removed.
+    Deployment(String, Option<u64>),
+}
+
+/// One planned stop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PlannedStop {
+    pub(crate) scope: StopScope,
+    pub(crate) discards_unsaved: bool,
+}
+
+impl PlannedStop {
+    /// Returns what a command on the host `here` stops. A rollout is checked later, once it is known to change something.
+    pub(crate) fn of(command: &Command, here: &str) -> Option<Self> {
+        let (scope, discards_unsaved) = match command {
+            Command::Stop { target, forget: false, discard_unsaved }
+            | Command::Move { target, discard_unsaved, .. } => {
+                let Ok(Address::Named { name, .. }) = target.parse() else { return None };
+                (StopScope::Actor(name), *discard_unsaved)
+            }
+            Command::StopWorker { id, discard_unsaved } | Command::RestartWorker { id, discard_unsaved } => {
+                (StopScope::Worker(id.clone()), *discard_unsaved)
+            }
+            Command::Drain { host, dry_run: false, force, discard_unsaved, .. }
+            | Command::Evict { host, force, discard_unsaved } => {
+                (StopScope::Host(host.clone()), force | discard_unsaved)
+            }
+            Command::Leave { force, discard_unsaved } => (StopScope::Host(here.to_owned()), force | discard_unsaved),
+            Command::Undeploy { name, discard_unsaved } => {
+                (StopScope::Deployment(name.clone(), None), *discard_unsaved)
+            }
+            _ => return None,
+        };
+        Some(Self { scope, discards_unsaved })
+    }
+
+    /// Refuses if an actor would lose changes, unless the operator has accepted that.
+    pub(crate) async fn check(self, convention: ConventionHandle) -> Result<(), Refusal> {
+        let mut hosts = convention.hosts();
+        hosts.retain(|host| {
+            (host.liveness != Liveness::Down || host.node == convention.me()) && self.affects(&convention, host.node)
+        });
+        let ask = |HostView { name, node, .. }| {
+            (name, tokio::spawn(boxed(timeout(HOST_WAIT, self.clone().ask(convention.clone(), node)))))
+        };
+        let mut causes = Vec::new();
+        for (host, answer) in hosts.into_iter().map(ask).collect::<Vec<_>>() {
+            if let Ok(Ok(Some(unsaved))) = answer.await {
+                causes.extend(unsaved.iter().map(|of| format!("on {host}, {}", describe(of))));
+            }
+        }
+        if causes.is_empty() || self.discards_unsaved {
+            return Ok(());
+        }
+        causes.truncate(CAUSES_SHOWN);
+        Err(refusal(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
+    }
+
+    fn affects(&self, convention: &ConventionHandle, node: NodeId) -> bool {
+        match &self.scope {
+            StopScope::Actor(name) => {
+                convention.directory(|directory| directory.name(name)?.holder).is_some_and(|holder| holder.node == node)
+            }
+            StopScope::Worker(_) => node == convention.me(),
+            StopScope::Host(host) => convention.host_named(host).is_ok_and(|named| named == node),
+            StopScope::Deployment(..) => true,
+        }
+    }
+
+    async fn ask(self, convention: ConventionHandle, node: NodeId) -> Option<Vec<UnsavedStates>> {
+        let query = HostOrder::Query(json!(HostQuery::Stop(self.clone())).to_string());
+        if convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= QUERIES_LEVEL))
+            && let Ok(answer) = send_order(&convention, node, query).await
+        {
+            return serde_json::from_value(answer).ok();
+        }
+        // An agent of an earlier release reports only the types of its unsaved actors.
+        let report =
+            DrainReport::deserialize(send_order(&convention, node, HostOrder::DrainReport).await.ok()?).ok()?;
+        let is_stopped = |of: &UnsavedStates| convention.directory(|directory| self.includes(directory, &of.type_name));
+        Some(report.unsaved.into_iter().filter(is_stopped).collect())
+    }
+
+    fn includes(&self, directory: &Directory, type_name: &str) -> bool {
+        match &self.scope {
+            StopScope::Actor(name) => directory.name(name).is_some_and(|of| *of.declaration.type_name == *type_name),
+            StopScope::Deployment(name, _) => directory.owner_of(type_name) == Some(name),
+            StopScope::Worker(_) | StopScope::Host(_) => true,
+        }
+    }
+}
+
+/// The advice that follows a refusal.
+pub(crate) const REMEDY: &str =
+    "Fix that, or repeat the command with --discard-unsaved, which loses the changes since the last save";
+
+pub(crate) fn describe(UnsavedStates { type_name, count, why, .. }: &UnsavedStates) -> String {
+    match count {
+        1 => format!("an actor of {type_name} has changes that cannot be saved: {why}"),
+        _ => format!("{count} actors of {type_name} have changes that cannot be saved. For example: {why}"),
+    }
+}
+
+/// One host's part of a check.
+pub(crate) struct WorkerCheck {
+    pub(crate) workers: LocalWorkers,
+    pub(crate) query: WorkerQuery,
+    /// The last periodic reports. They stand in for a worker that is slow, or of an earlier release.
+    pub(crate) reported: BTreeMap<WorkerId, Vec<UnsavedStates>>,
+}
+
+impl WorkerCheck {
+    pub(crate) async fn run(&self) -> Vec<UnsavedStates> {
+        let answers = self.workers.ask::<Vec<UnsavedStates>>(self.query.clone()).await.into_iter();
+        let known =
+            answers.filter_map(|(worker, answer)| answer.or_else(|| self.reported.get(&worker.process).cloned()));
+        UnsavedStates::by_type(known.flatten())
+    }
+}
