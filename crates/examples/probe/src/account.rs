@@ -1,4 +1,5 @@
-//! `probe.account` in many versions, for testing schema changes. `probe account VERSION` runs one of them.
+//! `probe.account` in many versions, for testing schema changes. `probe account VERSION` runs one of them, and
+//! `probe account VERSION CENTS` makes one payment to `ann` without an agent.
 //!
 //! In every version, the account `poison` panics at a payment, and a key that begins with `bad` is rejected.
 
@@ -74,6 +75,18 @@ enum MoreKinds {
     Business,
 }
 
+#[data]
+#[derive(Default)]
+struct City {
+    city: String,
+}
+
+#[data]
+#[derive(Default)]
+struct Town {
+    town: String,
+}
+
 impl From<first::Account> for euros::Account {
     fn from(old: first::Account) -> Self {
         Self { euros: old.cents / 100 }
@@ -89,6 +102,11 @@ version!(amount, ["probe.account"], PayAmount => amount, { cents: u32 });
 version!(euros, ["probe.account", upgrade_from = first::Account], Pay => cents, { euros: u32 });
 version!(kind, ["probe.account"], Pay => cents, { cents: u32, kind: Kind });
 version!(more_kinds, ["probe.account"], Pay => cents, { cents: u32, kind: MoreKinds });
+version!(notes, ["probe.account"], Pay => cents, { cents: u32, notes: Vec<String> });
+version!(visits, ["probe.account"], Pay => cents, { cents: u32, visits: u32 });
+version!(counted, ["probe.account"], Pay => cents, { cents: u32, notes: u32 });
+version!(city, ["probe.account"], Pay => cents, { cents: u32, home: City });
+version!(town, ["probe.account"], Pay => cents, { cents: u32, home: Town });
 
 #[message(was = "Pay", reply = u64)]
 struct Deposit {
@@ -121,5 +139,20 @@ pub fn worker(version: &str) -> odeon::Worker {
             }
         };
     }
-    choose!(first wide renamed declared twice amount euros kind more_kinds wallet)
+    choose!(first wide renamed declared twice amount euros kind more_kinds notes visits counted city town wallet)
+}
+
+/// Runs a version. With an amount, it pays that into the account `ann`, prints the balance and exits.
+///
+/// # Errors
+/// The version or the payment is refused.
+#[expect(clippy::print_stdout, reason = "the test reads the balance")]
+pub fn run(version: &str, cents: Option<String>) -> odeon::Result {
+    let Some(cents) = cents else { return worker(version).run() };
+    let pay = |system: System| async move {
+        let account = system.recipient::<Pay>(odeon::Address::named("probe.account/ann", true));
+        println!("{}", account.ask(Pay { cents: cents.parse().map_err(Error::other)? }).await?);
+        Ok(())
+    };
+    worker(version).serve(pay).run()
 }

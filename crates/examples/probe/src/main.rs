@@ -8,7 +8,7 @@ fn main() -> odeon::Result {
         Some("board-v1") => probe::board::v1::worker().run(),
         Some("board-v2") => probe::board::v2::worker().run(),
         Some("board-flawed") => probe::flawed::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
-        Some("account") => probe::account::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
+        Some("account") => probe::account::run(&std::env::args().nth(2).unwrap_or_default(), std::env::args().nth(3)),
         Some("incidents") => probe::incident::worker().run(),
         Some("live") => probe::live::worker().run(),
         Some("remote") => probe::live::ask_remotely(&std::env::args().nth(2).unwrap_or_default()),

@@ -1,0 +1,158 @@
+"""Every way in which new code arrives, with every kind of schema change, for a Rust and for a Python program."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
+
+import pytest
+from hosts import BIN, ENVIRONMENT, TESTS, running, until
+
+# The new code runs and has the value.
+KEEPS = "keeps"
+# The same, and the operator is told of the field.
+REPORTS = "reports"
+# The new code does not run. The operator is told of the field, and the old code still has the value.
+REFUSES = "refuses"
+# The new code runs, but not this actor. The operator is told of the field, and the old code still has the value.
+HOLDS = "holds"
+
+
+class Change(NamedTuple):
+    old: str
+    new: str
+    field: str
+    in_deploy: str
+    in_rollback: str
+    at_start: str
+    paid: int = 500
+    converted: int | None = None
+
+
+CHANGES = {
+    "added": Change("first", "visits", "visits", REPORTS, REPORTS, KEEPS),
+    "removed": Change("visits", "first", "visits", REPORTS, REPORTS, REPORTS),
+    "widened": Change("first", "wide", "cents", REPORTS, REPORTS, KEEPS),
+    "narrowed": Change("wide", "first", "cents", REPORTS, REPORTS, KEEPS),
+    "narrowed too far": Change("wide", "first", "cents", REFUSES, REFUSES, HOLDS, paid=2**40),
+    "unused variant removed": Change("more_kinds", "kind", "kind.Business", REPORTS, REPORTS, KEEPS),
+    "renamed with was": Change("first", "declared", "cents", REPORTS, REPORTS, KEEPS),
+    "renamed": Change("first", "renamed", "cents", REFUSES, REFUSES, REFUSES),
+    "renamed in a struct": Change("city", "town", "home.city", REFUSES, REFUSES, REFUSES),
+    "replaced by another type": Change("notes", "visits", "notes", REFUSES, REPORTS, REPORTS),
+    "retyped": Change("notes", "counted", "notes", REFUSES, REFUSES, HOLDS),
+    "converted": Change("first", "euros", "cents", KEEPS, KEEPS, KEEPS, converted=5),
+}
+
+
+def run(*command, **variables):
+    return subprocess.run(command, env={**ENVIRONMENT, **variables}, capture_output=True, text=True, timeout=120)
+
+
+def balance_in(done):
+    return int(done.stdout) if done.returncode == 0 else None
+
+
+def judge(change, is_accepted, told, balance, old_balance):
+    """Returns the outcome of a cell. It fails if the value was lost, or withheld without naming the field."""
+    is_named = f"`{change.field}`" in told
+    if is_accepted and balance is not None:
+        assert balance == (change.converted or change.paid), (change, told)
+        return REPORTS if is_named else KEEPS
+    assert is_named and balance in (None, change.paid) and old_balance() == change.paid, (change, told)
+    return HOLDS if is_accepted else REFUSES
+
+
+class Host:
+    def __init__(self, folder, language):
+        self.data = f"{folder}/data"
+        is_rust = language == "rust"
+        self.program = str(BIN / "probe") if is_rust else shutil.copy(TESTS / "accounts.py", tempfile.mkdtemp(dir=folder))
+        self.command = [self.program] if is_rust else [sys.executable, self.program]
+        self.python = "off" if is_rust else sys.executable
+
+    def odeon(self, *arguments):
+        return run(BIN / "odeon", "--agent", f"{self.data}/agent.sock", *arguments)
+
+    def pay(self, cents=0):
+        return balance_in(self.odeon("ask", "probe.account/ann", "Pay", json.dumps({"cents": cents}), "--timeout=30s"))
+
+    def deploy(self, version, *flags):
+        return self.odeon("deploy", "bank", self.program, *flags, "--", "account", version)
+
+    @contextlib.contextmanager
+    def agent(self, version=None):
+        """Runs an agent until it is ready or has refused its worker, and yields whether it is ready."""
+
+        def settled():
+            health = self.odeon("health")
+            return (health.returncode == 0 or "--allow-data-loss" in health.stderr) and health
+
+        flags = ["--bootstrap", "--listen=127.0.0.1:0", "--http=off", "--data", self.data, "--python", self.python]
+        worker = ["--worker", " ".join([*self.command, "account", version])] if version else []
+        with running(BIN / "odeon", "agent", *flags, *worker):
+            yield until(settled).returncode == 0
+
+
+def roll_out(host, change, command):
+    first = host.deploy(change.old, "--force")
+    assert first.returncode == 0 and host.pay(change.paid) == change.paid, first
+    done = command(*(["--no-way-back"] if change.converted else []))
+    return judge(change, done.returncode == 0, done.stdout + done.stderr, host.pay(), host.pay)
+
+
+def deploy(host, change):
+    with host.agent():
+        return roll_out(host, change, lambda *flags: host.deploy(change.new, *flags))
+
+
+def rollback(host, change):
+    with host.agent():
+        assert host.deploy(change.new).returncode == 0
+        return roll_out(host, change, lambda *flags: host.odeon("rollback", "bank", *flags))
+
+
+def worker(host, change):
+    def pay_old(cents=0):
+        with host.agent(change.old):
+            return host.pay(cents)
+
+    assert pay_old(change.paid) == change.paid
+    with host.agent(change.new) as is_ready:
+        told, balance = host.odeon("doctor").stdout, host.pay()
+    return judge(change, is_ready, told, balance, pay_old)
+
+
+def standalone(host, change):
+    def pay(version, cents=0, **variables):
+        return run(*host.command, "account", version, str(cents), ODEON_DATA=host.data, **variables)
+
+    assert balance_in(pay(change.old, change.paid)) == change.paid
+    done = pay(change.new)
+    is_accepted = "ODEON_ALLOW_DATA_LOSS=1" not in done.stderr
+    outcome = judge(change, is_accepted, done.stderr, balance_in(done), lambda: balance_in(pay(change.old)))
+    if outcome == REFUSES:
+        assert f"`{change.field}`" in pay(change.new, ODEON_ALLOW_DATA_LOSS="1").stderr
+        assert pay(change.new).returncode == 0, "the folder remembers the decision"
+        assert balance_in(pay(change.old)) == change.paid
+    return outcome
+
+
+@pytest.mark.parametrize("language", ["rust", "python"])
+@pytest.mark.parametrize(
+    ("arrive", "column"),
+    [(deploy, "in_deploy"), (rollback, "in_rollback"), (worker, "at_start"), (standalone, "at_start")],
+)
+def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, column, language):
+    def outcome(change):
+        with tempfile.TemporaryDirectory() as folder:
+            return arrive(Host(folder, language), change)
+
+    # The cells mostly wait for their processes.
+    with ThreadPoolExecutor(4) as pool:
+        found = dict(zip(CHANGES, pool.map(outcome, CHANGES.values()), strict=True))
+    assert found == {name: getattr(change, column) for name, change in CHANGES.items()}
