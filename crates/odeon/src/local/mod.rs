@@ -38,7 +38,7 @@ use odeon_protocol::{
     state::{StateBytes, StateSave},
 };
 use parking_lot::Mutex;
-use states::{LocalStates, StoredCreation};
+use states::{LocalStates, StoredCreation, TypeReviews};
 use std::{
     collections::HashMap,
     future::ready,
@@ -57,6 +57,7 @@ pub(crate) struct LocalSystem {
     wake_alarm: Mutex<Option<u64>>,
     names: LocalNames,
     states: LocalStates,
+    reviews: TypeReviews,
     troupes: Mutex<HashMap<Serial, Arc<LocalTroupe>>>,
 }
 
@@ -132,6 +133,7 @@ impl LocalSystem {
             wake_alarm: Mutex::default(),
             names: LocalNames::new(states.clone()),
             states,
+            reviews: TypeReviews::default(),
             troupes: Mutex::default(),
         })
     }
@@ -356,7 +358,10 @@ impl Backend for LocalSystem {
     }
 
     fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
-        self.names.load(name, epoch)
+        match self.names.kind_of(&name).map(|kind| self.reviews.check_actor(&self.states, kind, &name)) {
+            Some(Err(why)) => Box::pin(ready(Err(why))),
+            _ => self.names.load(name, epoch),
+        }
     }
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
@@ -370,6 +375,9 @@ impl Backend for LocalSystem {
 
     fn keep_states_in(&self, folder: &Path) -> Result {
         self.names.continue_after(self.states.keep_in(folder)?);
+        for kind in self.system()?.kinds() {
+            self.reviews.check_type(&self.states, kind).inspect_err(|_| self.states.close())?;
+        }
         self.schedule_wakes(REGISTRATION_TIME);
         Ok(())
     }

@@ -180,6 +180,10 @@ impl LocalNames {
         self.states.load(name, epoch, creation)
     }
 
+    pub(super) fn kind_of(&self, name: &str) -> Option<&'static crate::core::ActorType> {
+        self.table.lock().names.get(name).map(|found| found.declaration.kind)
+    }
+
     pub(super) fn next_block(&self) -> u64 {
         self.blocks.fetch_add(1, Ordering::Relaxed) + 2
     }

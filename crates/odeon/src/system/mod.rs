@@ -97,7 +97,8 @@ impl System {
     ///
     /// # Errors
     ///
-    /// Fails if the folder cannot be used, another program is using it, or this system already has a folder.
+    /// Fails if the folder cannot be used, another program is using it, or this system already has a folder. Also fails if a
+    /// registered type seems to rename a stored field without `was`, unless `ODEON_ALLOW_DATA_LOSS=1` is set.
     /// Returns `Error::Unsupported` if the system is connected to an agent, because the agent stores the states.
     pub fn keep_states_in(self, folder: impl AsRef<Path>) -> Result<Self> {
         self.inner.backend().keep_states_in(folder.as_ref())?;

@@ -17,6 +17,7 @@ mod members;
 mod messages;
 mod poll;
 mod reminders;
+mod review;
 mod round_trips;
 mod stop;
 mod streams;

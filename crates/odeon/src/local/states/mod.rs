@@ -4,6 +4,7 @@ mod creations;
 mod file;
 mod folder;
 mod index;
+mod review;
 mod scan;
 
 use crate::{
@@ -23,6 +24,7 @@ use odeon_protocol::{
     workflow::{UnixMillis, due_of},
 };
 use parking_lot::Mutex;
+pub(super) use review::TypeReviews;
 use std::{collections::HashMap, future::ready, mem, ops::Bound, path::Path, sync::Arc};
 use tokio::sync::oneshot;
 

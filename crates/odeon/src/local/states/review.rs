@@ -1,0 +1,130 @@
+//! Reviews a program's durable types against its state folder, as an agent reviews a worker.
+//!
+//! A type is reviewed when the folder is opened, or else before its first actor loads a state.
+
+use super::{
+    LocalStates, Place,
+    file::{StateFile, path_of},
+};
+use crate::core::ActorType;
+use odeon_cluster::rollout::{
+    WorkerSchema,
+    start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},
+};
+use odeon_protocol::{Reason, control::Refusal};
+use parking_lot::Mutex;
+use std::{
+    collections::HashMap,
+    fs, io,
+    ops::Bound,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::UNIX_EPOCH,
+};
+
+const ALLOW_DATA_LOSS: &str = "ODEON_ALLOW_DATA_LOSS";
+
+/// The result of each type's review. The lock is held during a review, so that no actor starts meanwhile.
+#[derive(Default)]
+pub(in crate::local) struct TypeReviews(Mutex<HashMap<&'static str, Result<(), Refusal>>>);
+
+impl TypeReviews {
+    /// Refuses a type that would reset a stored value.
+    pub(in crate::local) fn check_type(&self, states: &LocalStates, kind: &'static ActorType) -> Result<(), Refusal> {
+        let Some(folder) = states.folder() else { return Ok(()) };
+        let review_and_record = || {
+            let path = folder.join(SchemaRecords::FILE);
+            let mut records = read_records(&path);
+            let accepted = review(&folder, &records, kind, || states.names_of(kind.name))?;
+            if records.merge(accepted)
+                && let Err(error) = write_records(&path, &records)
+            {
+                tracing::warn!(file = %path.display(), %error, "the schemas cannot be recorded, so the next start reviews them again");
+            }
+            Ok(())
+        };
+        self.0.lock().entry(kind.name).or_insert_with(review_and_record).clone()
+    }
+
+    /// Refuses an actor that is about to load its state.
+    pub(in crate::local) fn check_actor(
+        &self,
+        states: &LocalStates,
+        kind: &'static ActorType,
+        name: &Arc<str>,
+    ) -> Result<(), Refusal> {
+        self.check_type(states, kind)?;
+        // Earlier releases did not store the type of a freely chosen name, so the type's review has not seen that state.
+        let is_unseen = states.contains(name) && !states.has_type(name, kind.name);
+        let Some(folder) = states.folder().filter(|_| is_unseen) else { return Ok(()) };
+        review(&folder, &SchemaRecords::default(), kind, || vec![name.clone()]).map(drop)
+    }
+}
+
+impl LocalStates {
+    fn folder(&self) -> Option<PathBuf> {
+        if let Place::Folder(folder) = &self.0.lock().place { Some(folder.path.clone()) } else { None }
+    }
+
+    fn has_type(&self, name: &str, type_name: &str) -> bool {
+        match self.0.lock().creations.by_name.get(name) {
+            Some(creation) => *creation.type_name == *type_name,
+            None => name.split_once('/').is_some_and(|(of, _)| of == type_name),
+        }
+    }
+
+    fn names_of(&self, type_name: &str) -> Vec<Arc<str>> {
+        let mut names = self.names_from(Bound::Unbounded, usize::MAX);
+        names.retain(|name| self.has_type(name, type_name));
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+}
+
+/// Returns the new records, and logs their problems.
+fn review(
+    folder: &Path,
+    records: &SchemaRecords,
+    kind: &'static ActorType,
+    names: impl FnOnce() -> Vec<Arc<str>>,
+) -> Result<SchemaRecords, Refusal> {
+    let changed = ChangedTypes::new(records, &WorkerSchema::new(ActorType::describe_all(&[kind]), &[]));
+    let (mut review, names) = (changed.review(), if changed.is_empty() { Vec::new() } else { names() });
+    // A damaged file is reported when its actor starts.
+    for file in names.iter().filter_map(|name| StateFile::read(&path_of(folder, name)).ok()) {
+        review.check_state(&file.name, kind.name, file.id.epoch, &file.state.0);
+    }
+    let is_true = |value: String| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase());
+    let allow_data_loss = std::env::var(ALLOW_DATA_LOSS).is_ok_and(is_true);
+    let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let Verdict { refused, accepted } = review.finish(&StartTerms { allow_data_loss, time, ..StartTerms::default() });
+    if let Some(why) = refused.get(kind.name) {
+        let text = format!(
+            "this build would lose data in {}: {why}. No state was changed. To accept the loss, start the program \
+             once with {ALLOW_DATA_LOSS}=1",
+            folder.display()
+        );
+        return Err(Refusal { reason: Reason::StartFailed, text });
+    }
+    accepted.problems(time).iter().for_each(|problem| tracing::warn!("this build changes stored data: {problem}"));
+    Ok(accepted)
+}
+
+/// Without usable records, the review relies on the schemas in the states.
+fn read_records(path: &Path) -> SchemaRecords {
+    let read: io::Result<_> = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    read.unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(file = %path.display(), %error, "ignoring the recorded schemas");
+        }
+        SchemaRecords::default()
+    })
+}
+
+fn write_records(path: &Path, records: &SchemaRecords) -> io::Result<()> {
+    let draft = path.with_extension("new");
+    fs::write(&draft, serde_json::to_vec(records)?)?;
+    fs::File::open(&draft)?.sync_all()?;
+    fs::rename(draft, path)
+}

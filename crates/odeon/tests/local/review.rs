@@ -1,0 +1,63 @@
+//! The review of a type against a state folder. `python/tests/test_new_code.py` has every kind of change for a whole program.
+#![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
+
+use odeon::prelude::*;
+use std::{fs, path::Path};
+
+#[message(reply = u64)]
+struct Pay(u64);
+
+macro_rules! account {
+    ($account:ident { $field:ident }) => {
+        #[data]
+        #[derive(Default)]
+        struct $account {
+            $field: u64,
+        }
+
+        #[actor("review.account", durable = "always")]
+        impl $account {
+            fn pay(&mut self, pay: Pay) -> u64 {
+                self.$field += pay.0;
+                self.$field
+            }
+        }
+
+        impl $account {
+            async fn pay_in(folder: &Path, name: &str, cents: u64) -> odeon::Result<u64> {
+                let system = System::local().keep_states_in(folder).unwrap();
+                let paid = async { system.create::<Self>(()).global_name(name).await?.ask(Pay(cents)).await }.await;
+                system.stop().await;
+                paid
+            }
+        }
+    };
+}
+
+account!(First { cents });
+account!(Renamed { balance });
+
+#[tokio::test]
+async fn a_renamed_field_is_refused_under_any_name_and_in_a_folder_of_an_earlier_release() {
+    for (name, has_only_states) in
+        ["review.account/ann", "vault"].into_iter().flat_map(|name| [(name, false), (name, true)])
+    {
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(First::pay_in(folder.path(), name, 500).await.unwrap(), 500);
+        for path in fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if has_only_states && path.extension().is_some_and(|extension| extension != "state") {
+                fs::remove_file(path).unwrap();
+            }
+        }
+        for _ in 0..2 {
+            let error = Renamed::pay_in(folder.path(), name, 1).await.unwrap_err().to_string();
+            assert!(
+                [name, "was = \"cents\"", "ODEON_ALLOW_DATA_LOSS"].iter().all(|part| error.contains(part)),
+                "{error}"
+            );
+        }
+        assert_eq!(First::pay_in(folder.path(), name, 1).await.unwrap(), 501);
+        assert!(System::local().register::<Renamed>().keep_states_in(&folder).is_err());
+        assert_eq!(First::pay_in(folder.path(), name, 1).await.unwrap(), 502);
+    }
+}
