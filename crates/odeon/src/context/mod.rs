@@ -8,7 +8,7 @@ use crate::{
     core::{
         ActorType, AnyCell, CellPtr, ReplyHandle, ReplyTo, cell, clock, current,
         envelope::{AskPath, TellPath},
-        saves::SavePoint,
+        saves::{LazyDeferral, SavePoint},
         scratch::panic_text,
         timers, wire,
     },
@@ -274,11 +274,14 @@ impl<A: Actor> Context<A> {
         R: serde::Serialize + Send + 'static,
     {
         let mut handle: ReplyHandle = current::take_reply(self.cell.head());
-        if let Some(saves) = self.cell.head().always_saves() {
+        let lazy = if let Some(saves) = self.cell.head().always_saves() {
             handle = saves.hold_deferred(handle);
-        }
+            None
+        } else {
+            self.cell.head().saves.as_ref().map(LazyDeferral::new)
+        };
         let owed = self.cell.head().with_extra(|extra| extra.owes.clone());
-        (ReplyTo::new(handle).owed(owed), Deferred(()))
+        (ReplyTo::new(handle).owed(owed, lazy), Deferred(()))
     }
 
     /// Saves the current state of this durable actor immediately: `ctx.save(self).await?`.

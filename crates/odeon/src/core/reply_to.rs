@@ -3,7 +3,7 @@
 use super::{
     clock, current,
     reply::{AnySlot, AskFacts, RemoteSlot, ReplyHandle, ReplyRoute},
-    saves::ActorSaves,
+    saves::{ActorSaves, LazyDeferral},
 };
 use crate::{
     error::Error,
@@ -35,6 +35,7 @@ pub struct ReplyTo<R> {
     away: AtomicBool,
     /// Keeps the actor that deferred the reply from being deactivated.
     owed: Option<Arc<()>>,
+    lazy: Option<LazyDeferral>,
     reply: PhantomData<fn(R)>,
 }
 
@@ -42,15 +43,15 @@ impl<R: 'static> ReplyTo<R> {
     pub(crate) fn new(handle: ReplyHandle) -> Self {
         let of_another_type = handle.slot().is_some_and(|slot| slot.reply_type() != TypeId::of::<R>());
         if !of_another_type {
-            return Self { handle, away: AtomicBool::new(false), owed: None, reply: PhantomData };
+            return Self { handle, away: AtomicBool::new(false), owed: None, lazy: None, reply: PhantomData };
         }
         let message = handle.slot().map_or("", |slot| slot.facts().message);
         handle.fail(Error::Handler(format!("the reply type of {message} is not {}", std::any::type_name::<R>())));
         Self::new(ReplyHandle::default())
     }
 
-    pub(crate) fn owed(mut self, owed: Arc<()>) -> Self {
-        self.owed = Some(owed);
+    pub(crate) fn owed(mut self, owed: Arc<()>, lazy: Option<LazyDeferral>) -> Self {
+        (self.owed, self.lazy) = (Some(owed), lazy);
         self
     }
 
@@ -65,7 +66,7 @@ impl<R: 'static> ReplyTo<R> {
     where
         R: Send,
     {
-        std::mem::take(&mut self.handle).answer(reply);
+        self.take_handle().answer(reply);
     }
 
     /// Fails the ask. The asker receives [`Error::Handler`] with the text of `error`.
@@ -74,11 +75,19 @@ impl<R: 'static> ReplyTo<R> {
     }
 
     pub(crate) fn fail_with(mut self, error: Error) {
-        std::mem::take(&mut self.handle).held().fail(error);
+        self.take_handle().held().fail(error);
+    }
+
+    fn take_handle(&mut self) -> ReplyHandle {
+        self.handle.take().map(|slot| ReplyHandle::new(self.held_if_lazy(slot))).unwrap_or_default()
     }
 }
 
 impl<R> ReplyTo<R> {
+    fn held_if_lazy(&self, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
+        if let Some(lazy) = &self.lazy { lazy.hold(slot) } else { slot }
+    }
+
     /// Returns whether the asker is still waiting for the reply.
     ///
     /// Returns `false` if the message was sent with `tell`. An asker in another process counts as waiting until the deadline of its ask.
@@ -92,7 +101,7 @@ impl<R> Drop for ReplyTo<R> {
     fn drop(&mut self) {
         let Some(slot) = self.handle.take() else { return };
         if *self.away.get_mut() {
-            slot.goes_away();
+            self.held_if_lazy(slot).goes_away();
         } else {
             drop(ReplyHandle::new(slot).held());
         }
@@ -175,7 +184,7 @@ impl<R> Serialize for ReplyTo<R> {
         let system = current::system();
         let wire = match (self.handle.slot(), &system) {
             (None, _) => ReplyWire { to: Direct::NONE, correlation: 0, json: false, remaining_ms: 0 },
-            (slot, Some(system)) => write(system, slot),
+            (Some(slot), Some(system)) => write(system, Some(&self.held_if_lazy(slot.clone()))),
             (Some(_), None) => {
                 return Err(serde::ser::Error::custom("a ReplyTo can only be serialized inside a system"));
             }
@@ -194,6 +203,6 @@ impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for
         let handle = read(&system, wire, "a ReplyTo", |facts, to, system| {
             ReplyHandle::new(RemoteSlot::<R>::new(facts, to, system.reply_fingerprint(TypeId::of::<R>()), system))
         });
-        Ok(Self { handle, away: AtomicBool::new(false), owed: None, reply: PhantomData })
+        Ok(Self { handle, away: AtomicBool::new(false), owed: None, lazy: None, reply: PhantomData })
     }
 }

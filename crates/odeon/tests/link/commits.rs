@@ -359,3 +359,49 @@ async fn a_stopping_worker_stays_for_a_reply_that_passes_through_it() {
     assert_eq!(asked.await.unwrap().unwrap(), 7);
     until("the worker has stopped", || setup.agent.was_told(|_, said| matches!(said, ToAgent::Stopped))).await;
 }
+
+#[message(reply = u64)]
+struct DeferAndDeliver(ActorRef<Helper>, String);
+#[message]
+struct Note(String);
+
+#[derive(Default)]
+struct LazySender {
+    note: String,
+}
+
+#[actor("commits.lazy_sender", durable, within = "1h", state = note)]
+impl LazySender {
+    fn defer_and_deliver(
+        &mut self,
+        DeferAndDeliver(helper, note): DeferAndDeliver,
+        ctx: &mut Context<Self>,
+    ) -> Deferred {
+        let (reply, deferred) = ctx.defer();
+        ctx.deliver(&ctx.me(), Note(note));
+        helper.try_tell(Finish(reply)).unwrap();
+        deferred
+    }
+
+    fn note(&mut self, Note(note): Note) {
+        self.note = note;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reply_that_was_deferred_before_a_delivery_waits_for_its_commit() {
+    for commits in [true, false] {
+        let agent = Agent::with_store();
+        let system = odeon::worker![LazySender, Helper].attach(agent.socket()).await.unwrap();
+        let (sender, helper) = (system.named::<LazySender>("a"), system.named::<Helper>("a"));
+        sender.ask(Note(String::new())).await.unwrap();
+        agent.hold_saves();
+        let (reply, ()) = tokio::join!(sender.ask(DeferAndDeliver(helper.clone(), CHANGE.into())), async {
+            until("the delivery is being saved", || agent.holds_save_with(CHANGE)).await;
+            helper.ask(Count).await.unwrap();
+            if commits { agent.commit_saves() } else { agent.refuse_saves(Reason::Fenced) }
+        });
+        assert_eq!(reply.is_ok(), commits, "{reply:?}");
+        system.stop().await;
+    }
+}

@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{
     any::{Any, TypeId},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 /// A slot that passes its outcome on after one or more actors have committed their changes.
@@ -23,7 +23,37 @@ pub(crate) struct HeldSlot {
     fates: Fates,
 }
 
+/// A reply that a lazily saved actor has deferred. It waits for a commit only if the actor then makes a delivery.
+pub(crate) struct LazyDeferral {
+    saves: Arc<ActorSaves>,
+    since: u64,
+}
+
+impl LazyDeferral {
+    pub(crate) fn new(saves: &Arc<ActorSaves>) -> Self {
+        Self { saves: saves.clone(), since: saves.versions().0 }
+    }
+
+    pub(crate) fn hold(&self, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
+        let Self { saves, since } = self;
+        let (version, committed) = saves.versions();
+        let needs = if saves.workflow.is_strict() { version } else { saves.strict_version.load(Ordering::SeqCst) };
+        if needs < *since || needs <= committed {
+            slot
+        } else {
+            HeldSlot::wrap(slot, saves, Some(Version(needs)), None)
+        }
+    }
+}
+
 impl ActorSaves {
+    /// Saves the changes of a handler at once, because its reply waits for them.
+    pub(crate) fn end_strict_step(&self) {
+        let mut state = self.lock();
+        state.machine.urge();
+        self.strict_version.store(state.machine.version().0, Ordering::SeqCst);
+    }
+
     /// Makes the outcome wait for the changes made so far. `sees_actor` is false in a task, which cannot reveal a running transaction.
     pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>, sees_actor: bool) -> Arc<dyn AnySlot> {
         let Some(version) = self.lock().machine.uncommitted() else { return slot };

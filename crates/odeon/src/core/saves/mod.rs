@@ -28,7 +28,7 @@ mod tests;
 
 pub(crate) use alarm::{alarm, wake_after};
 pub(crate) use fate::{Fate, Fates};
-pub(crate) use held::HeldSlot;
+pub(crate) use held::{HeldSlot, LazyDeferral};
 pub(crate) use machine::RETRY;
 pub(crate) use store::{SaveReceipt, SaveWaiter};
 
@@ -86,6 +86,8 @@ pub(crate) struct ActorSaves {
     changes: AtomicU64,
     /// The value of `changes` when the runner last checked whether a save is due.
     changes_checked: AtomicU64,
+    /// The version after the last handler whose reply has to wait for a commit, although the actor saves lazily.
+    strict_version: AtomicU64,
     sharing: SaveSharing,
     /// How often the actor has been reactivated under its grant.
     reactivations: AtomicU8,
@@ -164,6 +166,7 @@ impl ActorSaves {
             workflow: WorkflowSlot::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
+            strict_version: AtomicU64::new(0),
             sharing: SaveSharing::default(),
             reactivations: AtomicU8::new(0),
             system: Arc::downgrade(system),

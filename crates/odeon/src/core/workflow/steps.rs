@@ -196,7 +196,7 @@ impl Workflow<'_> {
         }
         self.state.apply_staged(self.head, self.saves);
         if self.saves.workflow.is_strict() {
-            self.saves.urge();
+            self.saves.end_strict_step();
         }
         self.saves.workflow.set(MANAGED | STRICT, false);
         self.schedule();
