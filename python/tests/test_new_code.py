@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 import pytest
+
 from hosts import BIN, ENVIRONMENT, TESTS, running, until
 
 # The new code runs and has the value.
@@ -71,7 +72,9 @@ class Host:
     def __init__(self, folder, language):
         self.data = f"{folder}/data"
         is_rust = language == "rust"
-        self.program = str(BIN / "probe") if is_rust else shutil.copy(TESTS / "accounts.py", tempfile.mkdtemp(dir=folder))
+        self.program = (
+            str(BIN / "probe") if is_rust else shutil.copy(TESTS / "accounts.py", tempfile.mkdtemp(dir=folder))
+        )
         self.command = [self.program] if is_rust else [sys.executable, self.program]
         self.python = "off" if is_rust else sys.executable
 
@@ -136,6 +139,7 @@ def standalone(host, change):
     is_accepted = "ODEON_ALLOW_DATA_LOSS=1" not in done.stderr
     outcome = judge(change, is_accepted, done.stderr, balance_in(done), lambda: balance_in(pay(change.old)))
     if outcome == REFUSES:
+        assert ("#[data(was" if host.python == "off" else "odeon.Was(") in done.stderr
         assert f"`{change.field}`" in pay(change.new, ODEON_ALLOW_DATA_LOSS="1").stderr
         assert pay(change.new).returncode == 0, "the folder remembers the decision"
         assert balance_in(pay(change.old)) == change.paid

@@ -1,8 +1,10 @@
 """A deploy checks stored values against the Python types that have the schema of a string or a list."""
 
 import json
+import subprocess
+import sys
 
-from hosts import dev_cluster
+from hosts import ENVIRONMENT, dev_cluster
 
 PROGRAM = """
 from dataclasses import dataclass, field
@@ -81,3 +83,15 @@ def test_a_deploy_names_the_values_that_would_not_load_and_the_changed_defaults(
         assert code == 0 and "field `price` changes from string to decimal" in plan, plan
         assert "the default of field `limit` changes from 10 to 20" in plan and plan.count("the default of") == 1
         assert cluster.odeon("ask", "shop/0", "Show") == "(Decimal('1.50'), datetime.date(2024, 2, 29), 10)"
+
+
+def test_a_program_that_starts_without_a_deploy_names_them_too(tmp_path):
+    def run(types, script):
+        program = PROGRAM.format(types).replace("processes=1", "serve=serve")
+        (tmp_path / "app.py").write_text(f"async def serve(system): {script}\n{program}")
+        variables = {**ENVIRONMENT, "ODEON_DATA": str(tmp_path)}
+        command = [sys.executable, tmp_path / "app.py"]
+        return subprocess.run(command, env=variables, capture_output=True, text=True, check=True, timeout=60).stderr
+
+    run("str, str, list, 10", "await system.named(Shop, 'ann').ask(Set(price='1,50'))")
+    assert f"shop/ann ({BAD[0][1]})" in run("Decimal, str, list, 10", "pass")

@@ -22,6 +22,7 @@
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
 //! | [`deployment`], [`rollout`] | builds and versions, and the terms, plans and history of rollouts |
+//! | [`advice`] | the advice of a review in Python's terms |
 //! | [`bundle`] | the first line of a deployed Python program |
 //! | [`ring`] | a set of a flow's sequence numbers |
 //! | [`limits`] | all limits of the runtime |
@@ -34,6 +35,7 @@
 pub mod access;
 pub mod activity;
 pub mod address;
+pub mod advice;
 pub mod api;
 pub mod bundle;
 pub mod capability;

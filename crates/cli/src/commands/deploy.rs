@@ -10,10 +10,10 @@ use crate::{
     },
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
-    python::{Deployable, in_python_terms},
+    python::Deployable,
 };
 use odeon::{Deploy, Deployed, Reason, System};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{advice::in_python_terms, operator::OperatorCommand};
 use serde::Deserialize;
 use serde_json::json;
 use std::{

@@ -1,10 +1,8 @@
 //! Runs Python scripts as workers, and packs them for `odeon deploy`.
 
-mod advice;
 mod bundle;
 mod interpreters;
 
-pub(crate) use advice::in_python_terms;
 pub(crate) use bundle::Deployable;
 pub(crate) use interpreters::Search;
 

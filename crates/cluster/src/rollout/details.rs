@@ -28,7 +28,7 @@ type Found = ((Severity, String, String), String);
 
 #[derive(Clone, Debug)]
 pub(super) struct Details {
-    described: DescribedShape,
+    pub(super) described: DescribedShape,
     shape: Shape,
     /// The type of each string and list, by its path.
     kinds: BTreeMap<String, String>,

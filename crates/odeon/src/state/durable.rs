@@ -234,7 +234,7 @@ impl<A: 'static> Durable<A> {
         Ok(self.schema.carried(saved, &parsed, route))
     }
 
-    /// `odeon deploy` refuses a suspected rename, but a worker can also be started without it.
+    /// The review of a build refuses a suspected rename, but a state can also be imported or saved after that review.
     fn warn_of_defaults(&self, saved: &[ShapeField], route: Route) {
         if self.has_warned.load(Ordering::Relaxed) {
             return;

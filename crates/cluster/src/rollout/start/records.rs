@@ -3,7 +3,7 @@
 use crate::rollout::schema::{TypeSchema, WorkerSchema};
 use odeon_protocol::{
     control::encode,
-    deployment::DescribedShape,
+    deployment::{DescribedShape, ValueRole},
     hash::{fnv1a, fnv1a_from},
     limits::SCHEMA_RECORDS_MAX,
     shape::{Shape, ShapeField, StateSchema},
@@ -37,7 +37,8 @@ pub(super) struct SchemaRecord {
 
 /// Identifies everything about a type that decides how it reads a stored state.
 pub(super) fn digest_of(schema: &TypeSchema) -> u64 {
-    fnv1a_from(fnv1a(""), &encode(&schema.described_state))
+    let details = schema.details.get(&ValueRole::State).map(|details| &details.described);
+    fnv1a_from(fnv1a(""), &encode(&(&schema.described_state, details)))
 }
 
 impl WorkerSchema {

@@ -10,6 +10,7 @@ use crate::rollout::{
     schema::{TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
+    advice::in_python_terms,
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
 };
@@ -61,8 +62,14 @@ impl ChangedTypes {
             let only = |schema| WorkerSchema { types: [(name.clone(), schema)].into(), ..WorkerSchema::default() };
             let record = records.0.get(name).cloned();
             let state = record.as_ref().and_then(SchemaRecord::state);
-            let old =
-                state.map(|state| only(TypeSchema { state: Some(state), described_state: None, ..schema.clone() }));
+            let old = state.map(|state| {
+                only(TypeSchema {
+                    state: Some(state),
+                    described_state: None,
+                    details: BTreeMap::new(),
+                    ..schema.clone()
+                })
+            });
             let new = WorkerSchema { is_legacy: build.is_legacy, ..only(schema.clone()) };
             ChangedType { name: name.clone(), record, old, new }
         });
@@ -226,9 +233,13 @@ impl<'a> TypeReview<'a> {
                 _ => problems.push(format!("the state of {name}: {}", affected.describe(&loss.text))),
             }
         }
+        // Only Python's types have details.
+        let translate = if self.schema.details.is_empty() { str::to_owned } else { in_python_terms };
         if !renames.is_empty() {
             renames.truncate(PROBLEMS_MAX);
-            verdict.refused.insert(name.clone(), format!("the state of {name}: {}", renames.join(". Also, ")));
+            verdict
+                .refused
+                .insert(name.clone(), format!("the state of {name}: {}", translate(&renames.join(". Also, "))));
             return;
         }
         let is_used = self.newest.is_some() || terms.running.contains(name);
@@ -239,7 +250,7 @@ impl<'a> TypeReview<'a> {
         let serious = scanned.items().filter(|item| item.severity <= Severity::DataLoss);
         let changing = compared.iter().flat_map(Plan::items).filter(|item| item.severity == Severity::DataLoss);
         problems.splice(0..0, serious.chain(changing).map(|item| format!("{}: {}", item.subject, item.text)));
-        problems.truncate(PROBLEMS_MAX);
+        let problems = problems.iter().take(PROBLEMS_MAX).map(|problem| translate(problem)).collect();
         let previous = record.as_ref().filter(|_| is_used).map(|record| record.digest);
         let record = SchemaRecord::new(self.schema, record.as_ref(), terms.generation);
         verdict.accepted.0.insert(name.clone(), SchemaRecord { previous, problems, time: terms.time, ..record });

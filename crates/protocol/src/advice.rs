@@ -1,4 +1,4 @@
-//! Translates the code in an agent's advice, because the check of a deployment does not know the program's language.
+//! Translates the code in the advice of a review, which is written for Rust.
 
 /// Rust code and its Python equivalent. `*` stands for a quoted name.
 const TRANSLATIONS: [(&str, &str); 6] = [
@@ -10,7 +10,9 @@ const TRANSLATIONS: [(&str, &str); 6] = [
     ("crate was renamed", "module was renamed"),
 ];
 
-pub(crate) fn in_python_terms(text: &str) -> String {
+/// Replaces the Rust code in a text.
+#[must_use]
+pub fn in_python_terms(text: &str) -> String {
     TRANSLATIONS.iter().fold(text.to_owned(), |text, (rust, python)| {
         let Some((opening, closing)) = rust.split_once('*') else { return text.replace(rust, python) };
         let mut parts = text.split(opening);
