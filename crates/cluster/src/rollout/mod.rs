@@ -30,7 +30,8 @@ mod request;
 mod scan;
 mod schema;
 pub mod start;
-#[cfg(all(test, feature = "agent"))]
+#[cfg(test)]
+#[cfg(feature = "agent")]
 mod tests;
 mod waiting;
 
