@@ -248,7 +248,7 @@ impl Layout {
     fn list_conflicts(&mut self, old: Option<&Reading<'_>>, new: &Reading<'_>) {
         if let Some(field) = new.schema.blocks_upgrade(&new.saved) {
             let text = format!(
-                "`upgrade_from` would not convert the stored value, because that still has the field `{field}`. To replace that field, add `purge = \"{field}\"`"
+                "`upgrade_from` would not convert the stored value, because that still has the field `{field}`. To replace that field, add `purge = \"{field}\"`. To keep it, purge the earlier type's other fields instead"
             );
             self.findings.push((Severity::DataLoss, text));
         }

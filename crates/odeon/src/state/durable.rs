@@ -200,8 +200,16 @@ impl<A: 'static> Durable<A> {
 
     /// Serializes the actor's state, including the `carried` fields that another version wrote.
     pub(crate) fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
+        // A last entry without a shape is not a field. It names the marker of an upgrade that was skipped.
+        let (carried, skipped) = match carried.split_last() {
+            Some((last, fields)) if last.shape.is_empty() => (fields, &*last.name),
+            _ => (carried, ""),
+        };
         let mut state = self.access.write(actor, carried)?;
-        self.markers.iter().for_each(|marker| append_field(&mut state, marker, &[]));
+        self.markers
+            .iter()
+            .filter(|marker| marker.name != skipped)
+            .for_each(|marker| append_field(&mut state, marker, &[]));
         Ok(state)
     }
 
@@ -231,7 +239,10 @@ impl<A: 'static> Durable<A> {
             return Ok(Vec::new());
         }
         self.warn_of_defaults(&parsed, route);
-        Ok(self.schema.carried(saved, &parsed, route))
+        let mut carried = self.schema.carried(saved, &parsed, route);
+        let skipped = self.schema.skipped_marker(&parsed).filter(|_| route == Route::Direct);
+        carried.extend(skipped.map(|name| SavedField { name, ..SavedField::default() }));
+        Ok(carried)
     }
 
     /// The review of a build refuses a suspected rename, but a state can also be imported or saved after that review.
@@ -240,7 +251,7 @@ impl<A: 'static> Durable<A> {
             return;
         }
         let changes = self.schema.compare(saved, route).map(|comparison| comparison.changes).unwrap_or_default();
-        if let Some(rename) = suspected_renames(&changes).first() {
+        if let Some(rename) = suspected_renames(&changes).iter().find(|rename| rename.is_compatible) {
             self.has_warned.store(true, Ordering::Relaxed);
             tracing::warn!(
                 state = self.access.type_name(),

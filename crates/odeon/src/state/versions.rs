@@ -161,6 +161,16 @@ fn a_state_that_an_earlier_release_converted_keeps_its_value_when_its_field_is_w
 }
 
 #[test]
+fn an_upgrade_that_was_added_too_late_applies_once_the_new_field_is_purged() {
+    let (_, reset) = load::<Euros>(&saved(&Cents { cents: 500 }, &[]));
+    let (skipped, state) = load_actor::<Euros>(&load_actor::<Euros>(&reset).1);
+    assert_eq!((skipped.euros, load::<Cents>(&state).0.cents), (0, 500));
+    let purging = Euros::durable().unwrap().purge("euros");
+    let (converted, state) = load_with(&purging, &state);
+    assert_eq!((converted.euros, load_with(&purging, &state).0.euros), (5, 5));
+}
+
+#[test]
 fn upgrades_chain_and_a_purged_field_is_removed() {
     versions! { Noted { cents: u32, note: u8, other: u8 } }
     assert_eq!(load_actor::<Amount>(&saved(&Euros { euros: 2 }, &[])).0.amount, "2 EUR");

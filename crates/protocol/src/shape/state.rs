@@ -105,19 +105,44 @@ impl StateSchema {
 
     /// Returns whether the state has the route's earlier type, and has not been upgraded yet.
     fn was_written_as(&self, saved: &[ShapeField], route: Route) -> bool {
+        let replaces_a_field =
+            || self.has_unconverted_fields(saved, route) && self.own.iter().any(|own| self.is_purged(own));
         self.matches(saved, route)
             && self.overwritten(saved, route).is_empty()
-            && (!contains(saved, &self.own) || self.own.len() < self.fields(route).len())
+            && (!contains(saved, &self.own) || self.own.len() < self.fields(route).len() || replaces_a_field())
     }
 
-    /// Returns a field of the current type that keeps an upgrade from applying, although the earlier type has saved the state last.
+    /// Returns whether the state has all fields of the route's earlier type, including one that the upgrade would have removed.
+    fn has_unconverted_fields(&self, saved: &[ShapeField], route: Route) -> bool {
+        let earlier = self.fields(route);
+        let is_consumed = |(field, own): (&ShapeField, Option<usize>)| own.is_none() && !self.is_purged(field);
+        self.matches(saved, route)
+            && !is_marked(saved, earlier)
+            && earlier.iter().zip(pair(earlier, &self.own)).any(is_consumed)
+    }
+
+    /// Returns the upgrade that is skipped because a version without it has already added one of the new fields.
+    fn skipped_upgrade(&self, saved: &[ShapeField]) -> Option<Route> {
+        let is_skipped =
+            |route: &Route| self.has_unconverted_fields(saved, *route) && !self.overwritten(saved, *route).is_empty();
+        (0..self.upgrades.len()).map(Route::Upgrade).find(is_skipped)
+    }
+
+    /// Returns the name of the marker that must not be saved with this state, so that its upgrade can still apply later.
+    #[must_use]
+    pub fn skipped_marker(&self, saved: &[ShapeField]) -> Option<String> {
+        self.skipped_upgrade(saved).map(|route| marker_of(self.fields(route)))
+    }
+
+    /// Returns a field of the current type that keeps an upgrade from applying, although the state has not been converted.
     ///
-    /// A worker of an earlier release does that after a rollback. The writer's own fields come first.
+    /// That happens after a version that added the field without an upgrade, and after a rollback to a worker of an earlier release.
     #[must_use]
     pub fn blocks_upgrade<'a>(&self, saved: &'a [ShapeField]) -> Option<&'a str> {
         let mut routes = (0..self.upgrades.len()).map(Route::Upgrade);
-        let route =
-            routes.find(|route| leads(saved, self.fields(*route)) && !contains(&self.own, self.fields(*route)))?;
+        let route = routes
+            .find(|route| leads(saved, self.fields(*route)) && !contains(&self.own, self.fields(*route)))
+            .or_else(|| self.skipped_upgrade(saved).filter(|_| self.routes(saved)[0] == Route::Direct))?;
         self.overwritten(saved, route).first().copied()
     }
 

@@ -103,6 +103,12 @@ fn without_states_a_rename_is_refused_only_beside_a_running_worker() {
 }
 
 #[test]
+fn an_upgrade_that_was_added_too_late_is_reported() {
+    let problems = Store::recording("euros").start("euros <- cents", &["euros cents"]).unwrap();
+    assert!(problems.contains("purge = \"euros\""), "{problems}");
+}
+
+#[test]
 fn a_type_that_is_no_longer_durable_is_reported() {
     let problems = Store::recording("cents").start_build(&worker(None, Vec::new()), &["cents"]).unwrap();
     assert!(problems.contains("not durable any more"), "{problems}");
