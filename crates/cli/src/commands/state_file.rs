@@ -40,6 +40,8 @@ const LINE_DEPTH_MAX: usize = 320;
 /// The imports that are in flight at once, and the size of their lines.
 const IN_FLIGHT_MAX: usize = 128;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// An import names at most this many states that the current build would reset.
+const WARNINGS_SHOWN: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 fn wrong(file: &Path, why: impl Display) -> CommandFailure {
@@ -261,7 +263,7 @@ pub(super) async fn import(
     let input = open(file).map_err(|error| wrong(file, error))?;
     let total = check(file, &input, &KnownNames::fetch(client, replace).await?, partial)?;
     let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
-    let mut lines = lines(file, &input).peekable();
+    let (mut lines, mut warnings) = (lines(file, &input).peekable(), 0);
     while lines.peek().is_some() || !in_flight.is_empty() {
         if in_flight.len() < IN_FLIGHT_MAX
             && bytes < IN_FLIGHT_BYTES_MAX
@@ -283,6 +285,12 @@ pub(super) async fn import(
                 );
                 CommandFailure::new(failure.code, wrong(file, text).text)
             })?;
+            if let Some(warning) = done["warning"].as_str().filter(|_| warnings < WARNINGS_SHOWN) {
+                output::note(output::printable(&format!(
+                    "warning: {warning}. Deploy a build that reads it before you use the actor"
+                )));
+                warnings += 1;
+            }
             (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(done["named"] == false));
         }
         if reported.elapsed() >= PROGRESS_INTERVAL {

@@ -90,8 +90,13 @@ impl Controller {
         };
         let declaration = exported.filter(is_of_this_name).or_else(|| derived().filter(is_of_this_name));
         let declaration = declaration.map(|declaration| Arc::new(Declaration { parent: Direct::NONE, ..declaration }));
+        let warning = self.parts.schemas.records().warning_for(&type_name, &state).map(|why| format!("{name}: {why}"));
         let import =
             Import { name: name.into(), type_name: type_name.into(), state: state.into(), declaration, replace };
-        self.with_states(reply, |states| async move { states.import(import).await });
+        self.with_states(reply, |states| async move {
+            let mut done = states.import(import).await?;
+            done["warning"] = json!(warning);
+            Ok(done)
+        });
     }
 }

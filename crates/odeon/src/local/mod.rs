@@ -375,7 +375,11 @@ impl Backend for LocalSystem {
 
     fn keep_states_in(&self, folder: &Path) -> Result {
         self.names.continue_after(self.states.keep_in(folder)?);
-        for kind in self.system()?.kinds() {
+        let system = self.system()?;
+        if system.types_are_listed.load(std::sync::atomic::Ordering::Relaxed) {
+            self.states.warn_of_missing_types(&system.kinds());
+        }
+        for kind in system.kinds() {
             self.reviews.check_type(&self.states, kind).inspect_err(|_| self.states.close())?;
         }
         self.schedule_wakes(REGISTRATION_TIME);

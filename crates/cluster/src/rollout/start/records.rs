@@ -1,12 +1,16 @@
 //! The accepted schema of each durable type. Agents and standalone programs keep the records as JSON, and agents exchange them.
 
-use crate::rollout::schema::{TypeSchema, WorkerSchema};
+use crate::rollout::{
+    RenameRule,
+    plan::first_route,
+    schema::{TypeSchema, WorkerSchema},
+};
 use odeon_protocol::{
     control::encode,
     deployment::{DescribedShape, ValueRole},
     hash::{fnv1a, fnv1a_from},
     limits::SCHEMA_RECORDS_MAX,
-    shape::{Shape, ShapeField, StateSchema},
+    shape::{SavedField, Shape, ShapeField, StateSchema, read_fields},
     state::{hex, unhex},
 };
 use serde::{Deserialize, Serialize};
@@ -110,6 +114,23 @@ impl SchemaRecords {
     pub fn for_deployed(&self, build: &WorkerSchema, generation: u64) -> Self {
         let record = |name: &String, schema| (name.clone(), SchemaRecord::new(schema, self.0.get(name), generation));
         Self(self.changed(build).map(|(name, schema)| record(name, schema)).collect())
+    }
+
+    /// Returns how the recorded schema would lose a value of a state that is being imported.
+    #[must_use]
+    pub fn warning_for(&self, type_name: &str, state: &[u8]) -> Option<String> {
+        let schema = self.0.get(type_name)?.state()?;
+        let saved: Vec<_> = read_fields(state).ok()?.iter().map(SavedField::parsed).collect();
+        match first_route(&schema, &saved) {
+            Ok((_, found)) => RenameRule::AnyTypes.find(&found.changes).first().map(|rename| {
+                format!(
+                    "the current build has no field `{}`, and `{}` will start from its default",
+                    rename.from,
+                    rename.to.join("` and `")
+                )
+            }),
+            Err(why) => Some(format!("the current build may not be able to read the state: {why}")),
+        }
     }
 
     /// Returns the recent problems at `now`, in seconds since 1970.

@@ -14,7 +14,10 @@ use odeon_protocol::{
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A record keeps this many problems.
 const PROBLEMS_MAX: usize = 32;
@@ -52,12 +55,15 @@ struct ChangedType {
     /// Workers with only this type, as it is recorded and as it is in the build.
     old: Option<WorkerSchema>,
     new: WorkerSchema,
+    /// The names of all types of the build.
+    siblings: Arc<[String]>,
 }
 
 impl ChangedTypes {
     /// Finds the changed types.
     #[must_use]
     pub fn new(records: &SchemaRecords, build: &WorkerSchema) -> Self {
+        let siblings: Arc<[String]> = build.names().into();
         let changed = records.changed(build).map(|(name, schema)| {
             let only = |schema| WorkerSchema { types: [(name.clone(), schema)].into(), ..WorkerSchema::default() };
             let record = records.0.get(name).cloned();
@@ -71,7 +77,7 @@ impl ChangedTypes {
                 })
             });
             let new = WorkerSchema { is_legacy: build.is_legacy, ..only(schema.clone()) };
-            ChangedType { name: name.clone(), record, old, new }
+            ChangedType { name: name.clone(), record, old, new, siblings: siblings.clone() }
         });
         Self(changed.collect())
     }
@@ -97,8 +103,9 @@ impl StartReview<'_> {
     /// Checks a state that the instance with this epoch has saved.
     pub fn check_state(&mut self, name: &str, type_name: &str, epoch: u64, state: &[u8]) {
         if let Some(review) = self.0.get_mut(type_name) {
-            review.check_state(name, epoch, state);
+            return review.check_state(name, epoch, state);
         }
+        self.0.values_mut().for_each(|review| review.check_foreign(type_name, state));
     }
 
     /// Decides about each type.
@@ -137,6 +144,8 @@ struct TypeReview<'a> {
     newest: Option<(u64, Vec<SavedField>)>,
     /// Whether this very schema has saved one of the states.
     has_written: bool,
+    /// The stored types that the build lacks, and whether the first state of each has the fields of this type.
+    foreign: BTreeMap<String, bool>,
 }
 
 impl<'a> TypeReview<'a> {
@@ -149,6 +158,7 @@ impl<'a> TypeReview<'a> {
             losses: BTreeMap::new(),
             newest: None,
             has_written: false,
+            foreign: BTreeMap::new(),
         }
     }
 
@@ -175,6 +185,17 @@ impl<'a> TypeReview<'a> {
         }
     }
 
+    /// Looks for the states of a type that was renamed to this one without `was`.
+    fn check_foreign(&mut self, type_name: &str, state: &[u8]) {
+        if self.changed.record.is_none() && self.foreign.len() < FINDINGS_MAX && !self.foreign.contains_key(type_name) {
+            let saved: Vec<_> = read_fields(state).unwrap_or_default().iter().map(SavedField::parsed).collect();
+            let is_alike =
+                self.schema.state.as_ref().is_some_and(|schema| !schema.own.is_empty() && schema.has_written(&saved));
+            let is_own = self.changed.siblings.iter().any(|name| name == type_name);
+            self.foreign.insert(type_name.to_owned(), is_alike && !is_own);
+        }
+    }
+
     fn losses_of(&self, saved: &[ShapeField]) -> Vec<Loss> {
         let ChangedType { name, old, new, .. } = self.changed;
         let changes = Layout::of_state(old.as_ref(), new, name, saved).new_changes;
@@ -187,8 +208,8 @@ impl<'a> TypeReview<'a> {
             }
             let added = rename.map(|rename| format!(", and `{}` starts from its default", rename.to.join("` and `")));
             let fate = match own_field {
-                Some(_) => format!("stay in the saved states, until you add `purge = {field:?}`"),
-                None => "are lost at the next save. To keep them, put the field back".to_owned(),
+                Some(_) => format!("stay in the saved states. If you no longer need them, add `purge = {field:?}`"),
+                None => "are lost as each actor starts. To keep those of the others, put the field back".to_owned(),
             };
             let text = format!("field `{field}` is removed{}. The old values {fate}", added.unwrap_or_default());
             Loss { kind: LossKind::Dropped, own_field, text }
@@ -214,7 +235,7 @@ impl<'a> TypeReview<'a> {
     }
 
     fn finish(mut self, terms: &StartTerms, verdict: &mut Verdict) {
-        let ChangedType { name, record, old, new } = self.changed;
+        let ChangedType { name, record, old, new, .. } = self.changed;
         if terms.running.contains(name) {
             self.check_running();
         }
@@ -232,6 +253,9 @@ impl<'a> TypeReview<'a> {
                 }
                 _ => problems.push(format!("the state of {name}: {}", affected.describe(&loss.text))),
             }
+        }
+        for (former, _) in self.foreign.iter().filter(|(_, is_alike)| **is_alike && self.newest.is_none()) {
+            problems.push(format!("the type {name} is new, so its actors start empty. The build lacks the stored type {former}, which has the same fields. If this is a rename, add `was = {former:?}`"));
         }
         // Only Python's types have details.
         let translate = if self.schema.details.is_empty() { str::to_owned } else { in_python_terms };

@@ -109,6 +109,17 @@ fn an_upgrade_that_was_added_too_late_is_reported() {
 }
 
 #[test]
+fn a_new_type_with_the_fields_of_a_missing_one_is_reported() {
+    for (stored, count) in [("cents", 1), ("visits", 0)] {
+        let changed = ChangedTypes::new(&SchemaRecords::default(), &with_state("cents"));
+        let mut review = changed.review();
+        review.check_state("former/a", "former", 1, &saved(Shape::Struct(fields(stored, ' ')), &[vec![1]]));
+        let problems = review.finish(&StartTerms::default()).accepted.problems(0);
+        assert_eq!(problems.iter().filter(|text| text.contains("was = \"former\"")).count(), count, "{problems:?}");
+    }
+}
+
+#[test]
 fn a_type_that_is_no_longer_durable_is_reported() {
     let problems = Store::recording("cents").start_build(&worker(None, Vec::new()), &["cents"]).unwrap();
     assert!(problems.contains("not durable any more"), "{problems}");

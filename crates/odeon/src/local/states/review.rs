@@ -62,6 +62,17 @@ impl TypeReviews {
 }
 
 impl LocalStates {
+    /// Warns of the stored actors whose type is not among a program's types.
+    pub(in crate::local) fn warn_of_missing_types(&self, kinds: &[&'static ActorType]) {
+        let is_missing =
+            |name: &&Arc<str>| name.contains('/') && kinds.iter().all(|kind| !self.has_type(name, kind.name));
+        if let Some(name) = self.names_from(Bound::Unbounded, usize::MAX).iter().find(is_missing) {
+            tracing::warn!(
+                "this program lacks the type of the stored actor {name}. If the type was renamed, declare its former name with `was`"
+            );
+        }
+    }
+
     fn folder(&self) -> Option<PathBuf> {
         if let Place::Folder(folder) = &self.0.lock().place { Some(folder.path.clone()) } else { None }
     }
