@@ -62,6 +62,7 @@ fn every_planned_stop_refuses_and_names_the_actor_until_it_can_be_saved() {
         assert_refused(&run(h1, command));
     }
     says(&run(h1, "deploy --env V=3 --dry-run --discard-unsaved"), true, ACTOR);
+    says(&run(h1, "doctor"), false, ACTOR);
     // Another actor of the same type is not affected.
     h1.ask("probe.saved/small", "Look", "");
     for host in ["h2", "h1"] {
@@ -115,7 +116,7 @@ fn an_abort_and_the_stop_of_an_agent_proceed_and_report_the_loss() {
     let (_command, lines) = h1.follow(&["deploy", "app", &probe(), "--env", "V=2", "--trial", "5m"]);
     assert!(lines.iter().any(|line| line.contains("monitoring version 2")));
     overfill(h1);
-    says(&run(h1, "rollback app"), true, "version 1 is running");
+    says(&run(h1, "rollback app"), true, ACTOR);
     wait_for("the second loss", || (losses(h1) == 2).then_some(()));
 }
 

@@ -70,6 +70,15 @@ impl PlannedStop {
 
     /// Refuses if an actor would lose changes, unless the operator has accepted that.
     pub(crate) async fn check(self, convention: ConventionHandle) -> Result<(), Refusal> {
+        let causes = self.causes(convention).await;
+        if causes.is_empty() || self.discards_unsaved {
+            return Ok(());
+        }
+        Err(refusal(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
+    }
+
+    /// Asks the hosts, and describes the actors that cannot be saved.
+    pub(crate) async fn causes(&self, convention: ConventionHandle) -> Vec<String> {
         let mut hosts = convention.hosts();
         hosts.retain(|host| {
             (host.liveness != Liveness::Down || host.node == convention.me()) && self.affects(&convention, host.node)
@@ -83,11 +92,8 @@ impl PlannedStop {
                 causes.extend(unsaved.iter().map(|of| format!("on {host}, {}", describe(of))));
             }
         }
-        if causes.is_empty() || self.discards_unsaved {
-            return Ok(());
-        }
         causes.truncate(CAUSES_SHOWN);
-        Err(refusal(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
+        causes
     }
 
     fn affects(&self, convention: &ConventionHandle, node: NodeId) -> bool {

@@ -77,7 +77,7 @@ pub(crate) async fn health(client: &AgentClient, as_json: bool) -> CommandOutcom
     let health: Health = client.get(OperatorCommand::Health).await?;
     if !health.ready {
         let why = health.waiting_for.unwrap_or_default();
-        return Err(CommandFailure::failed(format!("health: not ready: {why}. Wait, or check the agent's log")));
+        return Err(CommandFailure::failed(format!("health: not ready: {why}. The agent's log has details")));
     }
     print_done(&health, as_json, "ready");
     Ok(())

@@ -177,13 +177,14 @@ impl Controller {
     pub(super) fn doctor(&self, reply: AdminReply) {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
         let states = self.parts.states.clone();
-        let medium = self.parts.convention.states_medium();
+        let (medium, cluster) = (self.parts.convention.states_medium(), self.observer());
         self.begin(
-            async move { tokio::join!(looked, states.database_fault(), states.status()) },
-            move |controller, (facts, database_fault, store)| {
+            async move { tokio::join!(looked, states.database_fault(), states.status(), cluster.state_problems()) },
+            move |controller, (facts, database_fault, store, problems_elsewhere)| {
                 let facts = doctor::DoctorFacts {
                     database: controller.parts.states.database(),
                     database_fault,
+                    problems_elsewhere,
                     schema_problems: controller.parts.schemas.records().problems(crate::convention::clock::unix_now()),
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,

@@ -71,6 +71,7 @@ impl Controller {
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
+            HostQuery::StateProblems => reply(Ok(json!(self.state_problems()))),
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
@@ -81,6 +82,19 @@ impl Controller {
             HostQuery::DescribeTypes(name) => self.describe_own_types(name, reply),
             HostQuery::Inspect { actor, place } => self.inspect_own(&actor, place, reply),
         }
+    }
+
+    fn state_problems(&self) -> Vec<String> {
+        const SHOWN: usize = 10;
+        let (unsaved, warnings) = (self.unsaved(), self.parts.metrics.activity.lock().warnings());
+        let fields =
+            warnings.list().iter().map(|of| format!("{}: {}. It was first seen in {}", of.field, of.text, of.actor));
+        self.awaited_build()
+            .into_iter()
+            .chain(unsaved.iter().map(crate::stops::describe))
+            .chain(fields)
+            .take(SHOWN)
+            .collect()
     }
 
     /// Returns the id of a process that `odeon workers` shows. A worker that is embedded in the agent has none but its own.

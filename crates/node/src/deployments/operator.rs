@@ -111,6 +111,7 @@ impl Operator {
                 Response::Abort(attempt) => {
                     let record = &directory.deployments()[name];
                     let running = record.rollout.clone().unwrap_or_default();
+                    let warnings = self.abort_warnings(&options, attempt).await;
                     let is_reverted = options.dry_run || self.abort(name, attempt, &running, &request.by).await?;
                     has_aborted = true;
                     // `--force` replaces a rollback that is running, for example while that checks the states.
@@ -129,7 +130,7 @@ impl Operator {
                     let changes = vec![format!("the rollout of version {} {verb} aborted", running.version.number)];
                     (
                         Some(attempt).filter(|_| !options.dry_run),
-                        Announcement { version, hosts, changes, ..Announcement::default() },
+                        Announcement { version, hosts, changes, warnings, ..Announcement::default() },
                     )
                 }
                 Response::Discard(attempt) => {
@@ -177,6 +178,14 @@ impl Operator {
         };
         let scope = StopScope::Deployment(options.name.clone(), attempt);
         PlannedStop { scope, discards_unsaved }.check(self.convention.clone()).await
+    }
+
+    /// An abort proceeds although actors cannot be saved, so it names them.
+    async fn abort_warnings(&self, options: &DeployRequest, attempt: u64) -> Vec<String> {
+        let scope = StopScope::Deployment(options.name.clone(), Some(attempt));
+        let stop = PlannedStop { scope, discards_unsaved: options.discard_unsaved && !options.dry_run };
+        let warn = |cause| format!("DATA LOSS: {cause}. An actor of the aborted version loses those changes");
+        stop.causes(self.convention.clone()).await.into_iter().map(warn).collect()
     }
 
     async fn begin(

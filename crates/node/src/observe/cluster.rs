@@ -53,6 +53,13 @@ impl Observer {
         Ok(Page { missing, ..query.select(unique.into_values()) })
     }
 
+    /// Returns the problems of the other hosts' states, for `odeon doctor`.
+    pub(crate) async fn state_problems(&self) -> Vec<String> {
+        let me = self.convention.me();
+        let given = self.ask::<Vec<String>>(&HostQuery::StateProblems, |node| node != me).await.given;
+        given.iter().flat_map(|(host, all)| all.iter().map(move |problem| format!("on {host}, {problem}"))).collect()
+    }
+
     /// Returns the newest records of these types that the other hosts have.
     pub(crate) async fn schemas(&self, types: Vec<String>) -> SchemaRecords {
         let (me, mut newest) = (self.convention.me(), SchemaRecords::default());

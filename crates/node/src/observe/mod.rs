@@ -70,6 +70,8 @@ pub(crate) enum HostQuery {
     Deactivated(Vec<Direct>),
     /// The recorded schemas of these types.
     Schemas(Vec<String>),
+    /// The host's unsaved actors, refused builds and fields that will not survive a restart.
+    StateProblems,
     /// The actors that would lose changes by this stop.
     Stop(crate::stops::PlannedStop),
 }

@@ -27,6 +27,7 @@ pub(super) fn judge(facts: &DoctorFacts) -> Vec<Finding> {
         None => findings.extend(database(facts).or_else(|| states(&facts.state_hosts))),
     }
     findings.extend(facts.schema_problems.iter().map(|problem| Finding::look("schema change", problem)));
+    findings.extend(facts.problems_elsewhere.iter().map(|problem| Finding::look("states elsewhere", problem)));
     findings.extend(set_aside(&facts.set_aside));
     findings.extend(facts.unsaved.iter().map(unsaved));
     findings.push(clocks(&facts.hosts));

@@ -109,10 +109,9 @@ impl Controller {
         })
     }
 
-    /// Returns what a host with a refused build is waiting for.
+    /// Returns why a host with a refused build is not ready.
     pub(in crate::controller) fn awaited_build(&self) -> Option<String> {
-        self.refused_build(|_, _| true)
-            .map(|why| format!("another build of its worker, because this one is refused: {why}"))
+        self.refused_build(|_, _| true).map(|why| format!("the build of a worker is refused: {why}"))
     }
 
     /// Returns the check for an actor that starts although its type has not passed the review, for example in a process of its own.
