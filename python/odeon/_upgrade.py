@@ -2,11 +2,12 @@
 
 import copy
 import inspect
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from . import _hints, _native
 from ._access import WatchableDict, assignments_to, reads_of
-from ._actor import Actor
+from ._actor import Actor, options_of
 from ._description import Description, Label, fields_of
 from ._losses import report
 from ._methods import Method, parameters
@@ -69,6 +70,7 @@ class Upgrade:
         earlier = _hints.describe(_hints.hint_of(method, parameters(method)[0]), method.__qualname__)
         self._method, self._state, self.codec = method, state, _native.Codec(method.__qualname__, earlier)
         self._old_names = [label.name for label, _ in fields_of(earlier)]
+        self._names = [label.name for label, _ in fields_of(state.description)]
         by_name = {name: old for old in fields_of(earlier) for name in (*old[0].was, old[0].name)}
         self._common = []
         for new in fields_of(state.description):
@@ -76,8 +78,8 @@ class Upgrade:
                 self._common.append(_CommonField(state.name, found[0], new))
 
     def run(self, actor: Actor, old: object) -> None:
-        if not self._common:
-            self._method(actor, old)
+        if not (self._old_names and self._names):
+            self._call(actor, old)
             return
         attribute, old, initial = self._state.attribute, _watchable(old), self._state.get(actor)
         if attribute is not None:
@@ -85,19 +87,49 @@ class Upgrade:
         before = [
             (field, field.old_codec.encode(_get(old, field.old_name)), field.encode(initial)) for field in self._common
         ]
-        with reads_of(old, self._old_names) as read, assignments_to(initial) as assigned:
-            self._method(actor, old)
+        with (
+            reads_of(old, self._old_names) as read,
+            reads_of(initial, self._names) as used,
+            assignments_to(initial) as assigned,
+        ):
+            self._call(actor, old)
+        self._report_dropped(actor, read)
         state, copies = self._state.get(actor), {}
         for field, stored, default in before:
             now = field.encode(state)
             is_default = now is not None and (now == default or (state is not initial and now == field.default))
-            if field.name in assigned or not is_default or now == stored:
+            if now == stored:
+                continue
+            if field.name in assigned or not is_default:
+                if field.name in used and field.old_name not in read and stored != default:
+                    self._report_edited(actor, field)
                 continue
             if field.has_same_type and field.old_name not in read:
                 copies[field.name] = field.codec.load(stored, actor.ctx._raw)
             else:
                 self._report(actor, field, field.old_name in read)
         self._state.assign(actor, copies if attribute is None else {attribute: _replaced(state, copies)})
+
+    def _call(self, actor: Actor, old: object) -> None:
+        result, state = self._method(actor, old), self._state.get(actor)
+        if result is not state and isinstance(result, type(state)):
+            raise TypeError(f"{self._method.__qualname__} returns a new state. Set the attributes of `self` instead")
+
+    def _report_dropped(self, actor: Actor, read: Collection[str]) -> None:
+        handled = {*read, *options_of(type(actor)).purge, *(field.old_name for field in self._common)}
+        text = f"the upgrade `{self._method.__name__}` does not read this earlier field, so the stored value is lost"
+        remedy = "Use it in the upgrade, declare a rename with `odeon.Was`, or name it in `purge`"
+        report(
+            actor,
+            [(f"{self._state.name}.{name}", f"{text}. {remedy}") for name in self._old_names if name not in handled],
+        )
+
+    def _report_edited(self, actor: Actor, field: _CommonField) -> None:
+        text = (
+            f"the upgrade `{self._method.__name__}` edits its default and not the stored value, which is lost. "
+            f"Read `{field.old_name}` from the earlier state"
+        )
+        report(actor, [(field.path, text)])
 
     def _report(self, actor: Actor, field: _CommonField, is_read: bool) -> None:
         cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"

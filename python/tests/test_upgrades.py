@@ -32,14 +32,14 @@ OldTuple = NamedTuple("OldTuple", Old.__annotations__.items())
 OldDict = TypedDict("OldDict", Old.__annotations__)
 
 
-def second(script, earlier=Old, cents_hint=int):
-    class Account(Scripted, name="account", durable="always"):
+def second(script, earlier=Old, cents_hint=int, purge="email"):
+    class Account(Scripted, name="account", durable="always", purge=purge):
         cents: cents_hint = 0
         emails: list[str] = []
 
         @odeon.upgrades
         def from_first(self, old: earlier):
-            script(self, old)
+            return script(self, old)
 
     return Account
 
@@ -67,6 +67,7 @@ async def upgraded(folder, version, script):
         (second(lambda new, old: print(old)), 500, False),
         (second(lambda new, old: setattr(new, "cents", old.cents * 2)), 1000, False),
         (second(lambda new, old: setattr(new, "cents", 0)), 0, False),
+        (second(lambda new, old: setattr(new, "cents", new.cents + 1)), 1, True),
         (second(lambda new, old: old.cents), 0, True),
         (second(lambda new, old: old.get("cents"), OldDict), 0, True),
         (second(lambda new, old: new.notes.extend(vars(old)["notes"])), 0, True),
@@ -104,3 +105,17 @@ async def test_an_upgrade_that_raises_leaves_the_stored_state_alone(tmp_path):
         await upgraded(tmp_path, second(lambda new, old: 1 / 0), lambda _: None)
     corrected = second(lambda new, old: new.emails.append(old.email))
     assert await run(tmp_path, corrected, lambda actor: [actor.cents, actor.emails]) == [500, ["a"]]
+
+
+async def test_an_edited_default_and_a_forgotten_field_are_reported(tmp_path, caplog):
+    await upgraded(tmp_path, second(lambda new, old: new.notes.append("migrated"), purge=()), lambda _: None)
+    assert [text.split(": ")[1] for text in caplog.messages if "`from_first`" in text] == [
+        "Account.email",
+        "Account.notes",
+    ]
+
+
+async def test_an_upgrade_that_returns_its_result_leaves_the_stored_state_alone(tmp_path):
+    with pytest.raises(odeon.StartFailed, match="Set the attributes of `self`"):
+        await upgraded(tmp_path, second(lambda new, old: type(new)()), lambda _: None)
+    assert await run(tmp_path, First, lambda actor: actor.cents) == 500
