@@ -172,7 +172,13 @@ impl LocalSystem {
         let declaration = LocalDeclaration::of(&system, spec)?;
         self.fits(&system, spec, &declaration.policy)?;
         match &spec.global_name {
-            Some(name) => self.names.create(&system, name, declaration),
+            Some(name) => {
+                // The creator would otherwise get the refusal only if its first message arrives before the start has failed.
+                if declaration.kind.durable().is_some() && self.names.kind_of(name).is_none() {
+                    self.reviews.check_actor(&self.states, declaration.kind, name)?;
+                }
+                self.names.create(&system, name, declaration)
+            }
             None if declaration.policy.troupe.is_some() => {
                 let parent = declaration.parent;
                 let troupe = LocalTroupe::start(&system, declaration, None)?;
