@@ -3,7 +3,7 @@
 //! 1. The actor keeps taking messages while it has pending replies or tasks, for at most [`MOVE_OWED_WAIT`]. It also keeps taking
 //!    messages while its saves fail, unless an operator has accepted the loss.
 //! 2. It handles the mailbox entries that only concern this instance: returned messages and child exits. The rest of the mailbox is left
-//!    for the next instance.
+//!    for the next instance. It then begins a save, and returns to step 1 if its state cannot be serialized or is too large.
 //! 3. The `stopping` hook runs, tasks that started after the order to move are awaited, and the state is saved.
 //! 4. The actor waits briefly for the messages that it has sent to arrive, so that messages of the next instance do not overtake them.
 
