@@ -61,6 +61,8 @@ fn every_planned_stop_refuses_and_names_the_actor_until_it_can_be_saved() {
     {
         assert_refused(&run(h1, command));
     }
+    let address = h1.json(&["actors"])[0]["place"].take();
+    assert_refused(&h1.odeon(&["stop", address.as_str().expect("a direct address")]));
     says(&run(h1, "deploy --env V=3 --dry-run --discard-unsaved"), true, ACTOR);
     says(&run(h1, "doctor"), false, ACTOR);
     // Another actor of the same type is not affected.
@@ -98,6 +100,9 @@ fn a_rollout_waits_for_an_actor_that_becomes_unsavable_after_the_check() {
     assert!(lines.iter().any(|line| line.contains("monitoring version 2")));
     overfill(h2);
     assert_refused(&run(h1, "deploy --env V=2"));
+    wait_for("advice that is safe after a rollback too", || {
+        run(h1, "deployments").out.contains("odeon stop NAME").then_some(())
+    });
     assert_eq!(h1.ask(ACTOR, "Fill", r#"{"bytes": 0}"#), 500);
     wait_for("the rollout to finish", || (h1.json(&["deployments"])[0]["version"] == 2).then_some(()));
     assert_eq!((value(h1), losses(h2)), (500.into(), 0));
@@ -129,4 +134,59 @@ fn a_first_deploy_checks_the_worker_that_it_replaces() {
     says(&run(h1, "deploy"), false, ACTOR);
     assert_eq!(value(h1), 500);
     says(&run(h1, "deploy --discard-unsaved"), true, "version 1 is running");
+}
+
+#[test]
+fn a_change_that_comes_after_the_check_and_cannot_be_saved_is_not_acknowledged() {
+    let convention = deployed(1);
+    let h1 = &convention.agents[0];
+    for command in [&format!("stop {ACTOR}"), &restart_command(h1), "undeploy app"] {
+        let before = h1.ask(ACTOR, "Raise", r#"{"by": 1}"#);
+        let (stopped, asked) = std::thread::scope(|scope| {
+            let asked = scope.spawn(|| h1.odeon(&["ask", ACTOR, "Overfill", "--timeout", "30s"]));
+            wait_for("the handler", || {
+                (h1.json(&["inspect", ACTOR])["running"].is_object() || asked.is_finished()).then_some(())
+            });
+            (run(h1, command), asked.join().expect("the ask has ended"))
+        });
+        if stopped.code != 0 {
+            // On a slow machine, the handler finishes before the check.
+            assert_refused(&stopped);
+            h1.ask(ACTOR, "Fill", r#"{"bytes": 0}"#);
+            continue;
+        }
+        says(&asked, false, ACTOR);
+        assert_eq!(h1.json(&["state", "show", ACTOR])["value"], before, "{command}");
+    }
+}
+
+#[test]
+fn the_loss_of_an_eviction_is_recorded_on_a_host_that_remains() {
+    let convention = deployed(2);
+    let [h1, h2] = &convention.agents[..] else { unreachable!() };
+    overfill(h2);
+    says(&run(h1, "evict h2 --discard-unsaved"), true, "");
+    says(&run(h1, "events"), true, "the eviction has lost changes");
+}
+
+#[test]
+fn a_slow_handler_does_not_hide_earlier_changes_from_the_check() {
+    let convention = Convention::one(&["--worker", &probe()]);
+    let (h1, restart) = (&convention.agents[0], restart_command(&convention.agents[0]));
+    for message in ["Overfill", "Stall"] {
+        let before = h1.ask(ACTOR, "Raise", r#"{"by": 1}"#);
+        wait_for("the save", || {
+            Some(run(h1, &format!("state show {ACTOR}")))
+                .filter(|shown| shown.code == 0 && shown.json()["value"] == before)
+        });
+        h1.ask(ACTOR, "Fill", r#"{"bytes": 1100000}"#);
+        std::thread::scope(|scope| {
+            let asked = scope.spawn(|| h1.odeon(&["ask", ACTOR, message]));
+            wait_for("the handler", || {
+                (h1.json(&["inspect", ACTOR])["running"].is_object() || asked.is_finished()).then_some(())
+            });
+            assert_refused(&run(h1, &restart));
+        });
+        h1.ask(ACTOR, "Fill", r#"{"bytes": 0}"#);
+    }
 }

@@ -2,6 +2,8 @@
 //!
 //! Any agent asks the affected hosts, and each of those has its workers save their changes now. The same request tells the hosts
 //! whether the operator has passed `--discard-unsaved`, because they check again before they end an actor that is moving.
+//!
+//! A stop without a move cannot be called off halfway. Instead, its actors reply only after their saves from the check onwards.
 
 use crate::{
     controller::{refusal, send_order},
@@ -11,8 +13,14 @@ use crate::{
 };
 use odeon_cluster::{Directory, HostView, Liveness};
 use odeon_protocol::{
-    Address, NodeId, Reason, WorkerId, activity::WorkerQuery, api::DrainReport, control::Refusal, level::QUERIES_LEVEL,
-    operator::OperatorCommand as Command, peer::HostOrder, state::UnsavedStates,
+    Address, Direct, NodeId, Reason, Serial, WorkerId,
+    activity::{Discard, WorkerQuery},
+    api::DrainReport,
+    control::Refusal,
+    level::QUERIES_LEVEL,
+    operator::OperatorCommand as Command,
+    peer::HostOrder,
+    state::UnsavedStates,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -29,6 +37,7 @@ const CAUSES_SHOWN: usize = 5;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StopScope {
     Actor(Arc<str>),
+    Instance(Direct),
     /// A worker of the host that is asked, by the id that `odeon workers` shows.
     Worker(String),
     Host(String),
@@ -41,6 +50,9 @@ pub(crate) enum StopScope {
 pub(crate) struct PlannedStop {
     pub(crate) scope: StopScope,
     pub(crate) discards_unsaved: bool,
+    /// Whether the actors stop right after the check, and cannot wait until they can be saved.
+    #[serde(default)]
+    pub(crate) is_final: bool,
 }
 
 impl PlannedStop {
@@ -48,10 +60,11 @@ impl PlannedStop {
     pub(crate) fn of(command: &Command, here: &str) -> Option<Self> {
         let (scope, discards_unsaved) = match command {
             Command::Stop { target, forget: false, discard_unsaved }
-            | Command::Move { target, discard_unsaved, .. } => {
-                let Ok(Address::Named { name, .. }) = target.parse() else { return None };
-                (StopScope::Actor(name), *discard_unsaved)
-            }
+            | Command::Move { target, discard_unsaved, .. } => match target.parse().ok()? {
+                Address::Named { name, .. } => (StopScope::Actor(name), *discard_unsaved),
+                Address::Direct(place) => (StopScope::Instance(place), *discard_unsaved),
+                _ => return None,
+            },
             Command::StopWorker { id, discard_unsaved } | Command::RestartWorker { id, discard_unsaved } => {
                 (StopScope::Worker(id.clone()), *discard_unsaved)
             }
@@ -65,14 +78,19 @@ impl PlannedStop {
             }
             _ => return None,
         };
-        Some(Self { scope, discards_unsaved })
+        let is_final = !matches!(scope, StopScope::Host(_)) && !matches!(command, Command::Move { .. });
+        Some(Self { scope, discards_unsaved, is_final })
     }
 
-    /// Refuses if an actor would lose changes, unless the operator has accepted that.
-    pub(crate) async fn check(self, convention: ConventionHandle) -> Result<(), Refusal> {
-        let causes = self.causes(convention).await;
+    /// Refuses if an actor would lose changes, unless the operator has accepted that. Returns the accepted losses.
+    pub(crate) async fn check(self, convention: ConventionHandle) -> Result<Vec<String>, Refusal> {
+        let causes = self.causes(convention.clone()).await;
         if causes.is_empty() || self.discards_unsaved {
-            return Ok(());
+            return Ok(causes);
+        }
+        if self.is_final {
+            // This tells the actors that they keep running.
+            Self { is_final: false, ..self }.causes(convention).await;
         }
         Err(refusal(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
     }
@@ -101,6 +119,7 @@ impl PlannedStop {
             StopScope::Actor(name) => {
                 convention.directory(|directory| directory.name(name)?.holder).is_some_and(|holder| holder.node == node)
             }
+            StopScope::Instance(place) => place.node == node,
             StopScope::Worker(_) => node == convention.me(),
             StopScope::Host(host) => convention.host_named(host).is_ok_and(|named| named == node),
             StopScope::Deployment(..) => true,
@@ -125,6 +144,8 @@ impl PlannedStop {
         match &self.scope {
             StopScope::Actor(name) => directory.name(name).is_some_and(|of| *of.declaration.type_name == *type_name),
             StopScope::Deployment(name, _) => directory.owner_of(type_name) == Some(name),
+            // Its type is unknown here, and most such actors are not durable.
+            StopScope::Instance(_) => false,
             StopScope::Worker(_) | StopScope::Host(_) => true,
         }
     }
@@ -144,14 +165,18 @@ pub(crate) fn describe(UnsavedStates { type_name, count, why, .. }: &UnsavedStat
 /// One host's part of a check.
 pub(crate) struct WorkerCheck {
     pub(crate) workers: LocalWorkers,
-    pub(crate) query: WorkerQuery,
+    /// The fields of [`WorkerQuery::Unsaved`].
+    pub(crate) only: Option<Serial>,
+    pub(crate) discard: Option<Discard>,
+    pub(crate) holds_replies: Option<bool>,
     /// The last periodic reports. They stand in for a worker that is slow, or of an earlier release.
     pub(crate) reported: BTreeMap<WorkerId, Vec<UnsavedStates>>,
 }
 
 impl WorkerCheck {
     pub(crate) async fn run(&self) -> Vec<UnsavedStates> {
-        let answers = self.workers.ask::<Vec<UnsavedStates>>(self.query.clone()).await.into_iter();
+        let query = WorkerQuery::Unsaved { only: self.only, discard: self.discard, holds_replies: self.holds_replies };
+        let answers = self.workers.ask::<Vec<UnsavedStates>>(query).await.into_iter();
         let known =
             answers.filter_map(|(worker, answer)| answer.or_else(|| self.reported.get(&worker.process).cloned()));
         UnsavedStates::by_type(known.flatten())

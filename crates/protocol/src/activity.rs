@@ -95,6 +95,9 @@ pub enum WorkerQuery {
         only: Option<Serial>,
         /// This applies to the moves from now on. `None` changes nothing.
         discard: Option<Discard>,
+        /// Whether replies wait for their saves from now on, because the actors are about to stop. `None` changes nothing.
+        #[serde(default)]
+        holds_replies: Option<bool>,
     },
 }
 

@@ -12,6 +12,15 @@ pub struct Raise {
     pub by: i64,
 }
 
+/// Waits for two seconds, adds 500, and makes the state too large to be saved.
+#[message(reply = i64)]
+#[derive(Clone, Debug)]
+struct Overfill;
+
+/// Blocks its thread for two seconds.
+#[message]
+struct Stall;
+
 /// What a counter has.
 #[data]
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +90,16 @@ macro_rules! counter {
             fn fill(&mut self, fill: Fill) -> i64 {
                 self.savings.filling = vec![1; fill.bytes as usize];
                 self.savings.value
+            }
+
+            async fn overfill(&mut self, _: Overfill) -> i64 {
+                tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+                self.savings.value += 500;
+                self.fill(Fill { bytes: 1_100_000 })
+            }
+
+            fn stall(&mut self, _: Stall) {
+                std::thread::park_timeout(std::time::Duration::from_secs(2));
             }
 
             fn look(&self, _: Look, ctx: &mut Context<Self>) -> Kept {

@@ -98,7 +98,7 @@ impl Controller {
             return self.execute(command, Box::new(record));
         };
         self.begin(stop.check(self.parts.convention.clone()), |controller, checked| match checked {
-            Ok(()) => controller.execute(command, Box::new(record)),
+            Ok(_) => controller.execute(command, Box::new(record)),
             Err(why) => record(Err(why)),
         });
     }

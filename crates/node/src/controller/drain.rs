@@ -12,6 +12,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
+    activity::Discard,
     api::{DrainReport, Moved, StayingName},
     control::Refusal,
     level::STATES_LEVEL,
@@ -51,7 +52,10 @@ impl Controller {
                 self.evacuation.drain(Duration::from_millis(within_ms.into()), now());
                 self.reconcile_drain();
             }
-            HostOrder::Undrain => self.evacuation.undrain(),
+            HostOrder::Undrain => {
+                self.evacuation.undrain();
+                self.tell_discard(&Vec::from_iter(self.workers.keys().copied()), Discard::Nothing);
+            }
         }
         self.publish_facts();
         reply(Ok(json!(self.drain_report())));

@@ -2,15 +2,20 @@
 //! again that its actors can be saved.
 
 use super::{Controller, admin::AdminReply, refusal};
-use crate::stops::{PlannedStop, StopScope};
+use crate::{
+    observe::events::event,
+    stops::{PlannedStop, StopScope},
+};
 use odeon_cluster::Liveness;
-use odeon_protocol::{Reason, control::Refusal};
+use odeon_protocol::{Reason, api::EventKind, control::Refusal};
 use serde_json::json;
 
 impl Controller {
     pub(super) fn evict(&self, host: String, force: bool, discards_unsaved: bool, reply: AdminReply) {
         let (convention, node) = (self.parts.convention.clone(), self.parts.convention.host_named(&host));
         let progress = self.operations.begin(format!("evict {host}{}", if force { " --force" } else { "" }));
+        let (events, discards_unsaved) = (self.parts.event_log.clone(), discards_unsaved || force);
+        let stop = PlannedStop { scope: StopScope::Host(host.clone()), discards_unsaved, is_final: true };
         self.with_states(reply, |states| async move {
             let (node, progress) = (node?, progress?);
             if !force {
@@ -20,12 +25,17 @@ impl Controller {
             // The others may need the vote of a running host in order to replace it.
             let is_running = node != convention.me() && convention.liveness(node) == Liveness::Up;
             let evicted = async {
-                if is_running && !force {
-                    PlannedStop { scope: StopScope::Host(host.clone()), discards_unsaved }
-                        .check(convention.clone())
-                        .await?;
+                let lost = stop.check(convention.clone()).await?;
+                convention.evict(node).await?;
+                // The events of the evicted host are no longer part of `odeon events`.
+                for cause in lost {
+                    events.record(event(
+                        EventKind::ChangesLost,
+                        &host,
+                        format!("the eviction has lost changes: {cause}"),
+                    ));
                 }
-                convention.evict(node).await.map_err(Refusal::from)
+                Ok(())
             };
             if let Err(why) = evicted.await {
                 states.cancel_handover(node).await;
@@ -43,7 +53,8 @@ impl Controller {
     pub(super) fn leave(&self, force: bool, discards_unsaved: bool, reply: AdminReply) {
         let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
         let progress = self.operations.begin(format!("leave{}", if force { " --force" } else { "" }));
-        let stop = PlannedStop { scope: StopScope::Host(convention.name().to_owned()), discards_unsaved };
+        let stop =
+            PlannedStop { scope: StopScope::Host(convention.name().to_owned()), discards_unsaved, is_final: true };
         let prepared = async move {
             let progress = progress?;
             convention.may_leave().await?;

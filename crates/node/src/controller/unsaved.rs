@@ -5,12 +5,7 @@ use crate::{
     observe::events::event,
     stops::{PlannedStop, StopScope, WorkerCheck},
 };
-use odeon_protocol::{
-    Serial, WorkerId,
-    activity::{Discard, WorkerQuery},
-    api::EventKind,
-    state::UnsavedStates,
-};
+use odeon_protocol::{Serial, WorkerId, activity::Discard, api::EventKind, state::UnsavedStates};
 use std::collections::BTreeMap;
 
 impl WorkerProcess {
@@ -39,12 +34,19 @@ impl Controller {
     }
 
     /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
-    pub(super) fn check_stop(&mut self, PlannedStop { scope, discards_unsaved }: PlannedStop, reply: AdminReply) {
-        let only = if let StopScope::Actor(name) = &scope { self.names.held(name) } else { None };
+    pub(super) fn check_stop(&mut self, stop: PlannedStop, reply: AdminReply) {
+        let PlannedStop { scope, discards_unsaved, is_final } = stop;
+        let only = match &scope {
+            StopScope::Actor(name) => self.names.held(name),
+            StopScope::Instance(place) => self.is_here(*place).then_some(place.serial),
+            _ => None,
+        };
         let is_stopped = |process: WorkerId, worker: &WorkerProcess| {
             let unit = self.units.get(&worker.unit);
             match &scope {
-                StopScope::Actor(_) => only.is_some_and(|serial| self.record_of(process, serial).is_some()),
+                StopScope::Actor(_) | StopScope::Instance(_) => {
+                    only.is_some_and(|serial| self.record_of(process, serial).is_some())
+                }
                 StopScope::Worker(id) => {
                     let named = self.unit_with_id(id).and_then(|named| self.units.get(&named));
                     named.zip(unit).is_some_and(|(named, unit)| named.first == unit.first)
@@ -57,6 +59,7 @@ impl Controller {
         };
         let stopped = self.workers.iter().filter(|(process, worker)| is_stopped(**process, worker));
         let processes: Vec<_> = stopped.map(|(process, _)| *process).collect();
+        let is_host = matches!(scope, StopScope::Host(_));
         let discard = match scope {
             // The rollout may still be refused, so its workers are told only when they retire.
             StopScope::Deployment(name, attempt) => {
@@ -66,12 +69,22 @@ impl Controller {
             _ if discards_unsaved => only.map_or(Discard::All, Discard::One),
             _ => Discard::Nothing,
         };
-        let check = self.set_discard(&processes, only, discard);
+        let check = match is_host || self.evacuation.drain_orders().is_none() || discard != Discard::Nothing {
+            true => self.set_discard(&processes, only, discard),
+            // Another command does not withdraw the permission of a running drain.
+            false => self.check_workers(&processes, only, None),
+        };
+        let check = WorkerCheck { holds_replies: Some(is_final), ..check };
         self.answer(reply, async move { Ok(check.run().await) });
     }
 
     /// Sets the actors of these processes that may lose their changes. Running the returned check tells the processes.
-    fn set_discard(&mut self, processes: &[WorkerId], only: Option<Serial>, discard: Discard) -> WorkerCheck {
+    pub(super) fn set_discard(
+        &mut self,
+        processes: &[WorkerId],
+        only: Option<Serial>,
+        discard: Discard,
+    ) -> WorkerCheck {
         self.workers
             .iter_mut()
             .filter(|(id, _)| processes.contains(id))
@@ -80,12 +93,7 @@ impl Controller {
     }
 
     /// Prepares a check of these processes.
-    pub(super) fn check_workers(
-        &self,
-        processes: &[WorkerId],
-        only: Option<Serial>,
-        discard: Option<Discard>,
-    ) -> WorkerCheck {
+    fn check_workers(&self, processes: &[WorkerId], only: Option<Serial>, discard: Option<Discard>) -> WorkerCheck {
         let only_type = only.and_then(|serial| self.records.get(&serial)).map(|record| &*record.type_name);
         let asked = self.workers.iter().filter(|(id, worker)| processes.contains(id) && !worker.durable.is_empty());
         let reported = asked.map(|(process, worker)| {
@@ -94,14 +102,18 @@ impl Controller {
         });
         let reported: BTreeMap<_, _> = reported.collect();
         let workers = self.local_workers(|process| reported.contains_key(&process));
-        WorkerCheck { workers, query: WorkerQuery::Unsaved { only, discard }, reported }
+        WorkerCheck { workers, only, discard, holds_replies: None, reported }
     }
 
     /// Lets the actors of these processes move without the changes that they cannot save.
     pub(super) fn discard_unsaved(&mut self, mut processes: Vec<WorkerId>) {
         processes.retain(|process| self.workers.get(process).is_some_and(|worker| worker.protected().is_some()));
+        self.tell_discard(&processes, Discard::All);
+    }
+
+    pub(super) fn tell_discard(&mut self, processes: &[WorkerId], discard: Discard) {
         if !processes.is_empty() {
-            let check = self.set_discard(&processes, None, Discard::All);
+            let check = self.set_discard(processes, None, discard);
             self.begin(async move { check.run().await }, |_, _| {});
         }
     }

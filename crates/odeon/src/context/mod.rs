@@ -289,6 +289,9 @@ impl<A: Actor> Context<A> {
     /// The returned future completes once the state is persisted. If you do not call this method, changes are saved automatically
     /// within the interval that the actor type declares.
     ///
+    /// In `start`, the stored state has not been loaded yet, so the future completes at once. The save then follows the load, and the
+    /// actor does not start if it fails.
+    ///
     /// # Errors
     ///
     /// Returns `Error::Other` if the actor type is not durable or is `transactional`, or if the actor has no global name. If the state cannot be persisted,

@@ -59,6 +59,7 @@ pub(crate) fn save<A: Actor>(
                 format!("{} is transactional, so its handlers cannot save a part of their changes", head.label());
             drop(waiter.send(Err(Error::other(text))));
         }
+        Some(saves) if saves.postpone_until_loaded() => drop(waiter.send(Ok(()))),
         Some(saves) => saves.save(cell, head.write_state(actor), point, Some(waiter)),
         None if head.kind.durable().is_none() => {
             let text = format!("cannot save the state of {}, because its type is not durable", head.label());

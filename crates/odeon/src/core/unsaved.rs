@@ -1,14 +1,15 @@
 //! Tracks the durable actors of a process whose last save failed, for `odeon doctor` and for the check before a planned stop.
 
-use super::{
-    cell::{self, Head},
-    clock,
-    saves::{ActorSaves, SAVE_DUE},
-};
+use super::{cell::Head, clock, saves::ActorSaves};
 use crate::{error::Error, system::SystemInner};
-use odeon_protocol::{Serial, activity::Discard, state::UnsavedStates};
+use odeon_protocol::{Serial, activity::Discard, limits::MOVE_WAIT, state::UnsavedStates};
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 /// If the saves of many actors fail at the same time, only this many of them log an error.
 const LOGGED: usize = 10;
@@ -25,6 +26,23 @@ pub(crate) struct UnsavedActors {
     lost: Mutex<Vec<UnsavedStates>>,
     /// The actors that an operator allows to move without their changes.
     pub(crate) discard: Mutex<Discard>,
+    pub(super) stop_notice: StopNotice,
+}
+
+/// Announces the stop of one actor or of a whole process (SV-8). It expires, because the command may fail after its check.
+#[derive(Default)]
+pub(crate) struct StopNotice(AtomicU64);
+
+impl StopNotice {
+    fn set(&self, is_given: bool) {
+        self.0.store(if is_given { clock::coarse() + clock::nanos(MOVE_WAIT) } else { 0 }, Ordering::SeqCst);
+    }
+
+    #[inline]
+    pub(super) fn is_given(&self) -> bool {
+        let until = self.0.load(Ordering::SeqCst);
+        until != 0 && clock::coarse() < until
+    }
 }
 
 impl UnsavedActors {
@@ -59,6 +77,15 @@ impl UnsavedActors {
         mem::take(&mut self.lost.lock())
     }
 
+    /// Fails if an actor has ended without its last changes.
+    pub(crate) fn check_nothing_lost(&self) -> Result<(), Error> {
+        let causes: Vec<_> = self.take_lost().into_iter().map(|lost| lost.why).collect();
+        if causes.is_empty() {
+            return Ok(());
+        }
+        Err(Error::other(format!("the changes since the last save are lost: {}", causes.join(". Also, "))))
+    }
+
     /// Returns the failing actors, or only one of them.
     pub(crate) fn by_type(&self, only: Option<Serial>) -> Vec<UnsavedStates> {
         let seconds = |since| Duration::from_nanos(clock::coarse().saturating_sub(since)).as_secs();
@@ -67,6 +94,16 @@ impl UnsavedActors {
         UnsavedStates::by_type(
             selected.map(|(_, (since, one))| UnsavedStates { seconds: seconds(*since), ..one.clone() }),
         )
+    }
+}
+
+/// Sets whether the replies of one actor or of all actors wait for their saves (SV-8).
+pub(crate) fn hold_replies(system: &SystemInner, only: Option<Serial>, holds: bool) {
+    // Otherwise the stop is going to be refused, and the actors should keep replying.
+    let holds = holds && system.unsaved.by_type(only).is_empty();
+    let Some(serial) = only else { return system.unsaved.stop_notice.set(holds) };
+    if let Some(saves) = system.registry.get(serial).and_then(|cell| cell.head().saves.clone()) {
+        saves.stop_notice.set(holds);
     }
 }
 
@@ -81,13 +118,20 @@ pub(crate) async fn check(system: &SystemInner, only: Option<Serial>) -> Vec<Uns
         let (version, committed) = saves.versions();
         if committed < version {
             saves.urge();
-            cell::signal(&cell, SAVE_DUE);
-            awaited.push((saves, version));
+            // This also sends the state that was captured before a slow handler.
+            saves.resume(&cell);
+            awaited.push((cell, saves, version));
         }
     }
     while !awaited.is_empty() && clock::fine() < until {
         system.timers.sleep(POLL_INTERVAL).await;
-        awaited.retain(|(saves, version)| is_awaited(saves, *version));
+        awaited.retain(|(_, saves, version)| is_awaited(saves, *version));
     }
-    system.unsaved.by_type(only)
+    // A move waits for such a handler and then checks again, but a stop cannot.
+    awaited.retain(|(_, saves, version)| saves.expects_stop(system) && saves.is_behind_handler(*version));
+    let busy = awaited.iter().map(|(cell, ..)| {
+        let why = format!("{} cannot be saved until its running handler returns", cell.head().label());
+        UnsavedStates { type_name: cell.head().kind.name.to_owned(), count: 1, bytes: 0, seconds: 0, why }
+    });
+    UnsavedStates::by_type(system.unsaved.by_type(only).into_iter().chain(busy))
 }

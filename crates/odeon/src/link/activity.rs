@@ -102,10 +102,11 @@ impl Link {
     /// Answers a query in the background.
     pub(super) fn answer_query(self: &Arc<Self>, request: u64, query: &str) {
         let (Some(system), link, query) = (self.system(), self.clone(), serde_json::from_str(query)) else { return };
-        if let Ok(WorkerQuery::Unsaved { only, discard }) = query {
+        if let Ok(WorkerQuery::Unsaved { only, discard, holds_replies }) = query {
             if let Some(discard) = discard {
                 *system.unsaved.discard.lock() = discard;
             }
+            holds_replies.into_iter().for_each(|holds| unsaved::hold_replies(&system, only, holds));
             return drop(system.tokio.clone().spawn(async move {
                 let unsaved = unsaved::check(&system, only).await;
                 link.say_unsaved();

@@ -343,7 +343,8 @@ impl Rollout {
                     "{name} was removed, rolled back or redeployed in the meantime. See `odeon deployments`"
                 ))
             })?;
-            if let Some(host) = now.hosts.iter().find(|host| host.state == DeploymentHost::BLOCKED) {
+            // During the checks, a host can only be blocked by an earlier rollout, and this one may release it.
+            if let Some(host) = now.hosts.iter().find(|host| host.state == DeploymentHost::BLOCKED && !now.checking) {
                 return Err(Error::NoHost(format!("{name}: {} is {}", host.host, host.detail)));
             }
             let reports = now.hosts.iter().map(|host| (&*host.host, &*host.detail));

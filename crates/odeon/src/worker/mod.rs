@@ -398,7 +398,7 @@ impl Worker {
             _ = interrupt.recv() => Ok(()),
         };
         tokio::select! {
-            () = system.stop() => result,
+            () = system.stop() => result.and_then(|()| system.inner.unsaved.check_nothing_lost()),
             // A second interrupt exits immediately.
             _ = interrupt.recv() => std::process::exit(130),
         }

@@ -89,12 +89,22 @@ async fn a_reminder_fires_only_after_its_commit() {
 }
 
 #[tokio::test]
-async fn a_reminder_waits_while_its_actor_cannot_be_saved() {
+async fn a_reminder_fires_in_a_lazy_actor_that_cannot_be_saved() {
     let system = TestSystem::new();
-    let order = system.named::<Lazy>("large");
+    let order = system.named::<Lazy>("lazy-large");
     order.ask(Grow(2 << 20)).await.unwrap();
     order.ask(Pay).await.unwrap();
-    order.ask(Visit).await.unwrap();
+    system.advance(Duration::from_secs(2)).await;
+    until("the reminder has fired", || effects_of("lazy-large") == ["charged"]).await;
+}
+
+#[tokio::test]
+async fn a_reminder_waits_while_an_always_actor_cannot_be_saved() {
+    let system = TestSystem::new();
+    let order = system.named::<Always>("large");
+    order.ask(Grow(2 << 20)).await.unwrap_err();
+    order.ask(Pay).await.unwrap_err();
+    order.ask(Visit).await.unwrap_err();
     system.settle().await;
     assert_eq!(effects_of("large"), ["visited"]);
     order.ask(Grow(0)).await.unwrap();
@@ -107,6 +117,13 @@ async fn a_reminder_that_every_message_sets_again_still_fires() {
     let agent = Agent::with_store();
     let system = odeon::worker![Lazy].attach(agent.socket()).await.unwrap();
     let order = system.named::<Lazy>("busy");
+    // It also fires after the store was slow once, so that messages have stopped waiting for it.
+    order.ask(Grow(0)).await.unwrap();
+    agent.hold_saves();
+    for _ in 0..4 {
+        order.ask(Pay).await.unwrap();
+    }
+    agent.commit_saves();
     for _ in 0..60 {
         order.ask(Pay).await.unwrap();
     }

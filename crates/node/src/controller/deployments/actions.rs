@@ -25,6 +25,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Serial,
+    activity::Discard,
     control::{FromAgent, Signal, TypeInfo, encode},
     level::ROLLOUTS_LEVEL,
     limits::MOVE_WAIT,
@@ -162,7 +163,7 @@ impl Controller {
         Census { names: named.len(), starting, is_awaited, has_unsaved }
     }
 
-    fn begin_review(&self, name: String, id: u32) {
+    fn begin_review(&mut self, name: String, id: u32) {
         let Some(duty) =
             self.deployments.by_name.get(&name).and_then(|deployment| deployment.rollout.duty().rollout.clone())
         else {
@@ -188,7 +189,7 @@ impl Controller {
         });
     }
 
-    fn review_of(&self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, String> {
+    fn review_of(&mut self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, String> {
         let (deployment, new) =
             self.deployments.by_name.get(name).zip(self.units.get(&id)).ok_or("the new version's worker has exited")?;
         let process = |unit: &WorkerUnit| {
@@ -245,7 +246,8 @@ impl Controller {
             new: reviewed(new),
             old: old.into_iter().map(reviewed).collect(),
             notes,
-            unsaved: self.check_workers(&workers, None, None),
+            // A `--worker` may still have the permission of an earlier command.
+            unsaved: self.set_discard(&workers, None, Discard::Nothing),
             discards_unsaved: self
                 .parts
                 .convention

@@ -223,7 +223,10 @@ impl Controller {
         let cause = stops::describe(unsaved.find(|of| of.seconds >= BLOCKED_AFTER.as_secs())?);
         let is_discarding =
             self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name));
-        (!is_discarding).then(|| format!("waiting to stop the previous version, because {cause}. {}", stops::REMEDY))
+        // It must not advise to repeat the command, because a second rollback would go back one more version.
+        let remedy = "The host continues by itself once that is fixed. To give up an actor's changes since its last save, \
+                      run `odeon stop NAME --discard-unsaved`";
+        (!is_discarding).then(|| format!("waiting to stop the previous worker, because {cause}. {remedy}"))
     }
 
     /// Returns this host's status and plan for each deployment.

@@ -126,7 +126,8 @@ impl<A: Actor> Cell<A> {
 /// The state of a durable actor.
 impl<A: Actor> Cell<A> {
     /// Loads the state that was saved under the actor's name into the newly created actor.
-    async fn load(&self, actor: &mut A) -> Result<(), Error> {
+    #[expect(clippy::needless_pass_by_ref_mut, reason = "the future is `Send`, and a context need not be `Sync`")]
+    async fn load(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
         let head = &self.head;
         let (Some(saves), Some(identity), Some(durable)) = (&head.saves, &head.identity, head.kind.durable_of::<A>())
         else {
@@ -137,10 +138,14 @@ impl<A: Actor> Cell<A> {
             Some(saved) => Some(saved),
             None => head.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
         };
-        let Some(saved) = saved else { return Ok(()) };
-        let carried = durable.read(actor, &saved.0)?;
-        saves.workflow.load(head, &saved.0)?;
-        saves.loaded(&saved.0, carried);
+        if let Some(saved) = saved {
+            let carried = durable.read(actor, &saved.0)?;
+            saves.workflow.load(head, &saved.0)?;
+            saves.loaded(&saved.0, carried);
+        }
+        if saves.end_load() {
+            ctx.save(actor).await?;
+        }
         Ok(())
     }
 
@@ -244,12 +249,13 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
             return PollStep::Done(StepEnd::NotStarted(Box::new(error)));
         };
         let run = || async move {
+            self.head.saves.iter().for_each(|saves| saves.begin_start());
             match A::start(args, ctx).await {
                 Ok(started) => *actor = Slot::Live(started),
                 Err(error) => return StepEnd::NotStarted(Box::new(error)),
             }
             let Slot::Live(started) = actor else { return StepEnd::Started };
-            let begun = match self.load(started).await {
+            let begun = match self.load(started, ctx).await {
                 Ok(()) => started.started(ctx).await,
                 Err(error) => Err(error),
             };

@@ -223,7 +223,9 @@ impl Head {
     /// Returns the actor's saves if its replies wait for them.
     #[inline]
     pub(crate) fn always_saves(&self) -> Option<&Arc<ActorSaves>> {
-        self.saves.as_ref().filter(|saves| saves.policy.always || saves.workflow.is_strict())
+        self.saves
+            .as_ref()
+            .filter(|saves| saves.policy.always || saves.workflow.is_strict() || saves.expects_stop(&self.system))
     }
 
     /// Returns the epoch of this instance, or 0 if the actor is anonymous.

@@ -57,6 +57,9 @@ impl RunningCell<'_> {
                 return Some(Box::new(refusal));
             }
         }
+        if saves.expects_stop(&self.head.system) {
+            self.body().looks |= WAITS_FOR_SAVES;
+        }
         self.capture_if_slow(saves, envelope.table().awaits);
         if !envelope.table().reads {
             saves.may_change();
@@ -120,7 +123,7 @@ impl RunningCell<'_> {
             }
             saves.look_for_idleness(self.task);
         }
-        if saves.holds_messages() {
+        if saves.holds_messages(self.head) {
             return Some(self.suspend());
         }
         if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }

@@ -23,7 +23,7 @@ pub(crate) struct HeldSlot {
     fates: Fates,
 }
 
-/// A reply that a lazily saved actor has deferred. It waits for a commit only if the actor then makes a delivery.
+/// A reply that a lazily saved actor has deferred. It waits for a commit only if the actor then makes a delivery, or is about to stop.
 pub(crate) struct LazyDeferral {
     saves: Arc<ActorSaves>,
     since: u64,
@@ -37,7 +37,9 @@ impl LazyDeferral {
     pub(crate) fn hold(&self, slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
         let Self { saves, since } = self;
         let (version, committed) = saves.versions();
-        let needs = if saves.workflow.is_strict() { version } else { saves.strict_version.load(Ordering::SeqCst) };
+        let is_strict =
+            saves.workflow.is_strict() || saves.system.upgrade().is_some_and(|system| saves.expects_stop(&system));
+        let needs = if is_strict { version } else { saves.strict_version.load(Ordering::SeqCst) };
         if needs < *since || needs <= committed {
             slot
         } else {
@@ -54,7 +56,7 @@ impl ActorSaves {
         self.strict_version.store(state.machine.version().0, Ordering::SeqCst);
     }
 
-    /// Makes the outcome wait for the changes made so far. `sees_actor` is false in a task, which cannot reveal a running transaction.
+    /// Makes the outcome wait for the changes made so far. `sees_actor` is false in a task, which is not part of a running transaction.
     pub(crate) fn hold(self: &Arc<Self>, slot: Arc<dyn AnySlot>, sees_actor: bool) -> Arc<dyn AnySlot> {
         let Some(version) = self.lock().machine.uncommitted() else { return slot };
         HeldSlot::wrap(slot, self, Some(version), if sees_actor { self.fate() } else { None })

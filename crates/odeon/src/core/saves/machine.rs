@@ -233,9 +233,9 @@ impl SaveMachine {
         (!self.is_committed(self.version)).then_some(self.version)
     }
 
-    /// Returns whether the current version is neither committed nor in the save in flight.
-    pub(super) fn has_unsent_changes(&self) -> bool {
-        !self.is_committed(self.version) && self.in_flight().is_none_or(|save| save.version < self.version)
+    /// Returns whether a version is neither committed nor in the save in flight.
+    pub(super) fn is_unsent(&self, version: Version) -> bool {
+        !self.is_committed(version) && self.in_flight().is_none_or(|save| save.version < version)
     }
 
     /// Returns the number of the save that the store has, unless some change is not committed.

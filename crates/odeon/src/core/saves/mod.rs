@@ -14,6 +14,8 @@
 //! - **SV-6.** The save after an ask may wait for the next queued message, if that is a quick change. The save after a tell never waits,
 //!   because its sender might not learn that a panic in the next handler has discarded the change. See `sharing`.
 //! - **SV-7.** If a transaction's changes are undone, the replies that its handler has sent, deferred or forwarded fail. See `fate`.
+//! - **SV-8.** Between the check of a planned stop and that stop, SV-3 holds for every durable actor. So a final save that fails
+//!   loses no acknowledged change.
 
 mod alarm;
 mod capture;
@@ -37,6 +39,7 @@ use super::{
     clock, current,
     envelope::Envelope,
     scratch::panic_text,
+    unsaved::StopNotice,
     workflow::WorkflowSlot,
 };
 use crate::{
@@ -82,6 +85,7 @@ pub(crate) type LateAnswer = Box<dyn FnOnce(Option<Error>) + Send>;
 pub(crate) struct ActorSaves {
     pub(crate) policy: StatePolicy,
     pub(crate) workflow: WorkflowSlot,
+    pub(super) stop_notice: StopNotice,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
     changes: AtomicU64,
     /// The value of `changes` when the runner last checked whether a save is due.
@@ -100,12 +104,16 @@ struct SavesState {
     owed: OwedQueue<LateAnswer, Envelope>,
     /// The value of [`ActorSaves::changes`] that the machine knows of.
     changes: u64,
+    /// The version when the last handler or hook ended.
+    finished: Version,
     /// The actor has stopped taking messages and must be woken when it may continue.
     is_held: bool,
     capture: Option<Box<Capture>>,
     budget: CaptureBudget,
     fate: Option<Fate>,
     carried: Vec<SavedField>,
+    /// It is set until the state has been loaded, and is true if `start` has called `ctx.save`.
+    saves_after_load: Option<bool>,
     /// The number of handled messages at the last idle check.
     handled: Option<u64>,
 }
@@ -127,6 +135,9 @@ impl SavesState {
     }
 
     fn next_step(&mut self, head: &Head) -> Step {
+        if head.saves.as_ref().is_some_and(|saves| saves.expects_stop(&head.system)) {
+            self.machine.urge();
+        }
         match self.machine.next_step() {
             // Too many saves at once would fill the agent's memory.
             Step::Save if head.system.saving_bytes.load(Ordering::Relaxed) > STATES_SAVING_BYTES => {
@@ -154,16 +165,19 @@ impl ActorSaves {
             machine: SaveMachine::new(policy),
             owed: OwedQueue::new(),
             changes: 0,
+            finished: Version::default(),
             is_held: false,
             capture: None,
             budget: CaptureBudget::default(),
             fate: None,
             carried: Vec::new(),
+            saves_after_load: None,
             handled: None,
         };
         Self {
             policy,
             workflow: WorkflowSlot::default(),
+            stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
             strict_version: AtomicU64::new(0),
@@ -181,6 +195,22 @@ impl ActorSaves {
             state.machine.change();
         }
         state
+    }
+
+    /// Records that `start` is about to run, and that the actor has no state yet.
+    pub(crate) fn begin_start(&self) {
+        self.lock().saves_after_load = Some(false);
+    }
+
+    /// Returns whether a save has to wait for the load, because it would replace the stored state with the defaults.
+    pub(crate) fn postpone_until_loaded(&self) -> bool {
+        self.lock().saves_after_load.as_mut().map(|saves| *saves = true).is_some()
+    }
+
+    /// Records that `started` is about to run. Returns whether a save was postponed.
+    pub(crate) fn end_load(&self) -> bool {
+        self.may_change();
+        self.lock().saves_after_load.take() == Some(true)
     }
 
     /// Records the state that the actor starts from, and its fields that the actor's type does not know.
@@ -231,6 +261,7 @@ impl ActorSaves {
         let mut state = self.lock();
         self.changes_checked.store(state.changes, Ordering::Relaxed);
         let version = state.machine.version();
+        state.finished = version;
         state.capture.take_if(|capture| capture.version < version);
         let step = state.next_step(cell.head());
         drop(state);
@@ -327,7 +358,7 @@ impl ActorSaves {
     }
 
     /// Takes the next step after a timer or a response of the store. Any thread may call this.
-    fn resume(&self, cell: &Arc<dyn AnyCell>) {
+    pub(super) fn resume(&self, cell: &Arc<dyn AnyCell>) {
         let mut state = self.lock();
         let step = state.next_step(cell.head());
         if step == Step::Save
@@ -351,6 +382,10 @@ impl ActorSaves {
     pub(crate) fn end(&self, head: &Head) {
         let text = format!("{} stopped before its state was saved", head.label());
         let error = Error::ActorStopped { text, may_have_run: true };
+        if self.workflow.is_strict() {
+            // The handler did not finish, and a task may still send a reply that reveals its changes.
+            self.end_strict_step();
+        }
         self.workflow.close(&error);
         let mut state = self.lock();
         if state.machine.is_failing() {
@@ -362,12 +397,29 @@ impl ActorSaves {
 
     /// Returns whether some change is neither committed nor in the save in flight.
     pub(crate) fn has_unsent_changes(&self) -> bool {
-        self.lock().machine.has_unsent_changes()
+        let machine = &self.lock().machine;
+        machine.is_unsent(machine.version())
     }
 
     /// Returns whether the last attempt to save the actor failed.
     pub(crate) fn is_failing(&self) -> bool {
         self.lock().machine.is_failing()
+    }
+
+    /// Returns whether the handler that began this version still runs, and keeps acknowledged changes from being saved.
+    pub(super) fn is_behind_handler(&self, version: u64) -> bool {
+        let SavesState { machine, finished, capture, .. } = &*self.lock();
+        !self.policy.always
+            && machine.version().0 == version
+            && finished.0 < version
+            && machine.is_unsent(*finished)
+            && capture.is_none()
+    }
+
+    /// Returns whether only another change can let the actor be saved again.
+    pub(crate) fn is_unsavable(&self) -> bool {
+        let machine = &self.lock().machine;
+        machine.is_failing() && !machine.is_refused()
     }
 
     /// Returns whether everything is committed and no message was handled since the previous call.
@@ -404,9 +456,15 @@ impl ActorSaves {
 
 /// Methods that hold replies until the commit.
 impl ActorSaves {
+    /// Returns whether the actor is about to be stopped (SV-8).
+    #[inline]
+    pub(crate) fn expects_stop(&self, system: &SystemInner) -> bool {
+        self.stop_notice.is_given() || system.unsaved.stop_notice.is_given()
+    }
+
     /// Returns whether the actor must take no messages for now. If so, it is woken when it may continue.
-    pub(crate) fn holds_messages(&self) -> bool {
-        (self.policy.always || self.workflow.is_present()) && {
+    pub(crate) fn holds_messages(&self, head: &Head) -> bool {
+        (self.policy.always || self.workflow.is_present() || self.expects_stop(&head.system)) && {
             let mut state = self.lock();
             state.is_held = state.must_hold() && (self.policy.always || state.owed.len() > 0);
             state.is_held

@@ -2,6 +2,8 @@
 //!
 //! The actor takes no messages meanwhile, because messages that set the reminder again could otherwise postpone it for ever. It does so only
 //! briefly, so that a slow or failing store does not stop the actor.
+//!
+//! The reminders of a lazily saved actor do not wait while its state cannot be saved, because one of them may be meant to shrink it.
 
 use super::{AWAITS_COMMIT, REMINDER_WAITS, Workflow, poll::signal};
 use crate::core::{clock, saves::alarm};
@@ -20,6 +22,8 @@ pub(super) struct NewReminders {
     versions: BTreeMap<Arc<str>, u64>,
     /// When the actor takes messages again although a reminder waits, on the machine's clock.
     holds_until: u64,
+    /// The committed version when that wait began.
+    held_at: u64,
 }
 
 impl NewReminders {
@@ -45,13 +49,17 @@ impl Workflow<'_> {
         // The flag is set before the version is read, so that no commit is missed.
         slot.set(AWAITS_COMMIT, true);
         let needed = self.state.new_reminders.needed(&self.state.record, self.head.system.clock.now());
-        let must_wait = needed.is_some_and(|version| version > self.saves.versions().1);
+        let (_, committed) = self.saves.versions();
+        let must_wait = needed.is_some_and(|version| version > committed)
+            && (self.saves.policy.always || !self.saves.is_unsavable());
         if must_wait {
             self.saves.urge();
         }
-        if must_wait && !slot.has_waiting_reminder() {
+        let new = &mut self.state.new_reminders;
+        let has_store_recovered = || committed > new.held_at && clock::fine() >= new.holds_until;
+        if must_wait && (!slot.has_waiting_reminder() || has_store_recovered()) {
             let until = clock::fine() + clock::nanos(HOLD);
-            self.state.new_reminders.holds_until = until;
+            (new.holds_until, new.held_at) = (until, committed);
             self.head.system.timers.arm(until + clock::nanos(ALARM_SLACK), alarm(self.cell, signal));
         }
         slot.set(REMINDER_WAITS, must_wait);

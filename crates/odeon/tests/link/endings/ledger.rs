@@ -58,7 +58,7 @@ impl Script {
 pub(super) struct Wait;
 /// Like `Wait`, but another actor has deferred the reply.
 #[message]
-pub(super) struct Adopt(ReplyTo<u64>);
+pub(super) struct Adopt(pub(super) ReplyTo<u64>);
 #[message(reply = u64)]
 pub(super) struct WaitAt(pub(super) Recipient<Adopt>);
 /// Returns the count and the number of waiters.

@@ -3,6 +3,7 @@
 //! `python/tests/test_endings.py` has the same table for Python.
 
 mod ledger;
+mod starts;
 
 use super::agent::{Agent, until};
 use ledger::{
