@@ -3,6 +3,7 @@
 import enum
 import sys
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Annotated
 
 import odeon
@@ -28,6 +29,21 @@ class Town:
     town: str = ""
 
 
+@dataclass(frozen=True)
+class Listed:
+    limits: tuple[str, ...] = ("none", "none")
+
+
+@dataclass(frozen=True)
+class Distinct:
+    limits: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True)
+class Parsed:
+    limits: tuple[Decimal, ...] = ()
+
+
 Kind, MoreKinds = enum.Enum("Kind", "Private"), enum.Enum("MoreKinds", "Private Business")
 CENTS = {"cents": (u32, 0)}
 VERSION, *AMOUNT = sys.argv[2:]
@@ -44,6 +60,9 @@ FIELDS = {
     "counted": {**CENTS, "notes": (u32, 0)},
     "city": {**CENTS, "home": (City, City())},
     "town": {**CENTS, "home": (Town, Town())},
+    "listed": {**CENTS, "card": (Listed, Listed())},
+    "distinct": {**CENTS, "card": (Distinct, Distinct())},
+    "restricted": {**CENTS, "card": (Parsed, Parsed())},
 }[VERSION]
 
 

@@ -46,6 +46,8 @@ CHANGES = {
     "renamed in a struct": Change("city", "town", "home.city", REFUSES, REFUSES, REFUSES),
     "replaced by another type": Change("notes", "visits", "notes", REFUSES, REPORTS, REPORTS),
     "retyped": Change("notes", "counted", "notes", REFUSES, REFUSES, HOLDS),
+    "list with duplicates to set": Change("listed", "distinct", "card.limits", REFUSES, REFUSES, REPORTS),
+    "values restricted": Change("listed", "restricted", "card.limits", REFUSES, REFUSES, HOLDS),
     "converted": Change("first", "euros", "cents", KEEPS, KEEPS, KEEPS, converted=5),
 }
 
@@ -105,6 +107,7 @@ def roll_out(host, change, command):
     first = host.deploy(change.old, "--force")
     assert first.returncode == 0 and host.pay(change.paid) == change.paid, first
     done = command(*(["--no-way-back"] if change.converted else []))
+    assert ("odeon.Was(" if host.python == "off" else "#[data(was") not in done.stdout + done.stderr
     return judge(change, done.returncode == 0, done.stdout + done.stderr, host.pay(), host.pay)
 
 
@@ -160,3 +163,25 @@ def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, colum
     with ThreadPoolExecutor(4) as pool:
         found = dict(zip(CHANGES, pool.map(outcome, CHANGES.values()), strict=True))
     assert found == {name: getattr(change, column) for name, change in CHANGES.items()}
+
+
+def test_a_standalone_program_reports_a_renamed_type_and_fails_if_its_final_save_fails(tmp_path):
+    program = """
+import odeon, sys
+class Fill(odeon.Message[None]):
+    size: int
+class Box(odeon.Actor, name=sys.argv[1], durable=True):
+    text: str = ""
+    def fill(self, fill: Fill):
+        self.text = "x" * fill.size
+async def serve(system):
+    await system.named(Box, "a").ask(Fill(int(sys.argv[2])))
+odeon.run(Box, serve=serve)
+"""
+    (tmp_path / "box.py").write_text(program)
+    first, renamed, too_large = (
+        run(sys.executable, tmp_path / "box.py", *arguments, ODEON_DATA=str(tmp_path / "data"))
+        for arguments in [("box", "1"), ("crate", "1"), ("crate", "2000000")]
+    )
+    assert (first.returncode, renamed.returncode) == (0, 0) and "stored actor box/a" in renamed.stderr, renamed
+    assert too_large.returncode == 1 and "crate/a" in too_large.stderr.splitlines()[-1], too_large

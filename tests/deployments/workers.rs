@@ -83,3 +83,14 @@ fn an_import_names_the_field_that_the_current_build_would_reset() {
     from.json(&["state", "export", &file]);
     says(&to.odeon(&["state", "import", &file]), true, "probe.account/ann: the current build has no field `cents`");
 }
+
+#[test]
+fn the_command_that_runs_a_refused_build_fails() {
+    let convention = Convention::one(&["--worker", &worker("first")]);
+    let h1 = &convention.agents[0];
+    pay(h1, "ann", 500);
+    let ran = h1.odeon(&["run", &probe(), "--", "account", "renamed"]);
+    assert!(ran.code == 6 && ran.err.contains("field `cents` is removed"), "{ran:?}");
+    h1.ready();
+    assert_eq!(balance(h1, "ann"), 500);
+}

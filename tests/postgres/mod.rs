@@ -115,3 +115,23 @@ fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables(
     let refused = agent.odeon(&["ask", "probe.board/b", "Score", r#"{"player": "ann", "points": 1}"#]);
     assert!(refused.err.contains("a newer instance (epoch 1000)"), "{refused:?}");
 }
+
+#[test]
+#[ignore = "needs Postgres"]
+fn a_build_whose_review_waits_for_the_database_saves_nothing_before_its_verdict() {
+    let (server, build) = (Postgres::new(), |version| format!("{} account {version}", executable("probe").display()));
+    let mut convention = Convention::one(&["--worker", &build("first"), "--state", &server.url()]);
+    let agent = &mut convention.agents[0];
+    agent.ask("probe.account/ann", "Pay", r#"{"cents": 500}"#);
+    assert!(agent.stop());
+    std::fs::remove_file(agent.data.join("schemas.json")).expect("the schema was recorded");
+    server.crash();
+    agent.again(&["--worker", &build("renamed"), "--state", &server.url()]);
+    wait_for("the review to be postponed", || agent.log().contains("cannot be reviewed yet").then_some(()));
+    server.start();
+    wait_for("the refusal", || {
+        let paid = agent.odeon(&["ask", "probe.account/bob", "Pay", r#"{"cents": 1}"#]);
+        assert_ne!(paid.code, 0, "{}", agent.log());
+        paid.err.contains("--allow-data-loss").then_some(())
+    });
+}

@@ -164,6 +164,8 @@ impl LocalHost {
                     return Ok(());
                 }
                 waiting_for = health.waiting_for.unwrap_or_default();
+                let workers: Vec<_> = client.get(OperatorCommand::Workers).await.unwrap_or_default();
+                workers.iter().try_for_each(|worker| crate::commands::membership::check_build(&self.name, worker))?;
             }
             if Instant::now() > deadline {
                 let log = self.log();

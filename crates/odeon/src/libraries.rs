@@ -3,7 +3,6 @@
 //! Every type keeps the serialized form that its own crate defines, so that a field that was `opaque` can be migrated.
 
 use crate::{Error, Fingerprint, FromKey, Result, Schema, ShapeWriter};
-use odeon_protocol::shape::tag;
 
 /// Implements [`Schema`] for types that serialize like another type. The names are stored in shapes, so they never change.
 macro_rules! serialized_as {
@@ -11,8 +10,7 @@ macro_rules! serialized_as {
         impl Schema for $type {
             const FINGERPRINT: u64 = Fingerprint::leaf($name);
             fn shape(shape: &mut ShapeWriter) {
-                let parts = shape.begin_struct();
-                shape.named(parts, &format!("{}{}", tag::LIBRARY, $name), <$plain>::shape);
+                shape.library($name, <$plain>::shape);
             }
         }
     )*};

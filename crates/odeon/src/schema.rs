@@ -9,6 +9,7 @@
 
 use crate::shape::ShapeWriter;
 use odeon_protocol::hash::fnv1a_from;
+use odeon_protocol::shape::details::{NONZERO, SET};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     borrow::Cow,
@@ -129,8 +130,6 @@ leaves! {
     i8 = "i8", i16 = "i16", i32 = "i32", i64 = "i64", i128 = "i128", isize = "i64",
     f32 = "f32", f64 = "f64", bool = "bool", char = "char", String = "string", () = "unit",
     Box<str> = "string", Arc<str> = "string", Cow<'static, str> = "string",
-    std::num::NonZeroU8 = "u8", std::num::NonZeroU16 = "u16", std::num::NonZeroU32 = "u32",
-    std::num::NonZeroU64 = "u64", std::num::NonZeroUsize = "u64",
     Duration = "duration", std::time::SystemTime = "system time",
     std::net::IpAddr = "ip", std::net::Ipv4Addr = "ipv4", std::net::Ipv6Addr = "ipv6",
     std::net::SocketAddr = "socket address", std::net::SocketAddrV4 = "ipv4 socket address",
@@ -138,6 +137,18 @@ leaves! {
     odeon_protocol::Address = "odeon address", odeon_protocol::ExitCause = "odeon exit cause",
     odeon_protocol::Reason = "odeon reason",
 }
+
+macro_rules! nonzero {
+    ($($type:ty),*) => {$(
+        impl Schema for std::num::NonZero<$type> {
+            const FINGERPRINT: u64 = <$type>::FINGERPRINT;
+            fn shape(shape: &mut ShapeWriter) {
+                <$type>::shape(shape.marked(NONZERO));
+            }
+        }
+    )*};
+}
+nonzero!(u8, u16, u32, u64, usize);
 
 macro_rules! transparent {
     ($($type:ty),* $(,)?) => {$(
@@ -169,7 +180,7 @@ impl<T: Schema + Ord> Schema for BTreeSet<T> {
     const FINGERPRINT: u64 = of("seq", T::FINGERPRINT);
     const OWES: bool = T::OWES;
     fn shape(shape: &mut ShapeWriter) {
-        shape.list(T::shape);
+        shape.marked(SET).list(T::shape);
     }
 }
 
@@ -177,7 +188,7 @@ impl<T: Schema + Eq + Hash, S: BuildHasher + Default> Schema for HashSet<T, S> {
     const FINGERPRINT: u64 = of("seq", T::FINGERPRINT);
     const OWES: bool = T::OWES;
     fn shape(shape: &mut ShapeWriter) {
-        shape.list(T::shape);
+        shape.marked(SET).list(T::shape);
     }
 }
 

@@ -180,9 +180,18 @@ pub enum SampleKind {
 /// earlier agents ignore an unknown type, and earlier workers would not understand a new request.
 pub const DESCRIPTIONS: &str = "odeon:descriptions";
 
-/// The type name of the [`ShapeSample`] whose bytes are a map from actor types to lists of [`ValueDetails`]. It is optional, and comes
+/// The type name of the [`ShapeSample`] whose bytes are the [`WorkerDetails`]. It is optional, and comes
 /// directly before [`DESCRIPTIONS`], which earlier agents expect to be last.
 pub const DETAILS: &str = "odeon:details";
+
+/// The parts of a worker's description that earlier releases do not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerDetails {
+    /// The values of each actor type.
+    pub types: BTreeMap<String, Vec<ValueDetails>>,
+    /// Whether advice about the types should be in Python.
+    pub is_python: bool,
+}
 
 /// The properties of a value's type that do not affect its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,18 @@
 use crate::{
     client::AgentClient,
     commands::lists::print_done,
-    failure::{CommandFailure, CommandOutcome},
+    failure::{CommandFailure, CommandOutcome, ExitStatus},
     output, python,
 };
 use odeon_node::WorkerCommand;
-use odeon_protocol::api::Health;
+use odeon_protocol::api::{BuildReview, Health, WorkerRow};
 use odeon_protocol::operator::OperatorCommand;
-use std::path::Path;
+use std::{path::Path, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// `odeon run` waits this long for a worker to start and to be reviewed.
+const REVIEW_WAIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Removes a host from the cluster permanently.
 pub(crate) async fn evict(
@@ -48,8 +53,36 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
         .map_err(|why| CommandFailure::usage(format!("run: {why}")))?;
     let request = OperatorCommand::Run { path: command.path, args: command.args };
     let done = client.admin(request).await?;
-    print_done(&done, as_json, &format!("worker {} runs {}", output::cell(&done["id"]), path.display()));
+    let id = output::cell(&done["id"]);
+    await_review(client, &id).await?;
+    print_done(&done, as_json, &format!("worker {id} runs {}", path.display()));
     Ok(())
+}
+
+/// Stops a new worker and fails if its build is refused.
+async fn await_review(client: &AgentClient, id: &str) -> CommandOutcome {
+    let deadline = Instant::now() + REVIEW_WAIT;
+    while Instant::now() < deadline {
+        let workers: Vec<WorkerRow> = client.get(OperatorCommand::Workers).await?;
+        let Some(worker) = workers.iter().find(|worker| worker.id == id) else { return Ok(()) };
+        if let Err(refused) = check_build("run", worker) {
+            // It would keep the host from being ready.
+            client.admin(OperatorCommand::StopWorker { id: id.to_owned(), discard_unsaved: false }).await?;
+            return Err(refused);
+        }
+        if worker.review.is_none() && worker.state != "starting" {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    output::note(format!("worker {id} is not ready yet. `odeon workers` shows whether its build is accepted"));
+    Ok(())
+}
+
+/// Fails if a worker's build is refused.
+pub(crate) fn check_build(subject: &str, worker: &WorkerRow) -> CommandOutcome {
+    let WorkerRow { id, review: Some(BuildReview::Refused), why: Some(why), .. } = worker else { return Ok(()) };
+    Err(CommandFailure::new(ExitStatus::Refused, format!("{subject}: worker {id}: {why}")))
 }
 
 /// Sets the agent's log filter, or restores the original one.

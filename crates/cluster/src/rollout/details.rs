@@ -1,4 +1,4 @@
-//! Reviews the changes that plain shapes do not show: a string that is now parsed, a list that becomes a set, and a new default.
+//! Reviews the changes that plain shapes do not show: a string or number that is now restricted, a list that becomes a set, and a new default.
 
 use super::{
     plan::{Plan, first_route},
@@ -9,7 +9,7 @@ use odeon_protocol::{
     rollout::Severity,
     shape::{
         Plain, Route, SavedField, Shape, StateSchema, TextFormat,
-        details::{Findings, SET},
+        details::{Findings, NONZERO, SET},
         pair, read_fields, split_args,
     },
     workflow::WorkflowRecord,
@@ -17,7 +17,7 @@ use odeon_protocol::{
 use std::collections::{BTreeMap, BTreeSet};
 
 const UNPARSED: &str =
-    "the new version cannot parse a stored string. Correct the value first, or keep its type and add a new field";
+    "the new version rejects a stored value. Correct the value first, or keep its type and add a new field";
 const MERGED: &str = "the new version would keep only one of several stored entries";
 
 /// The parsed [`ValueDetails`] of one actor type.
@@ -48,13 +48,14 @@ impl Details {
 }
 
 fn is_mark(name: &str) -> bool {
-    name == SET || TextFormat::named(name).is_some()
+    name == SET || name == NONZERO || TextFormat::named(name).is_some()
 }
 
 fn list_kinds(shape: &Shape, path: &str, kinds: &mut BTreeMap<String, String>) {
     let mut within = |step: &str, shape| list_kinds(shape, format!("{path}{step}").trim_start_matches('.'), kinds);
     let kind = match shape {
         Shape::Option(inner) => return within("", inner),
+        Shape::Array(_, item) => return within("[*]", item),
         Shape::Map(entry) => {
             within(".(key)", &entry.0);
             return within("[*]", &entry.1);

@@ -252,6 +252,7 @@ impl Layout {
             );
             self.findings.push((Severity::DataLoss, text));
         }
+        self.findings.extend(new.schema.assumed_conversion(&new.saved).map(|text| (Severity::Note, text)));
         let Some(old) = old else { return };
         self.findings.extend(route_conflict(old, new).map(|text| (Severity::DataLoss, text.to_owned())));
         if let (Ok(before), Ok(after)) = (&old.route, &new.route) {

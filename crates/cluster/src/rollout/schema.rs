@@ -2,10 +2,11 @@
 
 use super::details::{Details, TypeDetails};
 use odeon_protocol::{
+    advice::in_python_terms,
     control::{TypeInfo, decode},
     deployment::{
-        DESCRIPTIONS, DETAILS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription,
-        ValueDetails, ValueRole,
+        DESCRIPTIONS, DETAILS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription, ValueRole,
+        WorkerDetails,
     },
     shape::{CONVERTED, SavedField, Shape, ShapeField, StateSchema, read_fields},
 };
@@ -17,6 +18,7 @@ pub struct WorkerSchema {
     pub(super) types: BTreeMap<String, TypeSchema>,
     /// A worker of an earlier release describes only its shapes. It knows no aliases, and only it knows its defaults and upgrades.
     pub(super) is_legacy: bool,
+    pub(super) is_python: bool,
     pub(super) samples: Vec<ShapeSample>,
 }
 
@@ -28,7 +30,7 @@ pub(super) struct TypeSchema {
     /// If this is unchanged, the stored states are read as before.
     pub(super) described_state: Option<StateDescription>,
     pub(super) messages: Vec<MessageSchema>,
-    /// Only types that are defined at run time have these.
+    /// A worker of an earlier release reports none.
     pub(super) details: TypeDetails,
 }
 
@@ -52,7 +54,7 @@ impl WorkerSchema {
             None => {
                 let types =
                     infos.iter().map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples))).collect();
-                Self { types, is_legacy: true, samples }
+                Self { types, is_legacy: true, is_python: false, samples }
             }
         }
     }
@@ -61,9 +63,10 @@ impl WorkerSchema {
         Self { types: types.into_iter().map(|of| (of.name.clone(), TypeSchema::new(of))).collect(), ..Self::default() }
     }
 
-    fn with_details(mut self, mut details: BTreeMap<String, Vec<ValueDetails>>) -> Self {
+    fn with_details(mut self, mut details: WorkerDetails) -> Self {
+        self.is_python = details.is_python;
         for (name, of) in &mut self.types {
-            let values = details.remove(name).unwrap_or_default().into_iter();
+            let values = details.types.remove(name).unwrap_or_default().into_iter();
             of.details = values.map(|value| (value.role, Details::new(value))).collect();
         }
         self
@@ -71,6 +74,12 @@ impl WorkerSchema {
 
     pub(super) fn details(&self, type_name: &str, role: ValueRole) -> Option<&Details> {
         self.types.get(type_name)?.details.get(&role)
+    }
+
+    /// Rewrites the code in a text for the worker's language.
+    #[must_use]
+    pub fn translate(&self, advice: &str) -> String {
+        if self.is_python { in_python_terms(advice) } else { advice.to_owned() }
     }
 
     /// Adds the types of another worker.

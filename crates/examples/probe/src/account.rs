@@ -81,6 +81,28 @@ struct City {
     city: String,
 }
 
+/// Defines a struct whose only field starts with this value.
+macro_rules! starting_with {
+    ($($name:ident: $type:ty = $value:expr;)*) => {$(
+        #[data]
+        struct $name {
+            limits: $type,
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                Self { limits: $value }
+            }
+        }
+    )*};
+}
+
+starting_with! {
+    Listed: Vec<u8> = vec![0, 0];
+    Distinct: std::collections::BTreeSet<u8> = [].into();
+    Positive: Vec<std::num::NonZeroU8> = Vec::new();
+}
+
 #[data]
 #[derive(Default)]
 struct Town {
@@ -107,6 +129,9 @@ version!(visits, ["probe.account"], Pay => cents, { cents: u32, visits: u32 });
 version!(counted, ["probe.account"], Pay => cents, { cents: u32, notes: u32 });
 version!(city, ["probe.account"], Pay => cents, { cents: u32, home: City });
 version!(town, ["probe.account"], Pay => cents, { cents: u32, home: Town });
+version!(listed, ["probe.account"], Pay => cents, { cents: u32, card: Listed });
+version!(distinct, ["probe.account"], Pay => cents, { cents: u32, card: Distinct });
+version!(restricted, ["probe.account"], Pay => cents, { cents: u32, card: Positive });
 
 #[message(was = "Pay", reply = u64)]
 struct Deposit {
@@ -139,7 +164,7 @@ pub fn worker(version: &str) -> odeon::Worker {
             }
         };
     }
-    choose!(first wide renamed declared twice amount euros kind more_kinds notes visits counted city town wallet)
+    choose!(first wide renamed declared twice amount euros kind more_kinds notes visits counted city town listed distinct restricted wallet)
 }
 
 /// Runs a version. With an amount, it pays that into the account `ann`, prints the balance and exits.

@@ -6,7 +6,8 @@ use odeon_cluster::Liveness;
 use odeon_protocol::{
     Address, Boot, Direct, NodeId, Reason, WorkerId,
     api::{
-        ActorRow, DatabaseStatus, Health, HostRow, LinkRow, Page, StateStore, Status, StoreStatus, TypeRow, WorkerRow,
+        ActorRow, BuildReview, DatabaseStatus, Health, HostRow, LinkRow, Page, StateStore, Status, StoreStatus,
+        TypeRow, WorkerRow,
     },
     control::{ActorInfo, Value as Fact},
     peer::{PeerReply, PeerRequest},
@@ -136,7 +137,13 @@ impl Controller {
             let refused = self
                 .refused_build(|process, _| Some(process) == unit.worker)
                 .map(|why| format!("its build is refused: {why}"));
+            let is_withheld = self.withheld().any(|(process, ..)| Some(process) == unit.worker);
             WorkerRow {
+                review: is_withheld.then_some(if refused.is_some() {
+                    BuildReview::Refused
+                } else {
+                    BuildReview::Pending
+                }),
                 id: WorkerId(*id).to_string(),
                 name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
                 path: unit.launch.command.path.display().to_string(),

@@ -1,7 +1,7 @@
 //! Saves and loads the states of this host's durable actors, and forwards operator commands. Only the holder of a name may access its
 //! state.
 
-use super::{Controller, admin::AdminReply, refusal};
+use super::{Controller, admin::AdminReply, go_on, refusal};
 use crate::{router::WorkerSave, states::Import};
 use odeon_cluster::{
     directory::{Command, Declaration},
@@ -17,32 +17,45 @@ use odeon_protocol::{
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 
-const DESCRIPTION_POLL: Duration = Duration::from_millis(5);
+const REVIEW_POLL: Duration = Duration::from_millis(20);
+
+type CheckedLoad = Box<dyn FnOnce(Result<(), Refusal>) + Send>;
 
 impl Controller {
     pub(super) fn on_load_state(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
         let router = self.parts.router.clone();
         let loaded = move |result| router.control(process, &FromAgent::StateLoaded { request, result });
-        if let Err(why) = self.check_holder(process, &name, epoch) {
+        if let Err(why) = self.check_load(process, &name, epoch) {
             return loaded(Err(why));
         }
-        if self.deployments.gate.awaits_description(process) {
-            // An actor in a process of its own starts before that process has described its types.
-            return self
-                .later(DESCRIPTION_POLL, move |controller| controller.on_load_state(process, request, (name, epoch)));
-        }
-        let (metrics, check) = (self.parts.metrics.clone(), self.load_check(process, &name));
+        let metrics = self.parts.metrics.clone();
+        let awaits_review = self.deployments.gate.is_undecided(process).then(|| (self.events.clone(), name.clone()));
         let reply = move |outcome| {
-            metrics.states_loaded.add(u64::from(matches!(outcome, Ok(StateOutcome::Loaded(Some(_))))));
-            loaded(match outcome {
-                Ok(StateOutcome::Loaded(state)) => {
-                    check.zip(state.as_ref()).and_then(|(check, state)| check(&state.0)).map_or(Ok(state), Err)
-                }
-                Ok(StateOutcome::Saved | StateOutcome::Read(_)) => Ok(None),
-                Err(why) => Err(why),
-            });
+            let state = match outcome {
+                Ok(StateOutcome::Loaded(state)) => state,
+                Ok(StateOutcome::Saved | StateOutcome::Read(_)) => None,
+                Err(why) => return loaded(Err(why)),
+            };
+            metrics.states_loaded.add(u64::from(state.is_some()));
+            let Some((events, name)) = awaits_review else { return loaded(Ok(state)) };
+            let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
+            go_on(&events, move |controller, ()| controller.after_review(process, (name, epoch), then), ());
         };
         self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply));
+    }
+
+    fn after_review(&self, process: WorkerId, (name, epoch): (Arc<str>, u64), then: CheckedLoad) {
+        match self.check_load(process, &name, epoch) {
+            Ok(()) if self.deployments.gate.is_undecided(process) => {
+                self.later(REVIEW_POLL, move |controller| controller.after_review(process, (name, epoch), then));
+            }
+            checked => then(checked),
+        }
+    }
+
+    fn check_load(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {
+        self.check_holder(process, name, epoch)?;
+        self.refused_load(process, name).map_or(Ok(()), Err)
     }
 
     /// Handles a save that the router has not passed on by itself, for example because its actor is starting or stopping.

@@ -18,7 +18,7 @@ use odeon_protocol::{
     control::{FromAgent, ToAgent, TypeInfo},
     deployment::RolloutStage,
     limits::STOP_GRACE,
-    rollout::{RolloutStep, Severity},
+    rollout::{PlanItem, RolloutStep, Severity},
     state::StateSave,
 };
 use parking_lot::Mutex;
@@ -148,10 +148,11 @@ impl Review {
         }
         self.ask_legacy_workers(&mut plan).await?;
         let unsaved = self.check_unsaved(&directory, &mut plan).await;
-        self.state.lock().plan = Some(HostPlan { attempt: self.duty.attempt, items: plan.items().cloned().collect() });
+        let items = plan.items().map(|item| PlanItem { text: new.translate(&item.text), ..item.clone() }).collect();
+        self.state.lock().plan = Some(HostPlan { attempt: self.duty.attempt, items });
         if let Some(why) = plan.refusal(&self.duty.terms, self.duty.no_way_back).or(unsaved) {
             self.wait_for_first_host().await;
-            return Err(why);
+            return Err(new.translate(&why));
         }
         let (is_reversible, type_names) = (plan.is_reversible(), new.type_names());
         if directory.running_entry(&self.name).is_some() && !(is_reversible && type_names.is_empty()) {

@@ -10,7 +10,7 @@ use odeon_cluster::{
         start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
     },
 };
-use odeon_protocol::control::Refusal;
+use odeon_protocol::{control::Refusal, state::StateSave};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
@@ -56,20 +56,6 @@ impl SchemaFile {
             }
         });
     }
-
-    /// Checks one state for a build whose review has no verdict yet. Returns why its actor must not start.
-    pub(crate) fn refusal_for(
-        &self,
-        build: &WorkerSchema,
-        name: &str,
-        type_name: &str,
-        state: &[u8],
-    ) -> Option<String> {
-        let changed = ChangedTypes::new(&self.records(), build);
-        let mut review = changed.review();
-        review.check_state(name, type_name, 0, state);
-        review.finish(&StartTerms::default()).refused.remove(type_name)
-    }
 }
 
 /// One review.
@@ -106,8 +92,9 @@ impl WorkerReview {
         let mut has_more = !changed.is_empty() && !states.is_unused();
         while has_more {
             let (page, next) = states.page(after, true).await?;
-            check_page(&page, |save, state| review.check_state(&save.name, &save.type_name, save.id.epoch, state))
-                .await;
+            // A load stores the old bytes again, as save 0 of its epoch.
+            let epoch = |save: &StateSave| if save.id.number == 0 { 0 } else { save.id.epoch };
+            check_page(&page, |save, state| review.check_state(&save.name, &save.type_name, epoch(save), state)).await;
             (has_more, after) = (next.is_some(), next);
         }
         Ok(review)

@@ -7,7 +7,7 @@ use crate::{
 };
 use odeon_protocol::{
     shape::{
-        append_field, begin_state,
+        Postcard, append_field, begin_state,
         json::{self, BYTES},
         value_of_field,
     },
@@ -114,11 +114,18 @@ fn bytes_of(shape: &[u8], value: &Value) -> Result<Vec<u8>, String> {
     let mut written = Vec::new();
     match (Shape::read(shape).ok_or("its schema is corrupt")?, value[BYTES].as_str()) {
         (Shape::Opaque(_), Some(bytes)) => Ok(unhex(bytes).ok_or("its bytes are not valid hexadecimal")?),
+        // An export of 0.1.2 has only the bytes of JSON that was too deep to show.
+        (shape, Some(bytes)) if is_too_deep(&shape, bytes) => Ok(unhex(bytes).unwrap_or_default()),
         (shape, bytes) => match json::write(&shape, value, &mut written) {
             Ok(()) => Ok(written),
             Err(why) => bytes.and_then(unhex).ok_or(why),
         },
     }
+}
+
+fn is_too_deep(shape: &Shape, hexadecimal: &str) -> bool {
+    let error = unhex(hexadecimal).and_then(|bytes| json::read(shape, &mut Postcard::from_bytes(&bytes)).err());
+    error.is_some_and(|error| error.to_string().contains("recursion limit exceeded"))
 }
 
 #[cfg(test)]
@@ -153,7 +160,9 @@ mod tests {
     fn json_that_is_too_deep_to_show_is_written_back() {
         let deep = crate::Json((0..200).fold(Value::Null, |inner, _| Value::Array(vec![inner])));
         let state = Durable::whole().write(&deep, &[]).unwrap();
-        let (values, shapes) = state_to_json(&state).unwrap();
+        let (values, mut shapes) = state_to_json(&state).unwrap();
+        assert_eq!(state_from_json(&values, &shapes).unwrap(), state);
+        shapes.as_object_mut().unwrap().remove(EXACT);
         assert_eq!(state_from_json(&values, &shapes).unwrap(), state);
     }
 

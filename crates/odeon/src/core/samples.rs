@@ -7,25 +7,38 @@ use crate::shape::{Conversion, Shape};
 use odeon_protocol::{
     api::{MessageDetail, TypeDetail},
     control::encode,
-    deployment::{DESCRIPTIONS, DETAILS, MessageDescription, SampleKind, ShapeSample, TypeDescription},
+    deployment::{
+        DESCRIPTIONS, DETAILS, MessageDescription, SampleKind, ShapeSample, TypeDescription, ValueDetails, ValueRole,
+        WorkerDetails,
+    },
     shape::json_schema::{doc_text, example},
 };
-use std::collections::BTreeMap;
 
 impl ActorType {
     /// Returns the answer to the agent's request to describe these types.
     pub(crate) fn describe_all(types: &[&'static Self]) -> Vec<ShapeSample> {
         let descriptions: Vec<_> = types.iter().map(|kind| kind.describe()).collect();
-        let details: BTreeMap<_, _> =
-            types.iter().filter_map(|kind| Some((kind.name, &kind.dynamic.as_ref()?.details))).collect();
+        let details = WorkerDetails {
+            types: types.iter().map(|kind| (kind.name.to_owned(), kind.value_details())).collect(),
+            is_python: types.iter().any(|kind| kind.dynamic.is_some()),
+        };
         let sample = |name: &str, bytes: Vec<u8>| ShapeSample {
             type_name: name.into(),
             kind: SampleKind::Args,
             bytes: bytes.into(),
         };
-        let details = (!details.is_empty()).then(|| sample(DETAILS, encode(&details)));
-        let described = sample(DESCRIPTIONS, encode(&descriptions));
-        types.iter().flat_map(|kind| kind.samples()).chain(details).chain([described]).collect()
+        let described = [sample(DETAILS, encode(&details)), sample(DESCRIPTIONS, encode(&descriptions))];
+        types.iter().flat_map(|kind| kind.samples()).chain(described).collect()
+    }
+
+    fn value_details(&self) -> Vec<ValueDetails> {
+        let mut all = vec![self.args_shape().into_details(ValueRole::Args)];
+        all.extend(self.durable.iter().flat_map(|(durable, _)| durable.details()));
+        for entry in self.handlers() {
+            let type_ids = [entry.tell.type_id].into_iter().chain(entry.other_type_ids());
+            all.extend(type_ids.map(|id| entry.shape().into_details(ValueRole::Message(id))));
+        }
+        all
     }
 
     /// Describes the type for operators.

@@ -8,9 +8,7 @@ use crate::{
     supervision::Options,
 };
 use odeon_cluster::requirement::Requirement;
-use odeon_protocol::{
-    control::WireCodec, deployment::ValueDetails, frame::Codec, rollout::KEY_REJECTED, shape::split_args,
-};
+use odeon_protocol::{control::WireCodec, frame::Codec, rollout::KEY_REJECTED, shape::split_args};
 use std::{fmt, sync::Arc};
 
 /// Creates an instance, which then gets [`Event::Start`](super::Event::Start).
@@ -72,7 +70,6 @@ pub(crate) struct DynamicClass {
     pub(crate) args: &'static ValueType,
     pub(crate) is_transactional: bool,
     pub(crate) factory: Factory,
-    pub(crate) details: Vec<ValueDetails>,
 }
 
 impl DynamicClass {

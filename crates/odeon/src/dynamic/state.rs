@@ -3,10 +3,11 @@
 use super::{ActorContext, DynamicActor, ValueType};
 use crate::{
     error::Result,
+    shape::ShapeWriter,
     state::{Durable, Loading, SavedField, StateAccess, StateLayout, unreadable},
 };
-use odeon_protocol::{deployment::DescribedShape, shape::StateSchema, warnings::StateWarning};
-use std::time::Duration;
+use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The equivalent of a [`Durable`].
 #[derive(Debug)]
@@ -72,8 +73,12 @@ impl StateAccess<DynamicActor> for DynamicState {
         &self.layout
     }
 
-    fn shape(&self) -> DescribedShape {
-        self.ty.shape().into_described()
+    fn shape(&self) -> ShapeWriter {
+        self.ty.shape()
+    }
+
+    fn shown_defaults(&self) -> BTreeMap<String, String> {
+        self.ty.shown_defaults()
     }
 
     fn type_name(&self) -> &'static str {

@@ -15,7 +15,7 @@ pub(crate) use written::{WrittenAs, WrittenShape};
 
 use crate::schema::Schema;
 use odeon_protocol::{
-    deployment::DescribedShape,
+    deployment::{DescribedShape, ValueDetails, ValueRole},
     limits::SHAPE_BYTES_MAX,
     shape::{
         NamedShape,
@@ -34,6 +34,8 @@ pub struct ShapeWriter {
     /// The field defaults, keyed by the offset of the field's name. They are used when reading and are not part of `bytes`.
     defaults: FieldDefaults,
     notes: FieldNotes,
+    /// The [marks](odeon_protocol::shape::details) by the offsets of their types. They are not part of `bytes` either.
+    marks: BTreeMap<usize, &'static str>,
 }
 
 type FieldDefaults = BTreeMap<usize, FieldDefault>;
@@ -86,6 +88,30 @@ impl ShapeWriter {
         DescribedShape { bytes: self.bytes, declared, of_type }
     }
 
+    /// Returns the shape with its marks.
+    pub(crate) fn into_details(mut self, role: ValueRole) -> ValueDetails {
+        while let Some((at, mark)) = self.marks.pop_last() {
+            let mut wrapper = Self::default();
+            wrapper.library(mark, |_| {});
+            let later = self.defaults.split_off(&at).into_iter();
+            self.defaults.extend(later.map(|(offset, default)| (offset + wrapper.bytes.len(), default)));
+            self.bytes.splice(at..at, wrapper.bytes);
+        }
+        ValueDetails { role, shape: self.into_described(), defaults: BTreeMap::new() }
+    }
+
+    /// Marks the next type, because it does not keep every value of its shape.
+    pub(crate) fn marked(&mut self, mark: &'static str) -> &mut Self {
+        self.marks.insert(self.bytes.len(), mark);
+        self
+    }
+
+    /// Writes a library's type, which is stored as `inner`.
+    pub(crate) fn library(&mut self, name: &str, inner: impl FnOnce(&mut Self)) {
+        let parts = self.begin_struct();
+        self.named(parts, &format!("{}{name}", tag::LIBRARY), inner);
+    }
+
     pub(crate) fn written<T: Schema>() -> Self {
         Self::written_by(T::FINGERPRINT, T::shape)
     }
@@ -95,6 +121,7 @@ impl ShapeWriter {
         write(&mut shape);
         if shape.is_full() {
             shape.bytes.clear();
+            shape.marks.clear();
             shape.opaque(fingerprint);
         }
         shape

@@ -13,12 +13,13 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
-    deployment::{DescribedShape, StateDescription},
+    deployment::{StateDescription, ValueDetails, ValueRole},
     shape::{Route, StateSchema, append_field, suspected_renames},
 };
 use serde::de::DeserializeSeed;
 use std::{
     any::Any,
+    collections::BTreeMap,
     fmt,
     marker::PhantomData,
     sync::atomic::{AtomicBool, Ordering},
@@ -250,6 +251,10 @@ impl<A: 'static> Durable<A> {
         if self.has_warned.load(Ordering::Relaxed) {
             return;
         }
+        if let Some(text) = self.schema.assumed_conversion(saved) {
+            self.has_warned.store(true, Ordering::Relaxed);
+            tracing::warn!(state = self.access.type_name(), "{text}");
+        }
         let changes = self.schema.compare(saved, route).map(|comparison| comparison.changes).unwrap_or_default();
         if let Some(rename) = suspected_renames(&changes).iter().find(|rename| rename.is_compatible) {
             self.has_warned.store(true, Ordering::Relaxed);
@@ -278,6 +283,8 @@ pub(crate) trait AnyDurable: Any + Send + Sync {
     fn check(&self, saved: &[u8]) -> Result<(), String>;
     /// Returns the types of the state, for the check of a deployment.
     fn describe(&self) -> StateDescription;
+    /// Returns the details of those types.
+    fn details(&self) -> Vec<ValueDetails>;
 }
 
 impl<A: 'static> AnyDurable for Durable<A> {
@@ -294,10 +301,19 @@ impl<A: 'static> AnyDurable for Durable<A> {
 
     fn describe(&self) -> StateDescription {
         StateDescription {
-            own: self.access.shape(),
+            own: self.access.shape().into_described(),
             upgrades: self.upgrades.iter().map(|upgrade| (upgrade.shape)().into_described()).collect(),
             purged: self.schema.purged.clone(),
         }
+    }
+
+    fn details(&self) -> Vec<ValueDetails> {
+        let own = ValueDetails {
+            defaults: self.access.shown_defaults(),
+            ..self.access.shape().into_details(ValueRole::State)
+        };
+        let upgrades = self.upgrades.iter().enumerate();
+        upgrades.map(|(at, upgrade)| (upgrade.shape)().into_details(ValueRole::Upgrade(at))).chain([own]).collect()
     }
 }
 
@@ -306,7 +322,11 @@ pub(crate) trait StateAccess<A>: Send + Sync {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;
     fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), String>;
     fn layout(&self) -> &StateLayout;
-    fn shape(&self) -> DescribedShape;
+    fn shape(&self) -> ShapeWriter;
+    /// See [`ValueDetails::defaults`]. Those of a Rust type are unknown, because `start` computes them.
+    fn shown_defaults(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
     fn type_name(&self) -> &'static str;
 }
 
@@ -351,8 +371,8 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
         &self.layout
     }
 
-    fn shape(&self) -> DescribedShape {
-        ShapeWriter::written::<S>().into_described()
+    fn shape(&self) -> ShapeWriter {
+        ShapeWriter::written::<S>()
     }
 
     fn type_name(&self) -> &'static str {
@@ -367,7 +387,6 @@ pub(crate) fn unreadable(type_name: &str, what: &str, why: &dyn fmt::Display) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     #[crate::data]
     #[derive(Clone, Debug, Default, PartialEq)]

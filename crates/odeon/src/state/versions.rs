@@ -161,6 +161,18 @@ fn a_state_that_an_earlier_release_converted_keeps_its_value_when_its_field_is_w
 }
 
 #[test]
+fn a_state_that_is_older_than_a_renamed_field_is_converted() {
+    versions! {
+        First { amount: u32 }
+        Second { amount: u32, note: String }
+        Third { amount: u64, #[data(was = "note")] memo: String }
+    }
+    let durable =
+        Durable::whole().upgrade_from(|actor: &mut Third, old: Second| actor.amount = (old.amount * 100).into());
+    assert_eq!(load_with(&durable, &saved(&First { amount: 5 }, &[])).0.amount, 500);
+}
+
+#[test]
 fn an_upgrade_that_was_added_too_late_applies_once_the_new_field_is_purged() {
     let (_, reset) = load::<Euros>(&saved(&Cents { cents: 500 }, &[]));
     let (skipped, state) = load_actor::<Euros>(&load_actor::<Euros>(&reset).1);

@@ -8,14 +8,14 @@ use std::{fs, path::Path};
 struct Pay(u64);
 
 macro_rules! account {
-    ($account:ident { $field:ident }) => {
+    ($account:ident { $field:ident }, $name:tt) => {
         #[data]
         #[derive(Default)]
         struct $account {
             $field: u64,
         }
 
-        #[actor("review.account", durable = "always")]
+        #[actor($name, durable = "always")]
         impl $account {
             fn pay(&mut self, pay: Pay) -> u64 {
                 self.$field += pay.0;
@@ -34,8 +34,9 @@ macro_rules! account {
     };
 }
 
-account!(First { cents });
-account!(Renamed { balance });
+account!(First { cents }, "review.account");
+account!(Renamed { balance }, "review.account");
+account!(Wallet { balance }, "review.wallet");
 
 #[tokio::test]
 async fn a_renamed_field_is_refused_under_any_name_and_in_a_folder_of_an_earlier_release() {
@@ -60,4 +61,12 @@ async fn a_renamed_field_is_refused_under_any_name_and_in_a_folder_of_an_earlier
         assert!(System::local().register::<Renamed>().keep_states_in(&folder).is_err());
         assert_eq!(First::pay_in(folder.path(), name, 1).await.unwrap(), 502);
     }
+}
+
+#[tokio::test]
+async fn a_name_that_another_type_has_saved_is_reviewed() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_eq!(First::pay_in(folder.path(), "vault", 500).await.unwrap(), 500);
+    assert!(Wallet::pay_in(folder.path(), "vault", 1).await.unwrap_err().to_string().contains("`cents`"));
+    assert_eq!(First::pay_in(folder.path(), "vault", 1).await.unwrap(), 501);
 }

@@ -199,6 +199,19 @@ pub struct WorkerRow {
     pub own_process: bool,
     /// Its message counts by outcome.
     pub messages: Option<Value>,
+    /// The state of its build's review against the stored states, unless it has passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub review: Option<BuildReview>,
+}
+
+/// Why a worker gets no actors of some type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BuildReview {
+    /// The stored states are being checked.
+    Pending,
+    /// The build would lose stored values.
+    Refused,
 }
 
 /// One data connection to another host.

@@ -28,7 +28,8 @@ pub use actors::{
     ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TroupeRow,
 };
 pub use cluster::{
-    DatabaseStatus, Health, HostRow, LinkRow, MissingLink, ReplicaStatus, StateStore, Status, StoreStatus, WorkerRow,
+    BuildReview, DatabaseStatus, Health, HostRow, LinkRow, MissingLink, ReplicaStatus, StateStore, Status, StoreStatus,
+    WorkerRow,
 };
 pub use deployments::{Deployment, DeploymentHost, Rollout, RolloutSettings};
 pub use list::{ListKind, ListQuery, Listed, Page, SortKey};

@@ -1,6 +1,6 @@
-//! Tests a stored value against a detailed shape, which also marks the reader's sets and the strings that it parses.
+//! Tests a stored value against a detailed shape, which also marks the reader's sets, its nonzero numbers and the strings that it parses.
 //!
-//! A mark is a [`Shape::Library`] around the list or string, with the name [`SET`] or that of a [`TextFormat`]. Detailed shapes are only
+//! A mark is a [`Shape::Library`] around the type, with the name [`SET`], [`NONZERO`] or that of a [`TextFormat`]. Detailed shapes are only
 //! used to review a deployment. States, messages and fingerprints have no marks, so that they stay compatible with `Vec` and `String`.
 
 use super::{FieldDefault, Plain, Postcard, Shape, ShapeField, TextFormat, pair, read::skip};
@@ -10,6 +10,8 @@ use std::{collections::BTreeSet, fmt};
 
 /// The mark of a list that is read as a set.
 pub const SET: &str = "set";
+/// The mark of an integer that must not be zero.
+pub const NONZERO: &str = "nonzero number";
 
 /// A finding shows this many characters of a string.
 const SHOWN_CHARS: usize = 40;
@@ -18,7 +20,7 @@ const SHOWN_CHARS: usize = 40;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Findings {
-    /// A string that the reader cannot parse.
+    /// A string or a number that the reader rejects.
     pub unparsed: Option<String>,
     /// Items or keys of which the reader would keep only one.
     pub merged: Option<String>,
@@ -72,6 +74,10 @@ impl<'a> Walk<'a> {
             (Shape::Option(written), _) => (0..self.number()?.min(1)).try_for_each(|_| self.value(written, own)),
             (_, Shape::Option(own)) => self.value(written, own),
             (Shape::Plain(Plain::Text), Shape::Library(mark, _)) => self.text(TextFormat::named(mark)),
+            (Shape::Plain(_), Shape::Library(mark, _)) if mark == NONZERO => self.nonzero(written),
+            (Shape::Array(length, written), Shape::Array(_, own)) if !written.is_empty() => {
+                (0..*length).try_for_each(|_| self.value(written, own))
+            }
             (Shape::List(written), Shape::Library(mark, list)) if mark == SET => {
                 let Shape::List(own) = &**list else { return None };
                 self.distinct((written, own), None)
@@ -115,6 +121,15 @@ impl<'a> Walk<'a> {
         self.path.push(name);
         self.value(written, own)?;
         self.path.pop().map(drop)
+    }
+
+    fn nonzero(&mut self, written: &Shape) -> Option<()> {
+        let bytes = self.skip(written)?;
+        if bytes == [0] && self.findings.unparsed.is_none() {
+            self.findings.unparsed = Some(self.here("0 is not a `NonZero`"));
+        }
+        self.normalized.extend(bytes);
+        Some(())
     }
 
     /// The format is `None` if it is one of a later release.

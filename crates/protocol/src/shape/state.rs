@@ -53,6 +53,23 @@ impl StateSchema {
     /// Returns the routes to try, in order. The first one that can read the values is taken.
     #[must_use]
     pub fn routes(&self, saved: &[ShapeField]) -> Vec<Route> {
+        self.routes_unless(saved, |route| self.shows_conversion(saved, route))
+    }
+
+    /// Describes a state that counts as converted only because of its fields. It might instead be older than the earlier type.
+    #[must_use]
+    pub fn assumed_conversion(&self, saved: &[ShapeField]) -> Option<String> {
+        (self.routes(saved)[0] == Route::Direct && self.routes_unless(saved, |_| false)[0] != Route::Direct).then(|| {
+            let names: Vec<_> = saved.iter().map(ShapeField::current_name).collect();
+            format!(
+                "a state with the fields `{}` is read without a conversion, because it seems to be converted already. If \
+                 it is not, add a type with exactly those fields to `upgrade_from`",
+                names.join("`, `")
+            )
+        })
+    }
+
+    fn routes_unless(&self, saved: &[ShapeField], shows_conversion: impl Fn(Route) -> bool) -> Vec<Route> {
         let upgrades =
             || (0..self.upgrades.len()).map(Route::Upgrade).filter(|route| !is_marked(saved, self.fields(*route)));
         if self.upgrades.is_empty() || saved == self.own {
@@ -67,7 +84,7 @@ impl StateSchema {
         let similar: Vec<_> = upgrades()
             .filter(|route| {
                 let (fit, direct) = (likeness(saved, self.fields(*route)), likeness(saved, &self.own));
-                let is_converted = || is_clean(Route::Direct) && self.shows_conversion(saved, *route);
+                let is_converted = || is_clean(Route::Direct) && shows_conversion(*route);
                 let is_better = match is_unreadable {
                     true => fit.1 > 0,
                     false => fit > direct && self.overwritten(saved, *route).is_empty() && !is_converted(),
@@ -84,9 +101,14 @@ impl StateSchema {
     /// state lacks a field that the conversion consumes, or it has a wider number than the earlier type.
     fn shows_conversion(&self, saved: &[ShapeField], route: Route) -> bool {
         let changes = |route| self.compare(saved, route).map(|found| found.changes).unwrap_or_default();
-        let direct = changes(Route::Direct);
+        let (direct, earlier) = (changes(Route::Direct), self.fields(route));
+        let pairs = earlier.iter().zip(pair(earlier, &self.own));
+        let names: Vec<_> =
+            pairs.filter_map(|(field, own)| Some((field.current_name(), self.own[own?].current_name()))).collect();
         changes(route).iter().filter(|change| change.kind != ChangeKind::Renamed).any(|change| {
-            let mut same_field = direct.iter().filter(|other| other.source == change.source);
+            let mut same_field = direct
+                .iter()
+                .filter(|other| other.source == change.source || names.contains(&(&change.source, &other.source)));
             !same_field.any(|other| other.depends_on_value() || !change.depends_on_value())
         })
     }

@@ -74,7 +74,7 @@ impl HostRollout {
             _ if names_left > 0 => ("moving", format!("moving actors to {it}: {names_left} left")),
             (_, Phase::Switching(_)) => ("moving", format!("waiting for the actors of {it} to start")),
             (_, Phase::Trial(_)) => ("trial", format!("monitoring {it}")),
-            _ if !self.has_switched() => ("stopping", format!("running {it}, stopping the previous version")),
+            _ if !self.has_switched() => ("stopping", format!("running {it}, stopping the other version")),
             _ => match unit.downtime() {
                 Some((p50, p99)) => {
                     let moved = unit.moved();

@@ -20,7 +20,7 @@ pub enum Admission<'a> {
 #[derive(Debug)]
 enum Stage {
     Reviewing,
-    /// The store cannot be listed. Actors may start, and each state is checked when it is loaded.
+    /// The store cannot be listed. Actors are placed, so that their callers get the store's error.
     Postponed,
     /// These types are refused.
     Decided(BTreeMap<String, String>),
@@ -111,12 +111,12 @@ impl BuildGate {
         }
     }
 
-    /// Returns the types of a process, if each state that it loads has to be checked because the review has no verdict yet.
+    /// Returns whether the actors of a process have to wait for the verdict before they get their states. Even a new actor waits,
+    /// because its first save would make the build look as if it had run before (ST-4).
     #[must_use]
-    pub fn undecided(&self, process: WorkerId) -> Option<Arc<WorkerSchema>> {
-        self.build_of(process)
-            .filter(|build| !matches!(build.stage, Stage::Decided(_)))
-            .map(|build| build.schema.clone())
+    pub fn is_undecided(&self, process: WorkerId) -> bool {
+        self.awaits_description(process)
+            || self.build_of(process).is_some_and(|build| !matches!(build.stage, Stage::Decided(_)))
     }
 
     fn build_of(&self, process: WorkerId) -> Option<&Build> {

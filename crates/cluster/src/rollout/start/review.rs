@@ -10,7 +10,6 @@ use crate::rollout::{
     schema::{TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
-    advice::in_python_terms,
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
 };
@@ -76,7 +75,7 @@ impl ChangedTypes {
                     ..schema.clone()
                 })
             });
-            let new = WorkerSchema { is_legacy: build.is_legacy, ..only(schema.clone()) };
+            let new = WorkerSchema { is_legacy: build.is_legacy, is_python: build.is_python, ..only(schema.clone()) };
             ChangedType { name: name.clone(), record, old, new, siblings: siblings.clone() }
         });
         Self(changed.collect())
@@ -117,7 +116,7 @@ impl StartReview<'_> {
     }
 }
 
-/// A stored field that the build does not read.
+/// A stored field that the build does not read, or may misread.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Loss {
     kind: LossKind,
@@ -131,6 +130,8 @@ enum LossKind {
     /// A new field of a compatible type gets a default.
     Renamed,
     Dropped,
+    /// An upgrade is skipped, although it may be due.
+    Unconverted,
 }
 
 #[derive(Debug)]
@@ -214,7 +215,9 @@ impl<'a> TypeReview<'a> {
             let text = format!("field `{field}` is removed{}. The old values {fate}", added.unwrap_or_default());
             Loss { kind: LossKind::Dropped, own_field, text }
         };
-        changes.iter().filter(|change| change.kind == ChangeKind::Dropped).map(loss).collect()
+        let assumed = self.schema.state.as_ref().and_then(|schema| schema.assumed_conversion(saved));
+        let assumed = assumed.map(|text| Loss { kind: LossKind::Unconverted, own_field: None, text });
+        changes.iter().filter(|change| change.kind == ChangeKind::Dropped).map(loss).chain(assumed).collect()
     }
 
     /// Returns whether a field was unused before this build, as far as the states alone show that.
@@ -257,13 +260,11 @@ impl<'a> TypeReview<'a> {
         for (former, _) in self.foreign.iter().filter(|(_, is_alike)| **is_alike && self.newest.is_none()) {
             problems.push(format!("the type {name} is new, so its actors start empty. The build lacks the stored type {former}, which has the same fields. If this is a rename, add `was = {former:?}`"));
         }
-        // Only Python's types have details.
-        let translate = if self.schema.details.is_empty() { str::to_owned } else { in_python_terms };
         if !renames.is_empty() {
             renames.truncate(PROBLEMS_MAX);
             verdict
                 .refused
-                .insert(name.clone(), format!("the state of {name}: {}", translate(&renames.join(". Also, "))));
+                .insert(name.clone(), format!("the state of {name}: {}", new.translate(&renames.join(". Also, "))));
             return;
         }
         let is_used = self.newest.is_some() || terms.running.contains(name);
@@ -274,7 +275,7 @@ impl<'a> TypeReview<'a> {
         let serious = scanned.items().filter(|item| item.severity <= Severity::DataLoss);
         let changing = compared.iter().flat_map(Plan::items).filter(|item| item.severity == Severity::DataLoss);
         problems.splice(0..0, serious.chain(changing).map(|item| format!("{}: {}", item.subject, item.text)));
-        let problems = problems.iter().take(PROBLEMS_MAX).map(|problem| translate(problem)).collect();
+        let problems = problems.iter().take(PROBLEMS_MAX).map(|problem| new.translate(problem)).collect();
         let previous = record.as_ref().filter(|_| is_used).map(|record| record.digest);
         let record = SchemaRecord::new(self.schema, record.as_ref(), terms.generation);
         verdict.accepted.0.insert(name.clone(), SchemaRecord { previous, problems, time: terms.time, ..record });

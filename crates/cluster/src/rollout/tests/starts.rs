@@ -51,6 +51,7 @@ fn only_a_rename_between_compatible_types_is_refused_with_or_without_a_record() 
         ("cents", "cents>balance", Ok("")),
         ("cents", "cents:u64 added", Ok("")),
         ("cents", "euros <- cents", Ok("")),
+        ("cents", "cents:u64 <- cents factor", Ok("`cents` is read without a conversion")),
         ("a purged", "a b", Ok("")),
     ] {
         for mut store in [Store::default(), Store::recording(old)] {
@@ -144,7 +145,7 @@ fn processes_share_a_review_until_it_is_refused_or_another_build_has_run() {
     assert_eq!([one, two].map(|process| gate.described(process, with_state("a"))), [Some(1), None]);
     assert_eq!(["t", "other"].map(|name| gate.admission(two, name)), [Admission::Pending, Admission::Open]);
     assert_eq!(gate.reviewed(1, None), [one, two]);
-    assert!(gate.admission(one, "t") == Admission::Open && gate.undecided(one).is_some());
+    assert!(gate.admission(one, "t") == Admission::Open && gate.is_undecided(one));
     gate.reviewed(1, Some([].into()));
     gate.release(two);
     let restart = |gate: &mut BuildGate, schema| {

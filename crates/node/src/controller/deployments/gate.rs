@@ -16,21 +16,18 @@ use odeon_protocol::{
     control::{FromAgent, Refusal},
     deployment::ShapeSample,
 };
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tracing::{error, warn};
 
 /// The number of the gate's request for a description. Those of a rollout begin at 1.
 pub(in crate::controller) const GATE_REQUEST: u64 = 0;
 /// The delay before a postponed review is repeated.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
-
-/// Decides whether an actor may start from the state that was loaded for it.
-pub(in crate::controller) type LoadCheck = Box<dyn FnOnce(&[u8]) -> Option<Refusal> + Send>;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 fn with_remedy(why: &str) -> String {
     format!(
-        "{why}. No state was changed. Start a corrected build or the previous one, or accept the loss with \
-         `odeon agent --allow-data-loss` or ODEON_ALLOW_DATA_LOSS=1"
+        "{why}. No state was changed. Start a corrected build or the previous one, or accept the loss by restarting the \
+         agent with --allow-data-loss or ODEON_ALLOW_DATA_LOSS=1"
     )
 }
 
@@ -69,7 +66,7 @@ impl Controller {
                 }
                 Some(Err(why)) => {
                     if !is_retry {
-                        warn!("the stored states cannot be reviewed yet, so each is checked when it is loaded: {why}");
+                        warn!("the stored states cannot be reviewed yet, so durable actors wait: {why}");
                     }
                     controller.later(RETRY_DELAY, move |controller| controller.run_review(number, true));
                     None
@@ -114,16 +111,10 @@ impl Controller {
         self.refused_build(|_, _| true).map(|why| format!("the build of a worker is refused: {why}"))
     }
 
-    /// Returns the check for an actor that starts although its type has not passed the review, for example in a process of its own.
-    pub(in crate::controller) fn load_check(&self, process: WorkerId, name: &Arc<str>) -> Option<LoadCheck> {
-        let (gate, (_, record)) = (&self.deployments.gate, self.records.of_name(name).next()?);
-        let refuse = |why: &str| refusal(Reason::StartFailed, with_remedy(why));
-        if let Admission::Refused(why) = gate.admission(process, &record.type_name) {
-            let refusal = refuse(why);
-            return Some(Box::new(|_| Some(refusal)));
-        }
-        let build = gate.undecided(process).filter(|_| !self.parts.config.allow_data_loss)?;
-        let (file, name, type_name) = (self.parts.schemas.clone(), name.clone(), record.type_name.clone());
-        Some(Box::new(move |state| file.refusal_for(&build, &name, &type_name, state).as_deref().map(refuse)))
+    /// Returns why an actor must not get its state, although it was placed in this process before the verdict.
+    pub(in crate::controller) fn refused_load(&self, process: WorkerId, name: &str) -> Option<Refusal> {
+        let (_, record) = self.records.of_name(name).next()?;
+        let Admission::Refused(why) = self.deployments.gate.admission(process, &record.type_name) else { return None };
+        Some(refusal(Reason::StartFailed, with_remedy(why)))
     }
 }

@@ -15,7 +15,6 @@ use odeon_protocol::control::OnStop;
 impl ActorType {
     /// Describes a dynamic actor type. The description is never freed.
     pub(crate) fn dynamic(definition: ActorDefinition) -> &'static Self {
-        let details = definition.details();
         let ActorDefinition { name, former_names, mut options, args, handlers, async_hooks, state, factory } =
             definition;
         // A renamed type keeps its oldest name, because that is a part of its global names.
@@ -37,7 +36,7 @@ impl ActorType {
             aliases,
             options,
             async_hooks,
-            dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory, details })),
+            dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory })),
             durable,
             args_need_self_description: || false,
             ..Self::new::<DynamicActor>(handlers.iter().map(|handler| entry::<DynamicActor>(name, handler)).collect())

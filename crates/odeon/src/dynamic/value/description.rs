@@ -6,7 +6,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, ExitCause,
-    shape::{TextFormat, details::SET, tag},
+    shape::{TextFormat, details::SET},
 };
 use std::time::{Duration, SystemTime};
 
@@ -115,8 +115,7 @@ impl Type {
         }
     }
 
-    /// See [`odeon_protocol::shape::details`] for `is_detailed`.
-    pub(super) fn write_shape(&self, shape: &mut ShapeWriter, is_detailed: bool) {
+    pub(super) fn write_shape(&self, shape: &mut ShapeWriter) {
         match self {
             _ if self.is_unit() => shape.unit(),
             Self::Plain(plain) => shape.known(&plain.to_string(), 0),
@@ -124,22 +123,18 @@ impl Type {
             Self::Duration => Duration::shape(shape),
             Self::Time => SystemTime::shape(shape),
             Self::ExitCause => ExitCause::shape(shape),
-            Self::Uuid => library(shape, UUID, Vec::<u8>::shape),
-            Self::Parsed(format) if is_detailed => library(shape, format.name(), String::shape),
-            Self::Parsed(_) => String::shape(shape),
-            Self::Set(item) if is_detailed => {
-                library(shape, SET, |shape| shape.list(|shape| item.write_shape(shape, true)))
-            }
-            Self::Option(inner) => shape.option(|shape| inner.write_shape(shape, is_detailed)),
-            Self::List(item) | Self::Set(item) => shape.list(|shape| item.write_shape(shape, is_detailed)),
-            Self::Map(entry) => shape
-                .map(|shape| entry.0.write_shape(shape, is_detailed), |shape| entry.1.write_shape(shape, is_detailed)),
+            Self::Uuid => shape.library(UUID, Vec::<u8>::shape),
+            Self::Parsed(format) => String::shape(shape.marked(format.name())),
+            Self::Set(item) => shape.marked(SET).list(|shape| item.write_shape(shape)),
+            Self::Option(inner) => shape.option(|shape| inner.write_shape(shape)),
+            Self::List(item) => shape.list(|shape| item.write_shape(shape)),
+            Self::Map(entry) => shape.map(|shape| entry.0.write_shape(shape), |shape| entry.1.write_shape(shape)),
             Self::Tuple(items) => {
                 let parts = shape.begin_tuple();
-                items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape, is_detailed)));
+                items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape)));
             }
-            Self::Struct(fields) => fields.write_shape(shape, true, is_detailed),
-            Self::Enum(variants) => variants.write_shape(shape, false, is_detailed),
+            Self::Struct(fields) => fields.write_shape(shape, true),
+            Self::Enum(variants) => variants.write_shape(shape, false),
         }
     }
 
@@ -160,20 +155,15 @@ impl Type {
     }
 }
 
-fn library(shape: &mut ShapeWriter, name: &str, inner: impl FnOnce(&mut ShapeWriter)) {
-    let parts = shape.begin_struct();
-    shape.named(parts, &format!("{}{name}", tag::LIBRARY), inner);
-}
-
 impl Fields {
-    fn write_shape(&self, shape: &mut ShapeWriter, is_struct: bool, is_detailed: bool) {
+    fn write_shape(&self, shape: &mut ShapeWriter, is_struct: bool) {
         let parts = if is_struct { shape.begin_struct() } else { shape.begin_enum() };
         for field in &self.list {
             if is_struct {
                 let of_type = FieldDefault::OfType(field.ty.default());
                 shape.default_of_next(if field.default.is_some() { FieldDefault::Declared } else { of_type });
             }
-            shape.named(parts, field.stored_name(), |shape| field.ty.write_shape(shape, is_detailed));
+            shape.named(parts, field.stored_name(), |shape| field.ty.write_shape(shape));
         }
         for field in &self.list {
             if let Some((oldest, later)) = field.former_names.split_first() {

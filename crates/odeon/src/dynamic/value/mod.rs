@@ -11,8 +11,8 @@ macro_rules! with_plain {
     };
 }
 
+mod defaults;
 mod description;
-mod details;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -66,7 +66,7 @@ impl ValueType {
     }
 
     pub(crate) fn shape(&self) -> ShapeWriter {
-        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape, false))
+        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape))
     }
 
     pub(crate) fn named_shape(&self) -> NamedShape {

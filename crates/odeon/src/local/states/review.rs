@@ -54,8 +54,8 @@ impl TypeReviews {
         name: &Arc<str>,
     ) -> Result<(), Refusal> {
         self.check_type(states, kind)?;
-        // Earlier releases did not store the type of a freely chosen name, so the type's review has not seen that state.
-        let is_unseen = states.contains(name) && states.creation(name) == Ok(None) && !states.has_type(name, kind.name);
+        // A freely chosen name may be stored with no type or with another one. The type's review has not seen such a state.
+        let is_unseen = states.contains(name) && !states.has_type(name, kind.name);
         let Some(folder) = states.folder().filter(|_| is_unseen) else { return Ok(()) };
         review(&folder, &SchemaRecords::default(), kind, || vec![name.clone()]).map(drop)
     }

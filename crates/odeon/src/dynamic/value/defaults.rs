@@ -1,40 +1,17 @@
-//! Describes the parts of a type that its shape does not show, for the review of a deployment.
+//! Lists the defaults of a state's fields, for the review of a deployment.
 
 use super::{Type, ValueType, serialize};
-use crate::{dynamic::ActorDefinition, shape::ShapeWriter};
-use odeon_protocol::{
-    deployment::{ValueDetails, ValueRole},
-    hash::fnv1a,
-};
+use odeon_protocol::hash::fnv1a;
 use std::collections::BTreeMap;
 
 /// A longer default is cut off, and identified by its hash.
 const SHOWN_BYTES: usize = 60;
 
-impl ActorDefinition {
-    pub(crate) fn details(&self) -> Vec<ValueDetails> {
-        let mut all = vec![self.args.details(ValueRole::Args)];
-        if let Some(state) = &self.state {
-            all.push(state.state.details(ValueRole::State));
-            all.extend(state.upgrade_from.iter().enumerate().map(|(at, ty)| ty.details(ValueRole::Upgrade(at))));
-        }
-        for message in self.handlers.iter().map(|handler| handler.message) {
-            let names = message.former_names.iter().chain([&message.name]);
-            all.extend(names.map(|name| message.body.details(ValueRole::Message(fnv1a(name)))));
-        }
-        all
-    }
-}
-
 impl ValueType {
-    fn details(&self, role: ValueRole) -> ValueDetails {
-        let shape =
-            ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape, true)).into_described();
+    pub(crate) fn shown_defaults(&self) -> BTreeMap<String, String> {
         let mut defaults = BTreeMap::new();
-        if role == ValueRole::State {
-            self.ty.list_defaults("", &mut defaults);
-        }
-        ValueDetails { role, shape, defaults }
+        self.ty.list_defaults("", &mut defaults);
+        defaults
     }
 }
 
