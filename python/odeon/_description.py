@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
 from functools import partial
 from typing import Any
@@ -101,9 +101,16 @@ def _time(parts: tuple[int, int]) -> datetime:
     return EPOCH + since if since <= _LATEST else datetime.max.replace(tzinfo=timezone(_LATEST - since))
 
 
+def _has_no_offset(zone: tzinfo) -> bool:
+    try:
+        return zone.utcoffset(None) == _NO_OFFSET
+    except (AttributeError, TypeError):
+        return False  # A user's zone may need the date.
+
+
 def _check_zone(time: object) -> Sequence[Loss]:
     zone = getattr(time, "tzinfo", None)
-    if zone is UTC or zone is None or zone.utcoffset(None) == _NO_OFFSET:
+    if zone is UTC or zone is None or _has_no_offset(zone):
         return ()
     return [("", f"its time zone {zone} is not saved. Store `time.astimezone(UTC)`, and the zone in another field")]
 

@@ -2,7 +2,7 @@
 
 import copy
 import inspect
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from . import _hints, _native
@@ -55,12 +55,53 @@ class _CommonField:
         self.path = f"{where}.{self.name}"
         self.old_codec, self.codec = _native.Codec(self.path, old[1]), _native.Codec(self.path, new[1])
         self.has_same_type = _form(old[1]) == _form(new[1])
+        self.is_computed = new[0].is_default_computed
+        self.old_type, self.type = old[1], new[1]
+        self.parts = _common_fields(self.path, _unwrap(old[1], [])[0], _unwrap(new[1], [])[0])
 
     def encode(self, state: object) -> bytes | None:
         try:
             return self.codec.encode(_get(state, self.name))
         except (TypeError, ValueError, AttributeError, KeyError):
             return None  # `started` may still correct it, and otherwise the save reports it.
+
+    def stored_values(self, records: list[object]) -> dict[str, list[bytes]]:
+        """Returns the values of this field in earlier records, and those of the fields within it, by path."""
+        values = [_get(record, self.old_name) for record in records]
+        found = {self.path: [*map(self.old_codec.encode, values)]}
+        for part in self.parts:
+            found.update(part.stored_values(_unwrap(self.old_type, values)[1]))
+        return found
+
+    def reset_parts(self, records: list[object], stored: dict[str, list[bytes]]) -> Iterator["_CommonField"]:
+        """Yields the fields within this one that have only defaults in place of their stored values."""
+        _, inner = _unwrap(self.type, [_get(record, self.name) for record in records])
+        for part in self.parts:
+            now, before = {*map(part.encode, inner)}, {*stored[part.path]}
+            if now and not before <= now:
+                is_reset = now.isdisjoint(before) if part.is_computed else now == {part.default}
+                yield from [part] if is_reset else part.reset_parts(inner, stored)
+
+
+def _unwrap(of: Description, values: list[Any]) -> tuple[Description, list[object]]:
+    """Returns the type and the items within any collections and optional values."""
+    plain = of.parts[0] if of.kind == "converted" else of
+    if plain.kind == "option":
+        return _unwrap(plain.parts[0], [value for value in values if value is not None])
+    if plain.kind == "map":
+        return _unwrap(plain.parts[1], [item for value in values for item in value.values()])
+    if plain.kind in ("list", "set"):
+        return _unwrap(plain.parts[0], [item for value in values for item in value])
+    return of, values
+
+
+def _common_fields(where: str, earlier: Description, current: Description) -> list[_CommonField]:
+    by_name = {name: old for old in fields_of(earlier) for name in (*old[0].was, old[0].name)}
+    common = []
+    for new in fields_of(current):
+        if found := [by_name[name] for name in (new[0].name, *new[0].was) if name in by_name]:
+            common.append(_CommonField(where, found[0], new))
+    return common
 
 
 class Upgrade:
@@ -71,11 +112,7 @@ class Upgrade:
         self._method, self._state, self.codec = method, state, _native.Codec(method.__qualname__, earlier)
         self._old_names = [label.name for label, _ in fields_of(earlier)]
         self._names = [label.name for label, _ in fields_of(state.description)]
-        by_name = {name: old for old in fields_of(earlier) for name in (*old[0].was, old[0].name)}
-        self._common = []
-        for new in fields_of(state.description):
-            if found := [by_name[name] for name in (new[0].name, *new[0].was) if name in by_name]:
-                self._common.append(_CommonField(state.name, found[0], new))
+        self._common = _common_fields(state.name, earlier, state.description)
 
     def run(self, actor: Actor, old: object) -> None:
         if not (self._old_names and self._names):
@@ -84,25 +121,31 @@ class Upgrade:
         attribute, old, initial = self._state.attribute, _watchable(old), self._state.get(actor)
         if attribute is not None:
             setattr(actor, attribute, initial := _watchable(initial))
-        before = [
-            (field, field.old_codec.encode(_get(old, field.old_name)), field.encode(initial)) for field in self._common
-        ]
+        before = [(field, field.stored_values([old]), field.encode(initial)) for field in self._common]
         with (
             reads_of(old, self._old_names) as read,
             reads_of(initial, self._names) as used,
             assignments_to(initial) as assigned,
         ):
             self._call(actor, old)
-        self._report_dropped(actor, read)
         state, copies = self._state.get(actor), {}
-        for field, stored, default in before:
-            now = field.encode(state)
+        # An upgrade that does not touch the new state has not kept what it has read, unless that was empty.
+        is_touched = {*used, *assigned} & {*self._names} or state is not initial
+        self._report_dropped(
+            actor, [name for name in self._old_names if name in read and (is_touched or not _get(old, name))]
+        )
+        for field, parts, default in before:
+            stored, now = parts[field.path][0], field.encode(state)
             is_default = now is not None and (now == default or (state is not initial and now == field.default))
             if now == stored:
                 continue
             if field.name in assigned or not is_default:
                 if field.name in used and field.old_name not in read and stored != default:
                     self._report_edited(actor, field)
+                elif state is not initial and field.is_computed and field.old_name not in read:
+                    self._report_reset(actor, [field])
+                elif field.parts and now is not None and field.old_name in read:
+                    self._report_reset(actor, field.reset_parts([state], parts))
                 continue
             if field.has_same_type and field.old_name not in read:
                 copies[field.name] = field.codec.load(stored, actor.ctx._raw)
@@ -117,7 +160,7 @@ class Upgrade:
 
     def _report_dropped(self, actor: Actor, read: Collection[str]) -> None:
         handled = {*read, *options_of(type(actor)).purge, *(field.old_name for field in self._common)}
-        text = f"the upgrade `{self._method.__name__}` does not read this earlier field, so the stored value is lost"
+        text = f"the upgrade `{self._method.__name__}` does not use this earlier field, so the stored value is lost"
         remedy = "Use it in the upgrade, declare a rename with `odeon.Was`, or name it in `purge`"
         report(
             actor,
@@ -130,6 +173,10 @@ class Upgrade:
             f"Read `{field.old_name}` from the earlier state"
         )
         report(actor, [(field.path, text)])
+
+    def _report_reset(self, actor: Actor, fields: Iterable[_CommonField]) -> None:
+        text = f"the upgrade `{self._method.__name__}` gives it a default, so the stored value is lost"
+        report(actor, [(field.path, f"{text}. Copy it from the earlier state") for field in fields])
 
     def _report(self, actor: Actor, field: _CommonField, is_read: bool) -> None:
         cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"

@@ -314,3 +314,9 @@ def test_the_metadata_of_a_script_replaces_that_of_its_folder(space: Workspace) 
     write(space.app, {"pyproject.toml": "project.dependencies = ['unpublished']"})
     space.build("app.py")
     assert "helper.py" in space.names("site/")
+
+
+def test_the_lock_file_of_another_tool_gets_a_warning(space: Workspace) -> None:
+    write(space.app, {"app.py": RUN, "poetry.lock": ""})
+    built = space.attempt(".")
+    assert built.returncode == 0 and "warning: poetry.lock is not used" in built.stderr

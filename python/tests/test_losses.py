@@ -7,7 +7,7 @@ import sys
 import threading
 from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
 from typing import NamedTuple, TypedDict
 
@@ -81,6 +81,11 @@ class Price(Decimal):
         return f"${self:.2f}"
 
 
+class Seasonal(tzinfo):
+    def utcoffset(self, time):
+        return timedelta(hours=time.month > 3)
+
+
 LAST = datetime.max.replace(tzinfo=timezone(timedelta(hours=-5)))
 
 
@@ -135,6 +140,7 @@ async def send_twice(cls, message):
         (float, 2**53 + 1, ": a number is rounded"),
         (dict[int, int], {Level.Low: 1}, ".(key): a value of the type `Level`"),
         (odeon.Json, {1: "a", "1": "b"}, ": a key of the type `int`"),
+        (datetime, datetime(2020, 6, 1, tzinfo=Seasonal()), ": its time zone"),
         (datetime, LAST, ": its time zone UTC-05:00 is not saved"),
     ],
 )

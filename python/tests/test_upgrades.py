@@ -2,6 +2,7 @@
 
 from dataclasses import asdict, dataclass, field, replace
 from typing import Annotated, NamedTuple, TypedDict
+from uuid import UUID, uuid4
 
 import pytest
 
@@ -119,3 +120,43 @@ async def test_an_upgrade_that_returns_its_result_leaves_the_stored_state_alone(
     with pytest.raises(odeon.StartFailed, match="Set the attributes of `self`"):
         await upgraded(tmp_path, second(lambda new, old: type(new)()), lambda _: None)
     assert await run(tmp_path, First, lambda actor: actor.cents) == 500
+
+
+async def test_a_default_within_a_rebuilt_object_is_reported(tmp_path, caplog):
+    @dataclass
+    class Profile:
+        cents: int = 0
+        email: str = ""
+
+    @dataclass
+    class Before:
+        id: UUID = field(default_factory=uuid4)
+        profile: Profile = field(default_factory=Profile)
+        others: dict[str, list[Profile]] | None = None
+
+    @dataclass
+    class After:
+        id: UUID = field(default_factory=uuid4)
+        profile: Wallet = field(default_factory=Wallet)
+        others: dict[str, list[Wallet]] | None = None
+
+    class Earlier(Scripted, name="account", durable="always", state="kept"):
+        kept: Before = Before(profile=Profile(500, "a"), others={"b": [Profile(0), Profile(2)]})
+
+    class Account(Scripted, name="account", durable="always", state="kept"):
+        kept: After = After()
+
+        @odeon.upgrades
+        def from_first(self, old: Before):
+            self.kept = After(profile=Wallet(emails=[old.profile.email]))
+            self.kept.others = {key: [Wallet() for _ in items] for key, items in old.others.items()}
+
+    for version in Earlier, Account:
+        await run(tmp_path, version, lambda _: None)
+    paths = [text.split(": ")[1] for text in caplog.messages if "`from_first`" in text]
+    assert paths == ["Account.kept.id", "Account.kept.profile.balance", "Account.kept.others.balance"]
+
+
+async def test_an_upgrade_that_reads_a_field_and_sets_nothing_is_reported(tmp_path, caplog):
+    await upgraded(tmp_path, second(lambda new, old: [old.email], purge=()), lambda _: None)
+    assert [text.split(": ")[1] for text in caplog.messages if "`from_first`" in text] == ["Account.email"]

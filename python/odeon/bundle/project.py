@@ -15,6 +15,7 @@ from .uv import UvProject
 
 # A folder with one of these is a virtualenv, a conda environment, or a cache such as Cargo's `target`.
 FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
+UNREAD_LOCKS = ("poetry.lock", "pdm.lock", "Pipfile.lock", "pylock.toml")
 
 
 @dataclass(frozen=True)
@@ -63,6 +64,9 @@ class Project:
         if inline:
             metadata.check_python(inline)
         lines = inline.strings("dependencies") if inline else _declared_in(self.pyproject)
+        for name in UNREAD_LOCKS:
+            if (self.folder / name).exists():
+                print(f"warning: {name} is not used. To keep its versions, export requirements.txt", file=sys.stderr)
         return Dependencies(lines, uv if uv.reason() else None)
 
 
