@@ -86,8 +86,8 @@ fn an_import_names_the_field_that_the_current_build_would_reset() {
 
 #[test]
 fn the_command_that_runs_a_refused_build_fails() {
-    let convention = Convention::one(&["--worker", &worker("first")]);
-    let h1 = &convention.agents[0];
+    let mut convention = Convention::one(&["--worker", &worker("first")]);
+    let h1 = &mut convention.agents[0];
     pay(h1, "ann", 500);
     let ran = h1.odeon(&["run", &probe(), "--", "account", "renamed"]);
     assert!(ran.code == 6 && ran.err.contains("field `cents` is removed"), "{ran:?}");
