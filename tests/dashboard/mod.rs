@@ -62,7 +62,7 @@ impl Dashboard {
 #[track_caller]
 fn deploy(agent: &Agent, label: &str) {
     let probe = executable("probe").display().to_string();
-    let ran = agent.odeon(&["deploy", "bank", &probe, "--", "account", "wide", label]);
+    let ran = agent.odeon(&["deploy", "bank", &probe, "--env", &format!("LABEL={label}"), "--", "account", "wide"]);
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
