@@ -46,6 +46,14 @@ impl Types {
         Ok(())
     }
 
+    /// Learns the policies of a worker that takes no actors yet. Its `serve` may already create a troupe, which this host must keep.
+    pub(super) fn declare(&mut self, types: &[TypeInfo]) {
+        for info in types {
+            let known = self.known.entry(info.name.as_str().into());
+            known.or_insert_with(|| KnownType { info: info.clone(), workers: BTreeMap::new() });
+        }
+    }
+
     /// Registers the types of an admitted worker.
     pub(super) fn add(&mut self, (worker, build): (WorkerId, Build), types: &[TypeInfo]) {
         for info in types {
@@ -135,6 +143,14 @@ mod tests {
         assert!(types.outdated(WorkerId(1)).is_empty());
         [1, 3].into_iter().for_each(|worker| types.remove(WorkerId(worker)));
         assert_eq!((now(&types), types.outdated(WorkerId(2))), (vec![2], vec![]));
+    }
+
+    #[test]
+    fn a_declared_type_has_a_policy_but_is_not_offered() {
+        let mut types = Types::default();
+        types.declare(&[info("a", 5)]);
+        assert!(types.policy("a").is_some());
+        assert!(types.names().is_empty() && types.workers("a").next().is_none());
     }
 
     #[test]

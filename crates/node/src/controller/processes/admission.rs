@@ -136,6 +136,7 @@ impl Controller {
             self.capabilities_changed();
             return self.dedicated_ready(unit, id);
         }
+        self.types.declare(&types);
         self.offer_process(id);
         self.reconcile_deployments();
     }
