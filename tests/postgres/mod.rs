@@ -44,6 +44,23 @@ fn reminders_and_deliveries_survive_kills() {
 
 #[test]
 #[ignore = "needs Postgres"]
+fn tombstones_are_purged_after_a_day() {
+    let server = Postgres::new();
+    let convention = workflows::start(1, &["--state", &server.url()]);
+    let h1 = &convention.agents[0];
+    let raise = |key| h1.ask(&format!("probe.careful/{key}"), "Raise", r#"{"by": 1}"#);
+    for key in ["kept", "old", "recent"] {
+        raise(key);
+    }
+    ["probe.careful/old", "probe.careful/recent"].into_iter().for_each(|name| drop(h1.json(&["delete", name])));
+    server.sql("UPDATE odeon_states SET saved = saved - 90000 WHERE name <> 'probe.careful/recent'");
+    let names = || server.query("SELECT string_agg(name, ' ' ORDER BY name) FROM odeon_states");
+    wait_for("the purge", || (names().trim() == "probe.careful/kept probe.careful/recent").then_some(()));
+    assert_eq!(raise("old"), raise("new"));
+}
+
+#[test]
+#[ignore = "needs Postgres"]
 fn idle_actors_pass_through_all_tiers() {
     for scenario in [tiers::deactivate_and_wake, tiers::archive_and_find, tiers::deploy_without_an_archived_type] {
         let server = Postgres::new();

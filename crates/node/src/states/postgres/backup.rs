@@ -5,7 +5,7 @@ use super::{
     connect::Connector,
     fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
-    tables::{self, SAVE, SaveColumns},
+    tables::{self, RESTORE, SaveColumns},
 };
 use odeon_cluster::states::{StateDatabase, StateSave};
 use odeon_protocol::ConventionId;
@@ -118,7 +118,7 @@ impl PostgresRestore {
     pub(crate) async fn write(&mut self, saves: &[StateSave]) -> Result<(), String> {
         let write = async {
             let session = take(&mut self.session)?;
-            session.query(SAVE, &SaveColumns::new(saves).values()).await?;
+            session.query(RESTORE, &SaveColumns::new(saves).values()).await?;
             Ok(session)
         };
         self.session = Some(write.await.map_err(|fault| self.url.explain(&fault))?);

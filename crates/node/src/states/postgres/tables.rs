@@ -39,10 +39,10 @@ const STORE: &str = "
 ///
 /// It locks a row even if it does not change it. The commit of a repeated save therefore waits for the standbys too.
 macro_rules! save {
-    ($column:literal, $parameter:literal, $assignment:literal) => {
+    ($column:literal, $parameter:literal, $assignment:literal, $filter:expr) => {
         concat!(
             "INSERT INTO odeon_states AS kept (name, promised, epoch, number, type, saved, state", $column, ")
-            SELECT * FROM unnest($1, $2, $2, $3, $4, $5, $6", $parameter, ")
+            SELECT * FROM unnest($1, $2, $2, $3, $4, $5, $6", $parameter, ") AS new (name, promised, epoch, number, type, saved) ", $filter, "
             ON CONFLICT (name) DO UPDATE SET promised = excluded.promised, epoch = excluded.epoch, number = excluded.number,
                 type = excluded.type, saved = excluded.saved, state = excluded.state", $assignment, "
             WHERE kept.promised <= excluded.epoch AND (kept.epoch, kept.number) < (excluded.epoch, excluded.number)
@@ -50,9 +50,17 @@ macro_rules! save {
         )
     };
 }
-pub(super) const SAVE: &str = save!(", due", ", $7", ", due = excluded.due");
+/// Every instance has a row since its load. An old save without one is from before a deletion whose tombstone has been purged.
+macro_rules! unless_purged {
+    () => {
+        "WHERE new.saved > extract(epoch FROM now())::bigint - 43200
+            OR (SELECT true FROM odeon_states AS known WHERE known.name = new.name)"
+    };
+}
+pub(super) const RESTORE: &str = save!(", due", ", $7", ", due = excluded.due", "");
+pub(super) const SAVE: &str = save!(", due", ", $7", ", due = excluded.due", unless_purged!());
 /// The same for a table that lacks the column `due`. It does not use the last parameter.
-pub(super) const SAVE_WITHOUT_DUE: &str = save!("", "", "");
+pub(super) const SAVE_WITHOUT_DUE: &str = save!("", "", "", unless_purged!());
 
 const PAGE: &str = "
     SELECT name, epoch, number, type, saved, CASE WHEN $2 THEN state END, bytes FROM (
