@@ -3,7 +3,8 @@
 //! - **CL-1.** Every request gets one answer. It fails after [`WAIT`], or after [`WAIT_MAX`] if it is queued behind requests that are
 //!   completing.
 //! - **CL-2.** Each replica has at most one batch in flight, and later requests form the next batch. Saves go before loads, so that
-//!   waking many actors does not delay those that are running.
+//!   waking many actors does not delay those that are running. Small saves go before large ones, which is safe because a replica keeps
+//!   the save with the highest id.
 //! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
@@ -36,6 +37,7 @@ const WANT_AGAIN: Duration = Duration::from_secs(1);
 /// The size of a request without its state, roughly.
 const REQUEST_BYTES: usize = 256;
 const LOADS_PER_BATCH_MIN: usize = 64;
+const LARGE_SAVE_BYTES: usize = 64 << 10;
 
 /// What the client is told. `R` is whatever answers who asked.
 #[derive(Debug)]
@@ -140,6 +142,7 @@ struct ClientRequest<R> {
 #[derive(Debug, Default)]
 struct CopyWay {
     saves: VecDeque<u64>,
+    large_saves: VecDeque<u64>,
     loads: VecDeque<u64>,
     under_way: Option<(u64, Vec<u64>)>,
     rests_until: Time,
@@ -152,7 +155,11 @@ struct CopyWay {
 
 impl CopyWay {
     const fn queue_of(&mut self, request: &StateRequest) -> &mut VecDeque<u64> {
-        if matches!(request, StateRequest::Save(_)) { &mut self.saves } else { &mut self.loads }
+        match request {
+            StateRequest::Save(_) if bytes_of(request) >= LARGE_SAVE_BYTES => &mut self.large_saves,
+            StateRequest::Save(_) => &mut self.saves,
+            _ => &mut self.loads,
+        }
     }
 }
 
@@ -380,7 +387,7 @@ impl<R> ClientTurn<'_, R> {
                 asked.request = StateRequest::Save(save);
                 asked.answered.clear();
                 self.client.bytes += bytes_of(&asked.request) - before;
-                self.client.ways.values_mut().for_each(|way| way.saves.push_back(id));
+                self.client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
                 return;
             }
             if let StateRequest::Read { .. } = &asked.request {
@@ -441,8 +448,13 @@ impl<R> ClientTurn<'_, R> {
                 continue;
             }
             let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
-            // A few loads go with every batch, so that a stream of saves cannot starve them.
-            for (queue, least) in [(&mut way.saves, 0), (&mut way.loads, LOADS_PER_BATCH_MIN)] {
+            // A large save and a few loads go with every batch, so that a stream of small saves cannot starve them.
+            let queues = [
+                (&mut way.saves, 0, true),
+                (&mut way.large_saves, 1, true),
+                (&mut way.loads, LOADS_PER_BATCH_MIN, false),
+            ];
+            for (queue, least, has_saves) in queues {
                 let most = STATE_REQUESTS_MAX.max(requests.len() + least);
                 let most_bytes = STATE_REQUEST_BYTES.max(bytes + least * REQUEST_BYTES);
                 while requests.len() < most
@@ -450,8 +462,8 @@ impl<R> ClientTurn<'_, R> {
                     && let Some(id) = queue.pop_front()
                 {
                     let Some(ClientRequest { request, .. }) = client.requests.get(&id) else { continue };
-                    // A load that has become its write-back is in the other queue too.
-                    if least == 0 || !matches!(request, StateRequest::Save(_)) {
+                    // A load that has become its write-back is in another queue too.
+                    if has_saves || !matches!(request, StateRequest::Save(_)) {
                         bytes += bytes_of(request);
                         asked.push(id);
                         requests.push(request.clone());

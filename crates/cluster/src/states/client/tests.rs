@@ -48,8 +48,12 @@ impl Harness {
 }
 
 fn save(name: &'static str) -> ClientEvent<&'static str> {
+    save_of_size(name, 1)
+}
+
+fn save_of_size(name: &'static str, bytes: usize) -> ClientEvent<&'static str> {
     let id = SaveId { epoch: 1, number: 1 };
-    let save = StateSave { name: name.into(), id, type_name: "t".into(), at: 0, state: Some(vec![1].into()) };
+    let save = StateSave { name: name.into(), id, type_name: "t".into(), at: 0, state: Some(vec![1; bytes].into()) };
     ClientEvent::Ask { request: StateRequest::Save(save), reply: name }
 }
 
@@ -82,6 +86,16 @@ fn loads_that_do_not_fit_into_one_reply_all_complete_and_do_not_delay_saves() {
     }
     assert_eq!(harness.replies[0], ("small", Ok(StateOutcome::Saved)));
     assert_eq!(harness.replies[1..], vec![("large", Ok(StateOutcome::Loaded(None))); 100]);
+}
+
+#[test]
+fn small_saves_overtake_large_ones_without_starving_them() {
+    let mut harness = Harness::default();
+    let large = (0..20).map(|_| save_of_size("large", 900_000));
+    harness.handle(large.chain((0..2 * STATE_REQUESTS_MAX).map(|_| save("small"))).collect());
+    [1, 2].into_iter().for_each(|host| harness.answer(host, 0));
+    let count = |name| harness.replies.iter().filter(|(of, _)| *of == name).count();
+    assert_eq!(["small", "large"].map(count), [STATE_REQUESTS_MAX, 1]);
 }
 
 #[test]
