@@ -174,6 +174,10 @@ pub const HTTP_CONNECTIONS_MAX: usize = 1024;
 pub const HTTP_HEAD_WAIT: Duration = Duration::from_secs(15);
 /// The timeout for receiving the body of an HTTP request.
 pub const HTTP_BODY_WAIT: Duration = Duration::from_secs(60);
+/// The total size of the large HTTP requests that one agent handles at once. Further ones are refused.
+pub const HTTP_BODIES_BYTES: usize = 4 * BODY_BYTES_MAX;
+/// The maximum size of an HTTP request that creates an actor. It has to fit into a request to another agent.
+pub const HTTP_CREATION_BYTES_MAX: usize = CONTROL_BYTES_MAX - (1 << 20);
 /// The maximum number of types in one worker's `Hello`.
 pub const TYPES_MAX: usize = 4096;
 

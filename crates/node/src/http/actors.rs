@@ -12,14 +12,14 @@ use odeon_protocol::{
     Address, Direct, Failure, Reason,
     control::{Policy, Spec, WireCodec},
     frame::Extension,
-    limits::{ASK_WAIT, TELL_WAIT},
+    limits::{ARGS_BYTES_MAX, ASK_WAIT, HTTP_CREATION_BYTES_MAX, TELL_WAIT},
     operator::OperatorCommand,
     trace::Span,
     workflow::check_idempotency_key,
 };
 use odeon_transport::json_client::{JsonMessage, JsonReply};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 /// How long to wait for a tell to be returned before it is reported as accepted.
@@ -31,7 +31,7 @@ const TELL_LOOK: Duration = Duration::from_millis(250);
 pub(super) struct CreateBody {
     #[serde(rename = "type")]
     pub(super) type_name: String,
-    args: Option<Value>,
+    args: Option<Box<RawValue>>,
     name: Option<String>,
     requires: Option<String>,
     on: Option<String>,
@@ -40,13 +40,18 @@ pub(super) struct CreateBody {
 }
 
 pub(super) async fn create(State(shared): State<Arc<HttpState>>, body: Bytes) -> Result<Response, HttpError> {
+    if body.len() > HTTP_CREATION_BYTES_MAX {
+        let text =
+            format!("the request exceeds {} MiB. Send the data in messages instead", HTTP_CREATION_BYTES_MAX >> 20);
+        return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_big", text));
+    }
     let create: CreateBody = serde_json::from_slice(&body)
         .map_err(|error| HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, "decode", error.to_string()))?;
     let name = create.name.map(|name| shared.stored_name(name));
     let host_wait = create.wait.as_deref().map(|text| wait(Some(text))).transpose()?.unwrap_or_default();
     let spec = Spec {
         type_name: shared.stored_name(create.type_name).into(),
-        args: create.args.unwrap_or(Value::Null).to_string().into_bytes(),
+        args: compact(create.args.as_deref().unwrap_or(RawValue::NULL).get()).into_bytes(),
         codec: WireCodec::Json,
         global_name: name.as_deref().map(Into::into),
         on: create.on,
@@ -60,6 +65,13 @@ pub(super) async fn create(State(shared): State<Arc<HttpState>>, body: Bytes) ->
     let answer =
         json!({ "address": placed.address.to_string(), "name": name, "host": placed.host, "created": placed.created });
     Ok((StatusCode::CREATED, Json(answer)).into_response())
+}
+
+/// Removes the spaces from arguments that could then be recorded. Larger ones stay as they are, because a parsed value can take a hundred
+/// times the memory of its text.
+fn compact(json: &str) -> String {
+    let parsed = (json.len() <= 16 * ARGS_BYTES_MAX).then(|| serde_json::from_str::<Value>(json).ok()).flatten();
+    parsed.map_or_else(|| json.to_owned(), |value| value.to_string())
 }
 
 pub(super) async fn tell(

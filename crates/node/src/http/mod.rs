@@ -10,6 +10,7 @@
 //! | `dashboard` | the files of the dashboard |
 
 mod actors;
+mod body;
 mod connections;
 mod dashboard;
 mod error;

@@ -2,11 +2,15 @@
 //!
 //! They are one function instead of middleware layers, because axum clones and boxes all inner layers for each layer and request.
 
-use super::{error::HttpError, guard::AccessRules};
+use super::{
+    body::{BodyBudget, BodyError},
+    error::HttpError,
+    guard::AccessRules,
+};
 use crate::metrics::Metrics;
 use axum::{
     Router,
-    body::{Body, to_bytes},
+    body::Body,
     extract::DefaultBodyLimit,
     http::{Request, StatusCode, header},
     response::{IntoResponse, Response},
@@ -20,13 +24,14 @@ use tokio::time::timeout;
 /// See the module documentation.
 pub(super) struct RequestPipeline {
     rules: AccessRules,
+    bodies: BodyBudget,
     metrics: Arc<Metrics>,
     routes: TowerToHyperService<Router>,
 }
 
 impl RequestPipeline {
     pub(super) fn new(rules: AccessRules, metrics: Arc<Metrics>, routes: Router) -> Self {
-        Self { rules, metrics, routes: TowerToHyperService::new(routes) }
+        Self { rules, bodies: BodyBudget::new(), metrics, routes: TowerToHyperService::new(routes) }
     }
 
     pub(super) async fn respond(&self, request: Request<Incoming>) -> Response {
@@ -40,8 +45,8 @@ impl RequestPipeline {
     /// Reads the whole body, with a timeout, and then runs the handler.
     async fn route(&self, request: Request<Incoming>) -> Response {
         let (head, body) = request.into_parts();
-        match timeout(HTTP_BODY_WAIT, to_bytes(Body::new(body), BODY_BYTES_MAX)).await {
-            Ok(Ok(body)) => {
+        match timeout(HTTP_BODY_WAIT, self.bodies.read(Body::new(body))).await {
+            Ok(Ok((body, _share))) => {
                 // Strip a byte order mark, which some editors add and JSON does not allow.
                 let start = if body.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
                 let mut request = Request::from_parts(head, Body::from(body.slice(start..)));
@@ -49,7 +54,11 @@ impl RequestPipeline {
                 let Ok(response) = self.routes.call(request).await;
                 response
             }
-            Ok(Err(_)) => StatusCode::PAYLOAD_TOO_LARGE.into_response(),
+            Ok(Err(BodyError::Busy)) => {
+                let text = "the agent is handling too many large requests. Retry in a second".to_owned();
+                HttpError::new(StatusCode::TOO_MANY_REQUESTS, "full", text).into_response()
+            }
+            Ok(Err(BodyError::TooBig)) => StatusCode::PAYLOAD_TOO_LARGE.into_response(),
             Err(_) => {
                 let text = format!("the request body was not fully received within {} s", HTTP_BODY_WAIT.as_secs());
                 HttpError::new(StatusCode::REQUEST_TIMEOUT, "timeout", text).into_response()
