@@ -22,6 +22,8 @@ pub struct HostView {
     pub witness: bool,
     /// Whether it seems alive.
     pub liveness: Liveness,
+    /// Whether it has recently missed several of this host's direct probes.
+    pub is_unsteady: bool,
     /// Whether that incarnation was declared dead, which is permanent.
     pub dead: bool,
     /// It takes no new actors.

@@ -55,6 +55,8 @@ pub mod rollout;
 #[cfg(feature = "agent")]
 pub mod siblings;
 #[cfg(feature = "agent")]
+pub mod slow_disks;
+#[cfg(feature = "agent")]
 pub mod states;
 #[cfg(all(test, feature = "agent"))]
 mod testing;

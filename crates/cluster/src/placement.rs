@@ -169,11 +169,15 @@ pub fn spread<'h>(
     places
 }
 
-/// Returns the eligible hosts, sorted by id. Hosts that are not up are included only if no eligible host is up.
+/// Returns the eligible hosts, sorted by id. Hosts that are not up are included only if no eligible host is up, and likewise
+/// for unsteady hosts.
 fn fitting<'h>(wanted: &PlacementQuery<'_>, hosts: &'h [HostView]) -> Vec<&'h HostView> {
     let mut fitting: Vec<&HostView> = hosts.iter().filter(|host| wanted.unfit(host).is_none()).collect();
     if fitting.iter().any(|host| host.liveness == Liveness::Up) {
         fitting.retain(|host| host.liveness == Liveness::Up);
+    }
+    if fitting.iter().any(|host| !host.is_unsteady) {
+        fitting.retain(|host| !host.is_unsteady);
     }
     fitting.sort_by_key(|host| host.node);
     fitting

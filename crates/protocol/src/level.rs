@@ -20,7 +20,7 @@ pub const FIRST_LEVEL: u16 = 1;
 ///
 /// With the Cargo feature `next-level` it is a build of the level after this one, for tests of both side by side.
 pub const FEATURE_LEVEL: u16 = LEVEL + if cfg!(feature = "next-level") { 1 } else { 0 };
-const LEVEL: u16 = BUNDLES_LEVEL;
+const LEVEL: u16 = PULSES_LEVEL;
 /// Since then the directory says which hosts keep the states of durable actors.
 pub const STATES_LEVEL: u16 = 2;
 /// The level that added [`crate::replica`].
@@ -42,6 +42,8 @@ pub const DUE_INDEX_LEVEL: u16 = 8;
 pub const LIVE_LEVEL: u16 = 9;
 /// The level since which agents store and run [bundles](crate::bundle).
 pub const BUNDLES_LEVEL: u16 = 10;
+/// The level since which voters confirm a leader without waiting for their disks, and hosts report their problems.
+pub const PULSES_LEVEL: u16 = 11;
 
 /// What a joining host says beside its name and address: the `details` of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Deliberately injected bugs, which prove that the simulations detect them.
+//! Deliberately injected bugs, which prove that the simulations detect them, and limits that are so small that simulations reach them.
 //!
 //! Like the hooks in [`crate::simulated`], they need the feature `simulation` and debug assertions.
 
@@ -59,6 +59,14 @@ pub enum Fault {
     DeliverBeforeSave,
     /// A receipt is released before the sender has committed the receiver's answer.
     ReleaseBeforeSave,
+    /// An actor with an overfull outbox refuses the deliveries of all senders.
+    FullOutboxRefusesAll,
+    /// An actor that is being deleted refuses deliveries even if it waits for their sender.
+    DeletionsWaitForEachOther,
+    /// The receipts in doubt are not merged into one for each sender.
+    EveryReceiptLingers,
+    /// Only Raft confirms a leader and times elections, although it stops during each write.
+    LeadershipWaitsForDisk,
 }
 
 /// Those of the path of a message.
@@ -90,6 +98,10 @@ pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySav
 /// Those of deliveries.
 pub const OF_WORKFLOWS: [Fault; 2] = [Fault::DeliverBeforeSave, Fault::ReleaseBeforeSave];
 
+/// Those that stall deliveries.
+pub const OF_PROGRESS: [Fault; 3] =
+    [Fault::FullOutboxRefusesAll, Fault::DeletionsWaitForEachOther, Fault::EveryReceiptLingers];
+
 /// Those of saved states.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];
 
@@ -104,6 +116,18 @@ mod chosen {
 
     thread_local! {
         static PLANTED: Cell<Option<Fault>> = const { Cell::new(None) };
+        static DIVISOR: Cell<usize> = const { Cell::new(1) };
+    }
+
+    /// Divides the limits of outboxes and receipts for everything that runs on this thread.
+    pub fn divide_limits(divisor: usize) {
+        DIVISOR.set(divisor);
+    }
+
+    /// Returns a limit, which is smaller in some simulations.
+    #[must_use]
+    pub fn scaled(limit: usize) -> usize {
+        if cfg!(debug_assertions) { limit.div_ceil(DIVISOR.get()) } else { limit }
     }
 
     /// Builds a fault into everything that runs on this thread, instead of the one before.
@@ -120,7 +144,14 @@ mod chosen {
 }
 
 #[cfg(feature = "simulation")]
-pub use chosen::{is, plant};
+pub use chosen::{divide_limits, is, plant, scaled};
+
+/// Returns a limit, which is smaller in some simulations.
+#[cfg(not(feature = "simulation"))]
+#[must_use]
+pub const fn scaled(limit: usize) -> usize {
+    limit
+}
 
 /// Whether that fault is built in.
 #[cfg(not(feature = "simulation"))]

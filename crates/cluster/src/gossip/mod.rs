@@ -9,11 +9,14 @@
 //! `foca` waits a fixed time before it declares a suspect dead. If this agent itself was stalled, all other hosts would appear dead. When
 //! the timers fire late, the pending verdicts are therefore postponed by the same amount.
 
+mod misses;
+
 use crate::{anti_entropy::Hint, host::Liveness};
 use foca::{
     Codec, Config, Foca, Header, Identity, Incarnation, Member, Message, NoCustomBroadcast, Notification,
     PostcardCodec, Runtime, State, Timer,
 };
+use misses::MissedProbes;
 use odeon_protocol::{Boot, NodeId, Time, control};
 use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
@@ -115,6 +118,7 @@ pub struct Gossip {
     called: Option<NodeId>,
     /// The suspects, keyed by identity and SWIM incarnation number.
     suspects: BTreeMap<(Id, Incarnation), Suspicion>,
+    misses: MissedProbes,
     dropped: u64,
 }
 
@@ -189,6 +193,7 @@ impl Gossip {
             call_at: None,
             called: None,
             suspects: BTreeMap::new(),
+            misses: MissedProbes::default(),
             dropped: 0,
         }
     }
@@ -276,6 +281,12 @@ impl Gossip {
         timer.into_iter().chain(self.call_at).min()
     }
 
+    /// Returns whether an incarnation has recently missed several of this host's direct probes.
+    #[must_use]
+    pub fn is_unsteady(&self, host: (NodeId, Boot), now: Time) -> bool {
+        self.misses.is_unsteady(host, now)
+    }
+
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time) {
         let late = self.due().map_or(Duration::ZERO, |due| now.since(due));
@@ -292,8 +303,14 @@ impl Gossip {
             if self.is_refuted(&timer) {
                 continue;
             }
+            let probed = if let Timer::SendIndirectProbe { probed_id, .. } = &timer { Some(*probed_id) } else { None };
+            let sent = self.out.datagrams.len();
             // An error means that a timer fired too late to matter, which happens after a suspension.
             let _ = self.foca.handle_timer(timer, &mut self.out);
+            // `foca` asks other hosts for help only if the direct probe has no answer.
+            if let Some(Id { node, boot, .. }) = probed.filter(|_| self.out.datagrams.len() > sent && late < LATE) {
+                self.misses.add((node, boot), now);
+            }
         }
         if self.call_at.is_some_and(|at| at <= now) {
             self.call();

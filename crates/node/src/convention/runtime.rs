@@ -8,6 +8,8 @@ use std::{future::Future, time::Duration};
 
 /// The minimum timeout for another voter's reply. Hosts may be on different continents.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_millis(500);
+/// The same for a reply that follows a write, because the disk may be slow.
+pub(super) const WRITE_WAIT: Duration = Duration::from_secs(3);
 
 /// See the module documentation.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -43,9 +45,10 @@ impl AsyncRuntime for Runtime {
         Tokio::sleep_until(deadline)
     }
 
-    /// Enforces a minimum timeout, because openraft allows only one heartbeat interval for a reply, regardless of the latency.
+    /// Enforces a minimum timeout, because openraft allows only one heartbeat interval for a reply, regardless of the latency. The Raft
+    /// client has the exact timeouts.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration.max(ANSWER_WAIT), future)
+        Tokio::timeout(duration.max(WRITE_WAIT), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

@@ -5,7 +5,7 @@ use crate::convention::{
     handle::BootEnd,
     health::{facts, gossip, status},
     log::{
-        compaction, find_leader, follow, leader, lease,
+        compaction, elections, find_leader, follow, leader, lease,
         proposals::{self, Proposal},
         raft::RaftGroup,
     },
@@ -56,6 +56,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: AgentConfig, queue:
     tasks.spawn(keep_up("follow", &shared, follow::follow));
     tasks.spawn(keep_up("find_leader", &shared, move |shared| find_leader::run(shared, join_addresses.clone())));
     tasks.spawn(keep_up("gossip", &shared, gossip::run));
+    tasks.spawn(keep_up("elections", &shared, elections::run));
     tasks.spawn(keep_up("facts", &shared, facts::spread));
     tasks.spawn(keep_up("certificates", &shared, move |shared| certificates::keep(shared, renews.clone())));
     tasks.spawn(keep_up("members", &shared, reconcile_members));

@@ -22,7 +22,7 @@ use odeon_transport::{
 };
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 /// A request between agents.
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +72,8 @@ pub(crate) enum Request {
     Compare(EntryMark),
     /// This incarnation of the sender stops, because it has committed entries that the quorum lacks.
     Forked(Boot),
+    /// From a leader whose Raft waits for a disk. See [`crate::convention::log::pulse`].
+    Pulse(Vote),
 }
 
 impl Request {
@@ -79,7 +81,13 @@ impl Request {
     pub(crate) const fn is_of_the_log(&self) -> bool {
         matches!(
             self,
-            Self::Append(_) | Self::Vote(_) | Self::Snapshot { .. } | Self::Stand | Self::Compare(_) | Self::Forked(_)
+            Self::Append(_)
+                | Self::Vote(_)
+                | Self::Snapshot { .. }
+                | Self::Stand
+                | Self::Compare(_)
+                | Self::Forked(_)
+                | Self::Pulse(_)
         )
     }
 
@@ -123,6 +131,8 @@ pub(crate) enum ConventionReply {
     /// Whether the proof is valid, or `None` if the token is unknown.
     Verified(Option<bool>),
     Compared(Box<Comparison>),
+    /// The voter follows the sender. It carries the latency of the voter's disk.
+    Pulse(Duration),
 }
 
 /// An agent's description of itself.

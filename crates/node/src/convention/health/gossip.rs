@@ -16,8 +16,6 @@ use tokio::{
 
 /// The polling interval when no timer is due sooner.
 const IDLE: Duration = Duration::from_millis(500);
-/// A voter that has not seen a quorum for this long stops starting elections.
-const ALONE_MAX: Duration = Duration::from_secs(5);
 /// How long readers use the cached liveness of the hosts.
 const FRESH: Duration = Duration::from_millis(100);
 
@@ -30,8 +28,17 @@ pub(crate) struct GossipView {
 }
 
 impl GossipView {
+    /// Returns whether this host seems to reach too few of these voters.
+    pub(crate) fn seems_cut_off(&self, voters: &[NodeId]) -> bool {
+        self.gossip.lock().seems_cut_off(voters)
+    }
+
     pub(crate) fn new(me: NodeId, boot: Boot) -> Self {
         Self { gossip: Mutex::new(Gossip::new(me, boot, random())), states: RwLock::default(), came: Notify::new() }
+    }
+
+    pub(crate) fn is_unsteady(&self, host: (NodeId, Boot)) -> bool {
+        self.gossip.lock().is_unsteady(host, now())
     }
 
     /// Returns the number of times that a host was suspected.
@@ -55,11 +62,8 @@ impl GossipView {
 }
 
 /// Runs the failure detector until the agent stops.
-///
-/// A voter that sees no quorum, or was removed from the voter set, does not start elections. It could not win, and would only disrupt
-/// the other voters when it reconnects.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {
-    let (mut changes, mut alone) = (shared.copies.changes(), None::<Instant>);
+    let mut changes = shared.copies.changes();
     loop {
         let pause = shared.seen.gossip.lock().due().map_or(IDLE, |due| due.since(now()).min(IDLE));
         tokio::select! {
@@ -77,14 +81,6 @@ pub(crate) async fn run(shared: Arc<ConventionCore>) {
         };
         for (node, body) in datagrams {
             send(&shared, node, body);
-        }
-        if let Some(group) = &shared.group {
-            let voters: Vec<NodeId> = shared.leadership.voters().into_iter().collect();
-            let cut_off = shared.seen.gossip.lock().seems_cut_off(&voters);
-            alone = if cut_off { alone.or_else(|| Some(Instant::now())) } else { None };
-            let hopeless = alone.is_some_and(|since| since.elapsed() > ALONE_MAX);
-            let may_stand = shared.lineage.may_stand() && !shared.stop.is_cancelled();
-            group.raft.runtime_config().elect(!hopeless && may_stand && !shared.leadership.is_dropped());
         }
     }
 }

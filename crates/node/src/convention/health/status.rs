@@ -126,6 +126,7 @@ fn view(shared: &ConventionCore, member: &Member) -> HostView {
         role: member.role,
         witness: member.witness,
         liveness: if member.dead { Liveness::Down } else { shared.seen.liveness(member.node) },
+        is_unsteady: shared.seen.is_unsteady((member.node, member.boot)),
         dead: member.dead,
         ..HostView::default()
     };
@@ -180,6 +181,6 @@ pub(in crate::convention) fn status(shared: &ConventionCore) -> Status {
         up: members.iter().filter(up).count(),
         names: shared.copies.read(|directory| directory.names().len()),
         // A quorum must remain after any one voter fails.
-        failover: voters_up >= voters.len() / 2 + 2,
+        failover: leader(shared).is_some() && voters_up >= voters.len() / 2 + 2,
     }
 }

@@ -2,16 +2,17 @@
 
 use crate::convention::{
     clock::now,
-    log::{raft::RaftGroup, store::TypeConfig},
+    log::{pulse, raft::RaftGroup, store::TypeConfig},
 };
 use crate::task::boxed;
+use odeon_cluster::lease::TIMING;
 use odeon_protocol::{NodeId, Time};
 use openraft::error::{CheckIsLeaderError, RaftError};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 /// The timeout of one round.
@@ -76,7 +77,24 @@ async fn rounds(group: RaftGroup, mut queue: mpsc::Receiver<ConfirmationReply>, 
     }
 }
 
+/// Asks through Raft, and also with pulses if Raft takes longer than a heartbeat.
 async fn round(group: &RaftGroup) -> Result<(), Option<NodeId>> {
+    let by_pulses = async {
+        loop {
+            sleep(TIMING.heartbeat).await;
+            if pulse::confirm(group).await {
+                return Ok(());
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = ask_raft(group) => outcome,
+        outcome = by_pulses => outcome,
+    }
+}
+
+async fn ask_raft(group: &RaftGroup) -> Result<(), Option<NodeId>> {
     match timeout(ROUND, group.raft.ensure_linearizable()).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(

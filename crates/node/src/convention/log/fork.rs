@@ -122,7 +122,7 @@ fn has_lost_watermark(theirs: History, own: History) -> bool {
 }
 
 impl ForkCheck {
-    fn suspects(&self, peer: NodeId) -> bool {
+    pub(crate) fn suspects(&self, peer: NodeId) -> bool {
         let findings = self.0.lock();
         findings.is_stopping || findings.forked.contains(&peer)
     }

@@ -1,7 +1,7 @@
 //! Batches proposals, and appends them to the log if this agent is the leader or forwards them to the leader otherwise.
 //!
 //! - **P-1.** Only one batch is in flight at a time, so an agent's commands are applied in the order in which they were proposed.
-//! - **P-2.** Every proposal gets a reply within [`PROPOSE_WAIT`].
+//! - **P-2.** Every proposal gets a reply within [`PROPOSE_WAIT`], or twice that while a leader with slow disks is reachable.
 //! - **P-3.** A batch is retried unchanged across leader changes. This is safe because commands are idempotent: claims carry a request id,
 //!   and other commands carry an epoch, a boot or a generation.
 //! - **P-4.** A leader appends only after a quorum has just confirmed it. Otherwise an entry of a partitioned leader could be applied after
@@ -13,10 +13,7 @@
 use crate::convention::{
     clock::now,
     error::ProposeError,
-    log::{
-        raft::RaftGroup,
-        store::{BatchAnswers, CommandBatch, bytes_of},
-    },
+    log::{group_commit::append_alone, raft::RaftGroup, store::bytes_of},
     peers::relay::{self, Unanswered},
     shared::ConventionCore,
     wire::ConventionReply,
@@ -32,7 +29,6 @@ use odeon_protocol::{
     limits::{BATCH_MAX, LOG_BYTES},
     peer::{PeerReply, PeerRequest},
 };
-use openraft::error::{ClientWriteError, RaftError};
 use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::{
@@ -48,6 +44,8 @@ pub(crate) const PROPOSE_WAIT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(50);
 /// The timeout of one attempt. A partitioned leader would never reply.
 const ATTEMPT: Duration = Duration::from_millis(1500);
+/// The same while disks are slow.
+const SLOW_ATTEMPT: Duration = Duration::from_millis(3500);
 /// Proposals waiting for the next batch.
 const QUEUE: usize = 4 * BATCH_MAX;
 
@@ -188,9 +186,12 @@ async fn decide(
     commands: Arc<Vec<Command>>,
     until: Instant,
 ) -> Result<Vec<Answer>, ProposeError> {
-    let mut unanswered = Unanswered::default();
+    let (mut unanswered, began) = (Unanswered::default(), Instant::now());
     loop {
-        let attempt = (Instant::now() + ATTEMPT).min(until);
+        // A leader that renews the lease is slow rather than lost, and a retry would only add to its writes.
+        let is_slow = shared.is_led() && (has_slow_disk(shared) || began.elapsed() >= ATTEMPT);
+        let until = if is_slow && has_slow_disk(shared) { until + PROPOSE_WAIT } else { until };
+        let attempt = (Instant::now() + if is_slow { SLOW_ATTEMPT } else { ATTEMPT }).min(until);
         let leader = shared.leadership.leader();
         if let Err(denied) = leader_understands(shared, leader, level_of(&commands)) {
             return Ok(vec![Answer::Denied(denied); commands.len()]);
@@ -238,7 +239,8 @@ pub(crate) async fn log_here(
     group: &RaftGroup,
     commands: Vec<Command>,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
-    log(shared, group, Arc::new(commands), Instant::now() + ATTEMPT).await
+    let attempt = if has_slow_disk(shared) { SLOW_ATTEMPT } else { ATTEMPT };
+    log(shared, group, Arc::new(commands), Instant::now() + attempt).await
 }
 
 /// Appends a batch, after raising the feature level if necessary. If this agent is not the leader, returns the likely leader.
@@ -275,19 +277,15 @@ async fn write(
     until: Instant,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
     let began = now();
-    match timeout_at(until, group.raft.client_write(CommandBatch(commands))).await {
-        Ok(Ok(written)) => {
-            shared.leadership.confirmed(began);
-            let BatchAnswers(answers) = written.data;
-            Ok(answers)
-        }
-        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => Err(forward.leader_id.map(NodeId)),
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "failed to append a proposal to the name directory's log");
-            Err(None)
-        }
-        Err(_) => Err(None),
-    }
+    let appended = match has_slow_disk(shared) {
+        true => timeout_at(until, group.group_commit.append(commands)).await,
+        false => timeout_at(until, append_alone(&group.raft, commands)).await,
+    };
+    appended.unwrap_or(Err(None)).inspect(|_| shared.leadership.confirmed(began))
+}
+
+fn has_slow_disk(shared: &ConventionCore) -> bool {
+    shared.group.as_ref().is_some_and(|group| group.log.write_times().is_slow(now()))
 }
 
 async fn forward(

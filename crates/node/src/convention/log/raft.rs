@@ -4,13 +4,16 @@
 //! never delays a round among the others. The heartbeat interval and the election timeouts are also set here.
 
 use crate::convention::{
-    clock::random,
-    log::store::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
+    clock::{now, random},
+    log::{
+        group_commit::GroupCommit,
+        store::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
+    },
     peers::connections::PeerConnections,
-    runtime::ANSWER_WAIT,
+    runtime::{ANSWER_WAIT, WRITE_WAIT},
     wire::{ConventionReply, Request},
 };
-use odeon_cluster::lease::TIMING;
+use odeon_cluster::{lease::TIMING, slow_disks::DiskPacing};
 use odeon_protocol::{NodeId, limits::CONTROL_BYTES_MAX};
 use openraft::{
     Config, EmptyNode, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotPolicy,
@@ -20,7 +23,14 @@ use openraft::{
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
-use std::{collections::BTreeSet, future::Future, io, sync::Arc, time::Duration};
+use parking_lot::Mutex;
+use std::{
+    collections::BTreeSet,
+    future::Future,
+    io,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::sync::watch;
 
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
@@ -42,6 +52,9 @@ pub(crate) struct RaftGroup {
     pub(crate) raft: Raft,
     pub(crate) machine: SharedMachine,
     pub(crate) log: RaftLog,
+    pub(super) group_commit: GroupCommit,
+    pub(super) pacing: Arc<Mutex<DiskPacing>>,
+    pub(super) peers: Weak<PeerConnections>,
 }
 
 impl RaftGroup {
@@ -64,7 +77,9 @@ pub(crate) async fn start(
     peers: Arc<PeerConnections>,
     version: Arc<watch::Sender<u64>>,
 ) -> Result<RaftGroup, GroupError> {
-    start_with(me, medium, VoterNetwork { peers }, version).await
+    let network = VoterNetwork { peers, pacing: Arc::default() };
+    let (peers, pacing) = (Arc::downgrade(&network.peers), network.pacing.clone());
+    Ok(RaftGroup { peers, pacing, ..start_with(me, medium, network, version).await? })
 }
 
 async fn start_with(
@@ -79,7 +94,8 @@ async fn start_with(
     let raft = Raft::new(me.0, config, network, log.clone(), machine.clone())
         .await
         .map_err(|error| GroupError::Raft(error.to_string()))?;
-    Ok(RaftGroup { raft, machine, log })
+    let group_commit = GroupCommit::start(raft.clone());
+    Ok(RaftGroup { raft, machine, log, group_commit, pacing: Arc::default(), peers: Weak::new() })
 }
 
 /// The reason why the Raft instance could not start.
@@ -111,6 +127,7 @@ fn config() -> Config {
 
 #[derive(Debug)]
 struct VoterNetwork {
+    pacing: Arc<Mutex<DiskPacing>>,
     peers: Arc<PeerConnections>,
 }
 
@@ -118,13 +135,14 @@ impl RaftNetworkFactory<TypeConfig> for VoterNetwork {
     type Network = VoterClient;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> VoterClient {
-        VoterClient { peers: self.peers.clone(), target: NodeId(target) }
+        VoterClient { pacing: self.pacing.clone(), peers: self.peers.clone(), target: NodeId(target) }
     }
 }
 
 /// The Raft client for one voter.
 #[derive(Debug)]
 struct VoterClient {
+    pacing: Arc<Mutex<DiskPacing>>,
     peers: Arc<PeerConnections>,
     target: NodeId,
 }
@@ -157,7 +175,7 @@ impl RaftNetwork<TypeConfig> for VoterClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
         let entries = rpc.entries.len() as u64;
         let request = Request::Append(rpc);
@@ -165,15 +183,26 @@ impl RaftNetwork<TypeConfig> for VoterClient {
         {
             return Err(PayloadTooLarge::new_entries_hint(entries / 2).into());
         }
-        match self.ask(&request, option.hard_ttl().max(ANSWER_WAIT)).await? {
+        match self.ask(&request, if entries == 0 { ANSWER_WAIT } else { WRITE_WAIT }).await? {
             ConventionReply::Append(answer) => Ok(answer),
             other => Err(unexpected(&other)),
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
-        match self.ask(&Request::Vote(rpc), option.hard_ttl().max(ANSWER_WAIT)).await? {
-            ConventionReply::Vote(answer) => Ok(answer),
+    async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
+        let (requested, own_vote, own_log) = (now(), rpc.vote, rpc.last_log_id);
+        self.pacing.lock().votes_requested(requested);
+        match self.ask(&Request::Vote(rpc), WRITE_WAIT).await? {
+            ConventionReply::Vote(answer) => {
+                if answer.vote_granted {
+                    self.pacing.lock().vote_granted(requested, now());
+                } else if answer.last_log_id > own_log {
+                    self.pacing.lock().refused_by_longer_log(now());
+                } else if answer.last_log_id < own_log && answer.vote > own_vote {
+                    self.pacing.lock().overtaken_by_shorter_log();
+                }
+                Ok(answer)
+            }
             other => Err(unexpected(&other)),
         }
     }

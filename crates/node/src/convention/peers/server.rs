@@ -5,7 +5,7 @@ use crate::convention::{
     clock::wall,
     handle::BootEnd,
     health::{doctor, gossip},
-    log::{follow, fork, lineage, proposals, store::level_of},
+    log::{follow, fork, lineage, proposals, pulse, store::level_of},
     membership::{
         admission::{self, authority, seen_address},
         recovered,
@@ -226,7 +226,8 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
         Request::Append(_) if !shared.lineage.may_follow(shared, from).await => unchecked_leader(),
         Request::Append(ref rpc) if !fork::may_append(shared, from, rpc).await => unchecked_leader(),
         Request::Vote(_) if !fork::may_elect(shared, from).await => unchecked_leader(),
-        Request::Append(_) | Request::Vote(_) => answer_raft(shared, from, request).await,
+        Request::Pulse(_) if shared.forks.suspects(from) => unchecked_leader(),
+        Request::Append(_) | Request::Vote(_) | Request::Pulse(_) => answer_raft(shared, from, request).await,
         Request::Snapshot { .. } | Request::Follow { .. } => {
             ConventionReply::Refused("this request is not valid as a plain call".into())
         }
@@ -258,7 +259,9 @@ fn not_its_own(from: NodeId, vote: &crate::convention::log::store::Vote) -> Conv
 
 async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) -> ConventionReply {
     let Some(group) = &shared.group else { return no_voter() };
-    if let Request::Append(AppendEntriesRequest { vote, .. }) | Request::Vote(VoteRequest { vote, .. }) = &request
+    if let Request::Append(AppendEntriesRequest { vote, .. })
+    | Request::Vote(VoteRequest { vote, .. })
+    | Request::Pulse(vote) = &request
         && !is_own(from, vote)
     {
         return not_its_own(from, vote);
@@ -273,6 +276,7 @@ async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) ->
             answer.map_or_else(|error| refused(&error), ConventionReply::Append)
         }
         Request::Vote(rpc) => group.raft.vote(rpc).await.map_or_else(|error| refused(&error), ConventionReply::Vote),
+        Request::Pulse(vote) => pulse::answer(group, vote),
         _ => ConventionReply::Refused("this is not a Raft request".into()),
     }
 }
@@ -306,7 +310,7 @@ fn sign(directory: &Directory, node: NodeId, request: &[u8]) -> Option<Vec<u8>> 
     Some(leaf.to_vec())
 }
 
-/// Starts an election as soon as the other voters may grant their votes. A stopping leader requests this.
+/// Starts an election as soon as the other voters may grant their votes. A leader requests this if it is stopping or its disk is slow.
 fn stand(shared: &ConventionCore) -> ConventionReply {
     let Some(group) = shared.group.clone() else { return no_voter() };
     tokio::spawn(boxed(async move {

@@ -6,6 +6,7 @@ use super::{
     machine::{DirectoryMachine, SharedMachine},
     writer::Write,
 };
+use odeon_cluster::slow_disks::WriteTimes;
 use odeon_protocol::limits::LOG_BYTES;
 use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError,
@@ -106,6 +107,16 @@ impl RaftLog {
         if let Some(vote) = self.shared.write().vote.as_mut().filter(|vote| vote.leader_id().voted_for() == Some(me)) {
             vote.committed = false;
         }
+    }
+
+    /// Returns the vote that is on disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.shared.read().vote
+    }
+
+    /// Returns the latencies of the recent writes.
+    pub(crate) fn write_times(&self) -> WriteTimes {
+        self.store.write_times()
     }
 
     /// Whether the disk is full: nothing is appended and no vote is cast until there is room.

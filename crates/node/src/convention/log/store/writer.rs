@@ -9,11 +9,15 @@ use super::{
     pending::PendingWrites,
 };
 use crate::{
+    convention::now,
     medium::{Medium, SimulatedDisk},
     queue::Queue,
     task::boxed,
 };
-use odeon_cluster::directory::{self, Directory};
+use odeon_cluster::{
+    directory::{self, Directory},
+    slow_disks::WriteTimes,
+};
 use openraft::storage::LogFlushed;
 use parking_lot::Mutex;
 use redb::Database;
@@ -107,6 +111,7 @@ struct WriterState {
     full: AtomicBool,
     /// Whether writes fail instead of waiting for disk space.
     ends: AtomicBool,
+    times: Mutex<WriteTimes>,
 }
 
 /// The channel to the writer.
@@ -202,6 +207,10 @@ impl Store {
         *self.shared.committed.lock()
     }
 
+    pub(super) fn write_times(&self) -> WriteTimes {
+        *self.shared.times.lock()
+    }
+
     /// Returns whether a write is waiting for disk space.
     pub(super) fn is_full(&self) -> bool {
         self.shared.full.load(Ordering::Relaxed)
@@ -243,7 +252,10 @@ impl StoreWriter {
             if matches!(first, Err(RecvTimeoutError::Disconnected)) {
                 return;
             }
-            pause = match self.write(first.into_iter().chain(queue.try_iter())) {
+            self.shared.times.lock().begin(now());
+            let progress = self.write(first.into_iter().chain(queue.try_iter()));
+            self.shared.times.lock().end(now());
+            pause = match progress {
                 WriteProgress::Done => None,
                 WriteProgress::Full => Some(FULL_PAUSE),
                 WriteProgress::Closing(done) => {
@@ -262,8 +274,11 @@ impl StoreWriter {
                 Some(pause) => timeout(pause, queue.take()).await.unwrap_or_default(),
                 None => queue.take().await,
             };
+            self.shared.times.lock().begin(now());
             sleep(disk.sync_takes()).await;
-            pause = match self.write(group) {
+            let progress = self.write(group);
+            self.shared.times.lock().end(now());
+            pause = match progress {
                 WriteProgress::Done => None,
                 WriteProgress::Full => Some(FULL_PAUSE),
                 WriteProgress::Closing(done) => {

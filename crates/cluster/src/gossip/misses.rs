@@ -1,0 +1,39 @@
+//! Finds the hosts that are up but answer this host's direct probes unreliably, because they hardly run or the link to them fails.
+
+use odeon_protocol::{Boot, NodeId, Time};
+use std::{collections::BTreeMap, time::Duration};
+
+/// A host is unsteady while it has missed two probes within this time.
+const WINDOW: Duration = Duration::from_secs(15);
+
+/// The times of the last two missed probes of each incarnation.
+#[derive(Debug, Default)]
+pub(super) struct MissedProbes(BTreeMap<(NodeId, Boot), (Option<Time>, Time)>);
+
+impl MissedProbes {
+    pub(super) fn add(&mut self, host: (NodeId, Boot), now: Time) {
+        self.0.retain(|_, (_, last)| now.since(*last) < WINDOW);
+        self.0.entry(host).and_modify(|times| *times = (Some(times.1), now)).or_insert((None, now));
+    }
+
+    pub(super) fn is_unsteady(&self, host: (NodeId, Boot), now: Time) -> bool {
+        self.0.get(&host).and_then(|(previous, _)| *previous).is_some_and(|previous| now.since(previous) < WINDOW)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_recent_misses_count_but_not_against_the_next_incarnation() {
+        let (mut misses, host) = (MissedProbes::default(), (NodeId(1), Boot(1)));
+        misses.add(host, Time::ZERO);
+        assert!(!misses.is_unsteady(host, Time::ZERO));
+        misses.add(host, Time::ZERO);
+        assert!(misses.is_unsteady(host, Time::ZERO));
+        assert!(
+            !misses.is_unsteady((NodeId(1), Boot(2)), Time::ZERO) && !misses.is_unsteady(host, Time::ZERO + WINDOW)
+        );
+    }
+}
