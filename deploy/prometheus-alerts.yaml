@@ -14,6 +14,18 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The agent at {{ $labels.instance }} is not ready. GET /readyz gives the cause."
+      - alert: OdeonCriticalProblem
+        expr: max by (kind) (odeon_problems{severity="critical"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The cluster has a critical problem of the kind {{ $labels.kind }}. Run odeon status."
+      - alert: OdeonProblem
+        expr: max by (kind) (odeon_problems{severity="warning"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster has a problem of the kind {{ $labels.kind }}. Run odeon status."
       - alert: OdeonStatesUnavailable
         expr: odeon_states_available == 0
         for: 1m
@@ -77,7 +89,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Actors with a due reminder or delivery cannot start or save. Run odeon reminders."
+          summary: "A reminder, a delivery or a deletion does not finish. Run odeon status."
       - alert: OdeonClockWrong
         expr: odeon_clock_correction_seconds > 0
         for: 10m

@@ -29,7 +29,7 @@ fn a_host_with_a_renamed_field_gets_no_actors_while_the_others_serve() {
     restart(h3, "renamed", &[]);
     wait_for_refusal(h3);
     says(&h3.odeon(&["doctor"]), false, "field `cents` is removed and `balance` is added");
-    says(&h1.odeon(&["doctor"]), false, "on h3, the build of a worker is refused");
+    says(&h1.odeon(&["doctor"]), false, "the build of a worker on h3 is refused");
     says(&h1.odeon(&["--json", "events"]), true, "build_refused");
     says(&h1.odeon(&["move", "probe.account/ann", "h3"]), false, "was not moved");
     assert_eq!(pay(h3, "ann", 1), 501);

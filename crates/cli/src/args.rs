@@ -8,7 +8,9 @@ mod names;
 pub(crate) mod observe;
 mod state;
 
-pub(crate) use actors::{AskArgs, DeleteArgs, RemindersArgs, TellArgs};
+pub(crate) use actors::{
+    AskArgs, DeleteArgs, DeliveriesArgs, DeliveryCommand, ReminderCommand, RemindersArgs, TellArgs,
+};
 pub(crate) use agent::AgentArgs;
 use observe::{Level, ListArgs, RecentArgs};
 pub(crate) use state::StateCommand;
@@ -235,6 +237,8 @@ pub(crate) enum Command {
     Delete(DeleteArgs),
     /// List the reminders of durable actors, the next one first.
     Reminders(RemindersArgs),
+    /// List the unfinished deliveries of durable actors, the oldest first.
+    Deliveries(DeliveriesArgs),
     /// Move a host's actors to other hosts.
     ///
     /// The host accepts no new actors until you run `odeon undrain` or restart its agent.

@@ -67,6 +67,15 @@ impl AgentClient {
         parse_answer(&self.admin.admin(json).await.map_err(command_failure)?)
     }
 
+    /// Does the same as [`Self::admin`] for a request that an actor may refuse.
+    pub(crate) async fn request_of_actor(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
+        let answer = self.admin.admin(request(&command)?).await.map_err(|failure| match failure.reason {
+            Reason::Unsupported => CommandFailure::new(ExitStatus::Refused, failure.text),
+            _ => command_failure(failure),
+        });
+        parse_answer(&answer?)
+    }
+
     /// Sends an operator command, and parses its result.
     pub(crate) async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, CommandFailure> {
         parse_reply(self.admin(command).await?)

@@ -20,12 +20,15 @@
 //! | [`workflow`] | reminders, exactly-once delivery, idempotency keys and expiry |
 //! | [`voters`] | choosing the voters and standbys of the directory |
 //! | [`lease`] | how long a host may run named actors |
+//! | [`slow_disks`] | leadership and elections while disks are slow |
+//! | [`overload`] | which asks an overloaded actor refuses |
+//! | [`problems`] | the list of problems that operators see |
 //! | [`gossip`] | failure detection |
 //! | [`anti_entropy`] | spreading capabilities and load |
 //! | [`rate`] | rate limiting |
 //!
 //! Without the feature `agent`, only the modules that a worker also needs are compiled: capabilities, requirements, hosts, placement,
-//! troupes, workflows, rate limits and the review of schemas.
+//! troupes, workflows, load shedding, rate limits and the review of schemas.
 
 #[cfg(feature = "agent")]
 pub mod anti_entropy;
@@ -44,7 +47,10 @@ pub mod host;
 pub mod lease;
 #[cfg(feature = "agent")]
 pub mod names;
+pub mod overload;
 pub mod placement;
+#[cfg(feature = "agent")]
+pub mod problems;
 pub mod rate;
 #[cfg(feature = "agent")]
 pub mod reassignment;

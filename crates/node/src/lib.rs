@@ -54,7 +54,7 @@ pub use agent::{Agent, AgentEnd, StartError};
 pub use builds::Interpreters;
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use observe::{OtlpEndpoint, RecentLog};
-pub use odeon_cluster::{capability, requirement};
+pub use odeon_cluster::{capability, problems, requirement};
 pub use states::{PostgresUrl, ReplicaStatus, StoreStatus};
 #[doc(hidden)]
 pub use workers::{SimulatedProcess, SpawnSimulated};

@@ -52,6 +52,8 @@ macro_rules! metrics {
             pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
             /// The figures of the handlers of this host's workers.
             pub(crate) activity: Mutex<HostActivity>,
+            /// The last sample of this host's resources.
+            pub(crate) resources: Mutex<odeon_protocol::api::HostResources>,
             /// Whether the agent has been ready since its start.
             pub(crate) has_started: AtomicBool,
         }
@@ -276,7 +278,7 @@ metrics! {
     gauge states_waiting_seconds,
     /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
     counter actors_woken,
-    /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Only the leader reports it.
+    /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Take the maximum over all hosts.
     gauge overdue_seconds,
     /// By how many seconds this host's clock differs from the voters' clocks, which it follows instead.
     gauge clock_correction_seconds,

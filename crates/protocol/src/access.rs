@@ -28,8 +28,10 @@ impl Access {
             Command::Hosts | Command::Names | Command::Actors | Command::Troupes | Command::List { .. } => Self::Client,
             Command::Types | Command::DescribeTypes { .. } | Command::StoredName { .. } => Self::Client,
             Command::Keys { .. } | Command::Reminders { .. } | Command::TroupeMembers { .. } => Self::Client,
-            Command::Inspect { .. } | Command::DeadLetters => Self::Client,
-            Command::Stop { .. } | Command::Kill { .. } | Command::Delete { .. } => Self::Client,
+            Command::Inspect { .. } | Command::DeadLetters | Command::Deliveries { .. } => Self::Client,
+            Command::Stop { .. } | Command::Kill { .. } | Command::Delete { .. } | Command::Intervene { .. } => {
+                Self::Client
+            }
             // Deployments, workers and logs can reveal secrets in arguments and environment variables.
             Command::Deployments | Command::History { .. } | Command::Workers | Command::Logs(_) => Self::Admin,
             Command::Upload { .. } | Command::Deploy(_) | Command::RollbackTo { .. } | Command::Undeploy { .. } => {

@@ -10,6 +10,7 @@ use crate::{
     trace::Span,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What has happened in a worker since its last report. It is sent once a second, unless it would be empty.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,6 +28,12 @@ pub struct Activity {
     pub stuck: Option<Vec<StuckHandler>>,
     /// The actors that have ended while their saves were failing.
     pub lost: Vec<UnsavedStates>,
+    /// Some actors whose deliveries or reminders are old and have failed or been answered again.
+    pub delayed: BTreeSet<String>,
+    /// Some actors that have saved a state close to its limit.
+    pub large: BTreeSet<String>,
+    /// Some overloaded actors, each with the number of asks that it has refused.
+    pub refused: BTreeMap<String, u64>,
 }
 
 /// The messages of one type that the actors of one type have begun to handle.

@@ -26,3 +26,9 @@ impl From<Refusal> for Failure {
         Self { reason: refusal.reason, text: refusal.text, may_have_run: false }
     }
 }
+
+/// Returns whether an HTTP error gets a `Retry-After` header. Some clients retry by themselves when they see one.
+#[must_use]
+pub const fn is_worth_retrying(status: u16, may_have_run: bool) -> bool {
+    matches!(status, 429 | 503 | 504) && !may_have_run
+}

@@ -80,7 +80,7 @@ pub mod workflow;
 pub use address::{Address, Direct, ParseAddressError};
 pub use counts::Counts;
 pub use dead_letter::DeadLetter;
-pub use failure::Failure;
+pub use failure::{Failure, is_worth_retrying};
 pub use host::HostInfo;
 pub use id::{Boot, ConventionId, NodeId, Serial, WorkerId};
 pub use reason::{ExitCause, Reason};

@@ -32,8 +32,18 @@ pub const SHAPES_MAX: usize = 16 << 10;
 /// The total size of the schemas that one agent stores. Above it, the oldest are dropped.
 pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
 
-/// The maximum serialized size of a durable actor's state.
+/// The maximum serialized size of a durable actor's fields.
 pub const STATE_BYTES_MAX: usize = 1 << 20;
+/// Fields of this size are reported as a problem.
+pub const STATE_BYTES_LARGE: usize = STATE_BYTES_MAX / 4 * 3;
+/// The size of an actor's reminders and outbox above which a transaction is undone, and of an outbox above which no delivery is taken.
+pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
+/// The maximum size of a saved state, including its reminders, outbox, receipts and idempotency keys.
+pub const SAVE_BYTES_MAX: usize = 4 << 20;
+const _: () = assert!(
+    STATE_BYTES_MAX + WORKFLOW_BYTES_MAX + RECEIPTS_BYTES_MAX + 3 * IDEMPOTENCY_BYTES_MAX < SAVE_BYTES_MAX,
+    "the bookkeeping must never make a state too large"
+);
 /// The maximum total size of the states that wait in one agent to be saved.
 pub const STATES_WAITING_BYTES: usize = 128 << 20;
 /// The maximum number of saves and loads in one request to a replica.
@@ -292,6 +302,10 @@ pub const LANE_BYTES_MAX: usize = 2 * (LANE_KEPT_BYTES + LANE_QUEUE_BYTES);
 
 /// A handler that has run for this long is logged and reported as stuck.
 pub const HANDLER_STUCK: Duration = Duration::from_secs(10);
+/// A delivery, a due reminder or a deletion that has not finished after this long is reported as stuck.
+pub const WORK_STUCK: Duration = Duration::from_secs(15);
+/// The list of problems has at most this many of each kind.
+pub const PROBLEMS_PER_KIND_MAX: usize = 20;
 /// The most entries in one page of a list, or in one reply with events or log lines.
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
 /// The pairs of actor type and message for which an agent keeps figures. Further pairs are counted together.
@@ -309,10 +323,8 @@ pub const OUTBOX_DELIVERIES: usize = 512;
 pub const OUTBOX_BYTES: usize = 128 << 10;
 /// The maximum number of deliveries that one actor has in flight.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
-/// The maximum number of receipts that one actor keeps. Further deliveries wait at their senders.
-pub const RECEIPTS_MAX: usize = 4096;
-/// The maximum size of one actor's receipts.
-pub const RECEIPTS_BYTES_MAX: usize = 256 << 10;
+/// The maximum size of one actor's receipts. Further deliveries wait at their senders.
+pub const RECEIPTS_BYTES_MAX: usize = 1 << 20;
 /// How long after its sender has lost track of it an attempt of a delivery may still arrive.
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.

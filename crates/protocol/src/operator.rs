@@ -5,6 +5,7 @@
 use crate::{
     Direct,
     api::{ListKind, ListQuery, RecentQuery},
+    workflow::Intervention,
 };
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -112,6 +113,22 @@ pub enum OperatorCommand {
         /// The `next` of the previous page.
         #[serde(default)]
         after: Option<String>,
+    },
+    /// A [`Page`](crate::api::Page) of [`DeliveryRow`](crate::api::DeliveryRow)s.
+    Deliveries {
+        /// Only those that are stuck.
+        #[serde(default)]
+        stuck: bool,
+        /// The `next` of the previous page.
+        #[serde(default)]
+        after: Option<String>,
+    },
+    /// Retry, return or cancel a delivery or a reminder.
+    Intervene {
+        /// The global name of its actor.
+        name: String,
+        /// What to do.
+        intervention: Intervention,
     },
     /// A [`Page`](crate::api::Page) of a list.
     List {

@@ -1,8 +1,8 @@
-//! The arguments of `odeon ask`, `odeon tell`, `odeon delete` and `odeon reminders`.
+//! The arguments of `odeon ask`, `odeon tell`, `odeon delete`, `odeon deliveries` and `odeon reminders`.
 
 use super::duration;
-use clap::Args;
-use odeon_protocol::workflow::check_idempotency_key;
+use clap::{Args, Subcommand};
+use odeon_protocol::workflow::{DeliveryId, check_idempotency_key};
 use std::{num::NonZeroUsize, time::Duration};
 
 #[derive(Debug, Args)]
@@ -67,10 +67,65 @@ pub(crate) struct DeleteArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemindersArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<ReminderCommand>,
     /// Only those of this actor type.
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) type_name: Option<String>,
     /// At most this many.
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<NonZeroUsize>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReminderCommand {
+    /// Run an overdue reminder now, without waiting for its backoff.
+    Retry {
+        /// The actor's global name.
+        name: String,
+        /// The reminder's key.
+        key: String,
+    },
+    /// Remove a reminder without running it.
+    Cancel {
+        /// The actor's global name.
+        name: String,
+        /// The reminder's key.
+        key: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeliveriesArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<DeliveryCommand>,
+    /// Only those that are at least 15 seconds old.
+    #[arg(long)]
+    pub(crate) stuck: bool,
+    /// At most this many.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<NonZeroUsize>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeliveryCommand {
+    /// Attempt a delivery now, without waiting for its backoff.
+    Retry {
+        /// The sender's global name.
+        sender: String,
+        /// The delivery's id.
+        id: DeliveryId,
+    },
+    /// Give a delivery to its sender's `returned` hook.
+    ///
+    /// If an attempt may have arrived, the receiver first has to confirm that the delivery has not taken effect.
+    Return {
+        /// The sender's global name.
+        sender: String,
+        /// The delivery's id.
+        id: DeliveryId,
+        /// Do not ask the receiver. The delivery may then both take effect and be returned.
+        #[arg(long)]
+        force: bool,
+    },
 }

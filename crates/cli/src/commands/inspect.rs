@@ -85,8 +85,16 @@ fn reminders(workflow: &WorkflowDetail) -> Vec<String> {
 }
 
 fn deliveries(workflow: &WorkflowDetail) -> Vec<String> {
-    let line =
-        |row: &DeliveryRow| format!("{} to {}{}", row.message, row.to, failed(row.failures, row.error.as_deref()));
+    let line = |row: &DeliveryRow| {
+        let age = row.age_ms.map(|age| format!(" ({}, made {} ago)", row.id, output::span(age / 1000)));
+        format!(
+            "{} to {}{}{}",
+            row.message,
+            row.to,
+            age.unwrap_or_default(),
+            failed(row.failures, row.error.as_deref())
+        )
+    };
     workflow.deliveries.iter().map(line).chain(more(workflow.deliveries.len(), workflow.delivery_count)).collect()
 }
 

@@ -1,14 +1,34 @@
-//! `odeon reminders`: lists the reminders of all durable actors.
+//! `odeon reminders`: lists the reminders of all durable actors, and retries or cancels one.
 
-use crate::{args::RemindersArgs, client::AgentClient, failure::CommandOutcome, output};
+use super::deliveries::intervene;
+use crate::{
+    args::{ReminderCommand, RemindersArgs},
+    client::AgentClient,
+    failure::CommandOutcome,
+    output,
+};
 use odeon_protocol::{
     api::{Page, ReminderRow},
     operator::OperatorCommand,
+    workflow::Intervention,
 };
 
-pub(crate) async fn run(
+pub(crate) async fn run(client: &AgentClient, args: RemindersArgs, as_json: bool) -> CommandOutcome {
+    let (name, intervention, done) = match &args.command {
+        None => return list(client, args, as_json).await,
+        Some(ReminderCommand::Retry { name, key }) => {
+            (name, Intervention::RetryReminder(key.as_str().into()), format!("the reminder {key:?} is being retried"))
+        }
+        Some(ReminderCommand::Cancel { name, key }) => {
+            (name, Intervention::CancelReminder(key.as_str().into()), format!("the reminder {key:?} was cancelled"))
+        }
+    };
+    intervene(client, (name, intervention), &done, as_json).await
+}
+
+async fn list(
     client: &AgentClient,
-    RemindersArgs { type_name, limit }: RemindersArgs,
+    RemindersArgs { type_name, limit, .. }: RemindersArgs,
     as_json: bool,
 ) -> CommandOutcome {
     let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.map_or(usize::MAX, usize::from));

@@ -15,11 +15,10 @@ use odeon::client::state_from_json;
 use odeon_protocol::{
     address::check_name,
     api::{NameRow, StateStore, Status, TypeRow},
-    limits::STATE_BYTES_MAX,
     nesting,
     operator::{ImportedState, OperatorCommand},
     state::{hex, unhex},
-    workflow::{WORKFLOW_FIELD, WorkflowRecord},
+    workflow::{WORKFLOW_FIELD, WorkflowRecord, check_state_size},
 };
 use serde_json::json;
 use std::{
@@ -145,9 +144,7 @@ fn parse(line: &str) -> Result<Line, String> {
     let (name, type_name) = (text("name")?, text("type")?);
     let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| format!("{name}: {error}"))?;
     check_name(&name).map_err(|error| error.to_string())?;
-    if state.len() > STATE_BYTES_MAX {
-        return Err(format!("its state has {} bytes, and the limit is {STATE_BYTES_MAX}", state.len()));
-    }
+    check_state_size(&state).map_err(|error| error.to_string())?;
     let imported =
         ImportedState { name, type_name, state: hex(&state), declaration: text("declaration").ok(), replace: false };
     Ok(Line::State(imported, entry["format"].is_u64() && entry["counted"] != false))

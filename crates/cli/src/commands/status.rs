@@ -1,11 +1,13 @@
-//! `odeon status`: summarizes the cluster and its state store.
+//! `odeon status`: summarizes the cluster, its state store and its problems.
 
-use super::store;
 use crate::{client::AgentClient, commands::doctor::convention::FAR_US, failure::CommandOutcome, output};
+use odeon_node::problems::store;
 use odeon_protocol::{
-    api::{DatabaseStatus, HostRow, MissingLink, StateStore, Status},
+    api::{DatabaseStatus, HostRow, MissingLink, Problem, StateStore, Status},
+    limits::PROBLEMS_PER_KIND_MAX,
     operator::OperatorCommand,
 };
+use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) async fn run(client: &AgentClient, as_json: bool) -> CommandOutcome {
     if as_json {
@@ -24,7 +26,7 @@ pub(crate) async fn run(client: &AgentClient, as_json: bool) -> CommandOutcome {
     row("hosts", format!("{} ({} up)", status.hosts, status.up));
     row("names", status.names);
     row("actors", status.actors);
-    row("failover", if status.failover { "yes".to_owned() } else { no_failover(status.voters.len(), &voters) });
+    row("failover", if status.failover { "yes".to_owned() } else { no_failover(&status, &voters) });
     print_store(status.states);
     if let Some(far) = far_voter(&voters) {
         row("distance", far);
@@ -32,7 +34,23 @@ pub(crate) async fn run(client: &AgentClient, as_json: bool) -> CommandOutcome {
     for MissingLink { from, to, seconds } in status.missing_links {
         row("link", format!("{from} cannot reach {to} (for {})", output::span(seconds)));
     }
+    for problem in &status.problems {
+        row(problem.severity.word(), with_age(problem));
+        row("", output::printable(&problem.remedy));
+    }
+    if status.problems.chunk_by(|a, b| a.kind == b.kind).any(|of_a_kind| of_a_kind.len() >= PROBLEMS_PER_KIND_MAX) {
+        row(
+            "note",
+            format!("there may be more problems, because only {PROBLEMS_PER_KIND_MAX} of each kind are listed"),
+        );
+    }
     Ok(())
+}
+
+/// Returns the cause of a problem with its age, on one line.
+pub(super) fn with_age(Problem { cause, since, .. }: &Problem) -> String {
+    let age = (UNIX_EPOCH + Duration::from_millis(*since)).elapsed().unwrap_or_default();
+    format!("{} (for {})", output::printable(cause), output::span(age.as_secs()))
 }
 
 fn row(head: &str, text: impl std::fmt::Display) {
@@ -64,9 +82,11 @@ fn far_voter(voters: &[HostRow]) -> Option<String> {
 }
 
 /// Explains why the cluster cannot currently tolerate the failure of a host.
-fn no_failover(all: usize, voters: &[HostRow]) -> String {
+fn no_failover(status: &Status, voters: &[HostRow]) -> String {
+    let all = status.voters.len();
     match voters.iter().filter(|host| host.state == "up" || host.state == "draining").count() {
         _ if all == 1 => "no (1 voter)".to_owned(),
+        up if up > all / 2 && status.leader.is_none() => "no (there is no leader)".to_owned(),
         up if up >= all / 2 + 2 => "no (the states are not fully replicated)".to_owned(),
         up if up > all / 2 => format!("no ({up} of {all} voters are up)"),
         up => format!("no ({up} of {all} voters are up, so no global name can be granted)"),

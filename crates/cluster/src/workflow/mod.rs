@@ -28,7 +28,10 @@
 //!   earlier attempt may still arrive, the receipt stays for [`DELIVERY_LINGERS`](odeon_protocol::limits::DELIVERY_LINGERS).
 //! - **WF-4.** The deliveries from one sender to one receiver take effect in order.
 //! - **WF-5.** A reminder is removed or advanced in the same commit as the effect of its handler.
-//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty. A returned delivery cancels the deletion.
+//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty. A returned delivery cancels the deletion. So does
+//!   the delivery of a blocked sender while the actor is blocked too, because the two may be waiting for each other.
+//! - **WF-7.** An actor with an overfull outbox still takes the deliveries of senders that are at least as full. Every cycle has such a
+//!   pair, so it cannot deadlock. Senders outside the cycle are less full, and have to wait.
 
 pub mod clock;
 pub mod outbox;

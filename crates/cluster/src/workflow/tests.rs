@@ -1,13 +1,13 @@
 //! Tests the sender's and the receiver's side of deliveries together.
 
 use super::{
-    outbox::{Attempt, Outbox, Pressure},
-    receipts::{self, Admission},
+    outbox::{Attempt, Outbox, Pressure, RecallStatus, returned_by_operator},
+    receipts::{Admission, Receipts},
     *,
 };
 use odeon_protocol::{
     Address, Failure, Reason, Time,
-    limits::{DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_DELIVERIES, RECEIPTS_MAX},
+    limits::{DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_DELIVERIES, RECEIPTS_BYTES_MAX},
 };
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -18,8 +18,7 @@ pub(super) fn message(number: u64) -> StoredMessage {
 }
 
 fn delivery(to: &str, message: StoredMessage) -> Delivery {
-    let to = Address::named(to, true);
-    Delivery { to, is_to_durable: true, message: Some(message), is_in_doubt: false, failures: 0, error: None }
+    Delivery::new(Address::named(to, true), true, message, 0)
 }
 
 fn failure(reason: Reason, may_have_run: bool) -> Result<WorkflowReply, Failure> {
@@ -32,7 +31,8 @@ struct Sender {
     outbox: Outbox,
     /// The number of messages so far. It stands for the actor's own fields.
     sent: u64,
-    saved: (WorkflowRecord, u64),
+    returned: Vec<u64>,
+    saved: (WorkflowRecord, u64, Vec<u64>),
     epoch: u64,
     version: u64,
     committed: u64,
@@ -47,11 +47,11 @@ impl Sender {
 
     fn commit(&mut self) {
         self.version += 1;
-        (self.saved, self.committed) = ((self.record.clone(), self.sent), self.version);
+        (self.saved, self.committed) = ((self.record.clone(), self.sent, self.returned.clone()), self.version);
     }
 
     fn restart(&mut self) {
-        (self.record, self.sent) = self.saved.clone();
+        (self.record, self.sent, self.returned) = self.saved.clone();
         (self.outbox, self.epoch) = (Outbox::load(&mut self.record, self.now), self.epoch + 1);
     }
 
@@ -68,29 +68,43 @@ impl Sender {
 #[derive(Default)]
 struct Receiver {
     record: WorkflowRecord,
+    receipts: Receipts,
     effects: Vec<u64>,
 }
 
 impl Receiver {
     fn take(&mut self, request: &WorkflowRequest) -> Result<WorkflowReply, Failure> {
-        match request {
-            WorkflowRequest::Deliver { sender, id, previous, message } => {
-                match receipts::admit(&self.record, sender, *id, *previous) {
-                    Admission::New => {
-                        receipts::note(&mut self.record, sender.clone(), *id, None);
-                        self.effects.push(message.message.type_id);
-                    }
-                    Admission::Repeat(_) => {}
-                    Admission::OutOfOrder | Admission::Full => return failure(Reason::Full, false),
-                }
-                Ok(WorkflowReply::Delivered { has_receipt: true, rejection: None })
-            }
+        let (sender, id, previous, message) = match request {
+            WorkflowRequest::Deliver { sender, id, previous, message } => (sender, *id, *previous, Some(message)),
+            WorkflowRequest::Recall { sender, id } => (sender, *id, None, None),
             WorkflowRequest::Release { sender, deliveries, .. } => {
-                receipts::release(&mut self.record, sender, deliveries, 0);
-                Ok(WorkflowReply::Done)
+                self.receipts.release(&mut self.record, sender, deliveries, 0);
+                return Ok(WorkflowReply::Done);
             }
             other => panic!("{other:?}"),
+        };
+        let rejection = match self.receipts.admit(&self.record, sender, id, previous) {
+            Admission::New => {
+                let rejection = message.is_none().then(|| returned_by_operator(false));
+                self.receipts.note(&mut self.record, (sender.clone(), id), rejection.clone());
+                self.effects.extend(message.map(|message| message.message.type_id));
+                rejection
+            }
+            Admission::Repeat(rejection) => rejection,
+            Admission::OutOfOrder | Admission::Full => return failure(Reason::Full, false),
+        };
+        Ok(WorkflowReply::Delivered { has_receipt: true, rejection })
+    }
+
+    /// Takes a delivery and its release after a restart of the sender.
+    fn take_in_doubt(&mut self, sender: &Arc<str>, number: u64) -> Admission {
+        let id = DeliveryId { epoch: 1, number };
+        let admission = self.receipts.admit(&self.record, sender, id, None);
+        if admission == Admission::New {
+            self.receipts.note(&mut self.record, (sender.clone(), id), None);
+            self.receipts.release(&mut self.record, sender, &[(id, true)], 0);
         }
+        admission
     }
 }
 
@@ -113,6 +127,10 @@ impl World {
                 sender.restart();
                 network.iter_mut().for_each(|(_, is_awaited)| *is_awaited = false);
             }
+            (16, _) => {
+                let oldest = sender.record.outbox.iter().find(|(_, delivery)| delivery.message.is_some());
+                oldest.into_iter().for_each(|(id, _)| sender.outbox.recall(&sender.record, *id, false).unwrap());
+            }
             (7 | 8, Some(index)) => {
                 if std::mem::take(&mut network[index].1) {
                     sender.answer(&network[index].0, &failure(Reason::Deadline, true));
@@ -130,18 +148,31 @@ impl World {
             }
             _ => sender.now = sender.now + Duration::from_secs(10),
         }
+        while let Some(returned) = sender.outbox.take_returned(&mut sender.record, sender.version + 1) {
+            assert!(!returned.rejection.may_have_run);
+            sender.returned.push(returned.message.type_id);
+        }
         network.extend(sender.poll().into_iter().map(|attempt| (attempt, true)));
     }
 }
 
 proptest! {
     #[test]
-    fn each_committed_delivery_takes_effect_once_and_in_order(
+    fn each_committed_delivery_takes_effect_once_and_in_order_or_is_returned(
         steps in prop::collection::vec((0_u8..16, any::<usize>()), 0..300),
+        other_receipts in prop::sample::select(vec![0, 300]),
+        recalls in prop::collection::vec(0_usize..300, 0..2),
     ) {
         let mut world = World::default();
-        for (action, choice) in steps {
+        // With these, the receipts in doubt are merged into marks.
+        for sender in (0..other_receipts).map(|number: u32| Arc::<str>::from(number.to_string())) {
+            world.receiver.take_in_doubt(&sender, 1);
+        }
+        for (index, (action, choice)) in steps.into_iter().enumerate() {
             world.step(action, choice);
+            if recalls.contains(&index) {
+                world.step(16, 0);
+            }
         }
         for _ in 0..10_000 {
             if world.sender.record.outbox.is_empty() && world.network.is_empty() {
@@ -150,8 +181,9 @@ proptest! {
             world.step(3, 0);
             world.step(15, 0);
         }
-        prop_assert_eq!(&world.receiver.effects, &Vec::from_iter(1..=world.sender.sent));
-        prop_assert_eq!(receipts::expire(&mut world.receiver.record, millis(DELIVERY_LINGERS)), None);
+        let kept = (1..=world.sender.sent).filter(|number| !world.sender.returned.contains(number));
+        prop_assert_eq!(&world.receiver.effects, &Vec::from_iter(kept));
+        world.receiver.receipts.expire(&mut world.receiver.record, millis(DELIVERY_LINGERS));
         prop_assert!(world.sender.record.is_empty() && world.receiver.record.is_empty());
     }
 }
@@ -233,18 +265,63 @@ fn an_outbox_fills_up_by_count_or_by_size() {
 }
 
 #[test]
-fn receipts_are_bounded_and_a_repeat_is_recognized_also_then() {
-    for (name_bytes, most) in [(1, RECEIPTS_MAX), (500, 600)] {
-        let (mut record, sender) = (WorkflowRecord::default(), Arc::<str>::from("s".repeat(name_bytes)));
-        let id = |number| DeliveryId { epoch: 1, number };
-        let mut count = 0;
-        while receipts::admit(&record, &sender, id(count), None) == Admission::New {
-            receipts::note(&mut record, sender.clone(), id(count), None);
-            count += 1;
-        }
-        assert!((most / 2..=most).contains(&(count as usize)), "{count}");
-        assert_eq!(receipts::admit(&record, &sender, id(0), None), Admission::Repeat(None));
+fn receipts_are_bounded_recognize_repeats_when_full_and_make_room_again() {
+    let (mut receiver, name) = (Receiver::default(), |number: usize| Arc::from(format!("{number:500}")));
+    let count = (0..).find(|number| receiver.take_in_doubt(&name(*number), 1) == Admission::Full).unwrap();
+    assert_eq!(count, RECEIPTS_BYTES_MAX.div_ceil(520));
+    assert_eq!(receiver.take_in_doubt(&name(0), 1), Admission::Repeat(None));
+    assert!(receiver.receipts.expire(&mut receiver.record, millis(DELIVERY_LINGERS)));
+    assert_eq!(receiver.take_in_doubt(&name(count), 1), Admission::New);
+}
+
+#[test]
+fn the_deliveries_in_doubt_leave_one_mark_for_each_sender() {
+    let (mut receiver, senders) = (Receiver::default(), Vec::from_iter((0..3000).map(|n| format!("s/{n}").into())));
+    for number in 1..=20 {
+        assert!(senders.iter().all(|sender| receiver.take_in_doubt(sender, number) == Admission::New));
     }
+    assert_eq!(receiver.record.receipts.len(), senders.len());
+    assert_eq!(receiver.take_in_doubt(&senders[7], 3), Admission::OutOfOrder, "a late attempt must not run");
+}
+
+#[test]
+fn an_overfull_outbox_takes_the_deliveries_of_fuller_senders_up_to_its_limit() {
+    let mut sender = Sender::default();
+    (0..1200).for_each(|_| sender.deliver("r"));
+    let takes = |fill| sender.outbox.has_room_for_delivery(fill);
+    assert_eq!([None, Some(1024), Some(1200)].map(takes), [false, false, true]);
+    (0..50_000).for_each(|_| sender.deliver("r"));
+    assert!(!sender.outbox.has_room_for_delivery(Some(usize::MAX)));
+}
+
+#[test]
+fn a_blocked_sender_falls_back_to_the_request_that_an_older_receiver_knows() {
+    let mut sender = Sender::default();
+    (0..1200).for_each(|_| sender.deliver("r"));
+    sender.commit();
+    let are_blocked = [Reason::Full, Reason::Decode, Reason::Full, Reason::Full].map(|reason| {
+        sender.now = sender.now + Duration::from_secs(1);
+        let attempt = sender.poll().remove(0);
+        sender.answer(&attempt, &failure(reason, false));
+        matches!(attempt.request, WorkflowRequest::DeliverBlocked { fill: 1200, .. })
+    });
+    assert_eq!(are_blocked, [false, true, false, true]);
+}
+
+#[test]
+fn a_delivery_in_doubt_is_returned_without_its_receiver_only_by_force() {
+    let mut sender = Sender::default();
+    sender.deliver("down");
+    sender.commit();
+    sender.restart();
+    let id = *sender.record.outbox.keys().next().unwrap();
+    sender.outbox.recall(&sender.record, id, false).unwrap();
+    let attempt = sender.poll().remove(0);
+    sender.answer(&attempt, &failure(Reason::NoHost, false));
+    assert_eq!(sender.outbox.recall_status(&sender.record, id), RecallStatus::Failed("no".into()));
+    sender.outbox.recall(&sender.record, id, true).unwrap();
+    assert!(sender.outbox.take_returned(&mut sender.record, 0).unwrap().rejection.may_have_run);
+    assert!(matches!(sender.poll()[0].request, WorkflowRequest::Release { .. }));
 }
 
 #[test]

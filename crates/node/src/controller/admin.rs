@@ -109,7 +109,7 @@ impl Controller {
         let operator =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
         match command {
-            OperatorCommand::Status => self.status(reply),
+            OperatorCommand::Status => self.status(true, |status| reply(Ok(json!(status)))),
             OperatorCommand::Hosts => reply(Ok(json!(self.host_list()))),
             OperatorCommand::Names => self.answer(reply, self.observer().all_names()),
             OperatorCommand::Actors => {
@@ -132,6 +132,13 @@ impl Controller {
             }
             OperatorCommand::Reminders { type_name, after } => {
                 self.answer(reply, self.parts.workflows.clone().reminders(type_name, after))
+            }
+            OperatorCommand::Deliveries { stuck, after } => {
+                self.answer(reply, self.parts.workflows.clone().deliveries(stuck, after))
+            }
+            OperatorCommand::Intervene { name, intervention } => {
+                let name = convention.directory(|directory| directory.stored_name(&name)).unwrap_or(name);
+                self.answer(reply, self.parts.workflows.clone().intervene(name, intervention));
             }
             OperatorCommand::Troupes => reply(Ok(json!(self.troupe_list()))),
             OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),

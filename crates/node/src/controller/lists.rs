@@ -20,10 +20,15 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 const CALL_WAIT_IF_DOWN: Duration = Duration::from_millis(200);
 
 impl Controller {
-    pub(super) fn status(&self, reply: AdminReply) {
-        let states = self.parts.states.clone();
-        let observed = async move { tokio::join!(states.status(), states.database_fault_now()) };
-        self.begin(observed, |controller, (store, fault)| reply(Ok(json!(controller.status_with(store, fault)))));
+    /// Without `asks_all`, the status has only the problems that this host sees by itself.
+    pub(crate) fn status(&self, asks_all: bool, reply: impl FnOnce(Status) + Send + 'static) {
+        let (states, cluster) = (self.parts.states.clone(), self.observer());
+        let others = async move { if asks_all { Some(cluster.problems().await) } else { None } };
+        let observed = async move { tokio::join!(states.status(), states.database_fault_now(), others) };
+        self.begin(observed, |controller, (store, fault, others)| {
+            let status = controller.status_with(store, fault);
+            reply(controller.add_problems(status, others));
+        });
     }
 
     fn status_with(&self, store: Option<StoreStatus>, fault: Option<String>) -> Status {
@@ -59,6 +64,7 @@ impl Controller {
             suspicions: convention.suspicions(),
             missing_links: convention.missing_links(),
             messages: self.message_totals(),
+            ..Status::default()
         }
     }
 
@@ -184,14 +190,13 @@ impl Controller {
     pub(super) fn doctor(&self, reply: AdminReply) {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
         let states = self.parts.states.clone();
-        let (medium, cluster) = (self.parts.convention.states_medium(), self.observer());
+        let medium = self.parts.convention.states_medium();
         self.begin(
-            async move { tokio::join!(looked, states.database_fault(), states.status(), cluster.state_problems()) },
-            move |controller, (facts, database_fault, store, problems_elsewhere)| {
+            async move { tokio::join!(looked, states.database_fault(), states.status()) },
+            move |controller, (facts, database_fault, store)| {
                 let facts = doctor::DoctorFacts {
                     database: controller.parts.states.database(),
                     database_fault,
-                    problems_elsewhere,
                     schema_problems: controller.parts.schemas.records().problems(crate::convention::clock::unix_now()),
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,

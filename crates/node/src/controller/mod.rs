@@ -30,6 +30,7 @@ mod note;
 mod observe;
 mod peers;
 mod pending_notices;
+mod problems;
 mod processes;
 mod rebalance;
 mod records;
@@ -268,6 +269,8 @@ impl Controller {
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
         let queue = events.clone();
         parts.workflows.start(parts.stop.clone(), move || go_on(&queue, |controller, ()| controller.on_clock(), ()));
+        let samples = crate::observe::resources::sample(parts.config.data.clone(), parts.metrics.clone());
+        tokio::spawn(crate::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {

@@ -1,6 +1,6 @@
 //! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
 
-use super::{Controller, admin::AdminReply, lists::actor_rows, refusal};
+use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges, refusal};
 use crate::{
     deployments::review::WorkerQuestions,
     observe::{
@@ -15,7 +15,7 @@ use odeon_cluster::names::NameContext;
 use odeon_protocol::{
     Direct, Reason, WorkerId,
     activity::Activity,
-    api::{ActorDetail, Event, EventKind, ListKind, ListQuery, TroupeRow, TypeRow},
+    api::{ActorDetail, Event, EventKind, HandlerFailure, ListKind, ListQuery, TroupeRow, TypeRow},
     limits::PAGE_ENTRIES_MAX,
 };
 use serde_json::json;
@@ -24,6 +24,7 @@ use serde_json::json;
 #[derive(Default)]
 pub(super) struct Observing {
     pub(super) questions: WorkerQuestions,
+    pub(super) ages: ProblemAges,
     /// The cluster as it was at the last tick, once the agent has joined it.
     view: Option<ClusterView>,
 }
@@ -71,7 +72,8 @@ impl Controller {
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
-            HostQuery::StateProblems => reply(Ok(json!(self.state_problems()))),
+            HostQuery::Problems => reply(Ok(json!(self.own_problems()))),
+            HostQuery::WakeErrors => reply(Ok(json!(self.parts.workflows.wake_errors()))),
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
@@ -82,19 +84,6 @@ impl Controller {
             HostQuery::DescribeTypes(name) => self.describe_own_types(name, reply),
             HostQuery::Inspect { actor, place } => self.inspect_own(&actor, place, reply),
         }
-    }
-
-    fn state_problems(&self) -> Vec<String> {
-        const SHOWN: usize = 10;
-        let (unsaved, warnings) = (self.unsaved(), self.parts.metrics.activity.lock().warnings());
-        let fields =
-            warnings.list().iter().map(|of| format!("{}: {}. It was first seen in {}", of.field, of.text, of.actor));
-        self.awaited_build()
-            .into_iter()
-            .chain(unsaved.iter().map(crate::stops::describe))
-            .chain(fields)
-            .take(SHOWN)
-            .collect()
     }
 
     /// Returns the id of a process that `odeon workers` shows. A worker that is embedded in the agent has none but its own.
@@ -144,7 +133,16 @@ impl Controller {
     }
 
     fn inspect_own(&self, actor: &str, place: Option<Direct>, reply: AdminReply) {
-        let last_failures = self.parts.metrics.activity.lock().failures_of(actor);
+        let mut last_failures = self.parts.metrics.activity.lock().failures_of(actor);
+        if let Some((time, error)) = self.parts.workflows.wake_errors().remove(actor) {
+            last_failures.push(HandlerFailure {
+                time,
+                actor: actor.to_owned(),
+                message: "start".to_owned(),
+                error,
+                panicked: false,
+            });
+        }
         let Some(place) = place.filter(|place| self.is_here(*place)) else {
             return reply(Ok(json!(ActorDetail { last_failures, ..ActorDetail::default() })));
         };
@@ -162,6 +160,7 @@ impl Controller {
         for stuck in report.stuck.iter_mut().flatten() {
             (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.shown_id(process).to_string());
         }
+        self.parts.workflows.suspect(&report);
         self.report_lost_changes(&report.lost);
         report.spans.drain(..).for_each(|span| self.parts.tracer.export(span));
         // One panic of each report is enough to date an incident.
@@ -185,6 +184,8 @@ impl Controller {
         {
             return;
         }
+        // This records when each problem begins.
+        drop((self.own_problems(), self.membership_problems()));
         let now = ClusterView::of(&self.parts.convention, !self.is_alone());
         let events = self.observing.view.get_or_insert_with(|| now.clone()).advance(now);
         events.into_iter().for_each(|event| self.parts.event_log.record(event));

@@ -209,6 +209,16 @@ impl ConventionHandle {
         crate::convention::health::doctor::clock_ahead(&self.shared, node).await
     }
 
+    /// Returns whether a host has stopped because of a fork, and has not rejoined since.
+    pub(crate) fn has_forked(&self, host: &str) -> bool {
+        self.host_named(host).is_ok_and(|node| super::log::fork::has_stopped(&self.shared, node))
+    }
+
+    /// Returns the sustained latency of the writes to this host's Raft log.
+    pub(crate) fn write_latency(&self) -> Duration {
+        self.shared.group.as_ref().map(|group| group.log.write_times().sustained(super::now())).unwrap_or_default()
+    }
+
     /// Returns whether commands of this feature level can be logged, according to the local view.
     pub(crate) fn supports(&self, level: u16) -> bool {
         self.directory(Directory::level) >= level || {

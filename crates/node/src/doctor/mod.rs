@@ -48,9 +48,6 @@ pub struct DoctorFacts {
     /// What the recent builds of `--worker` do to stored values.
     #[serde(default)]
     pub schema_problems: Vec<String>,
-    /// The problems that other hosts have with their actors' states.
-    #[serde(default)]
-    pub problems_elsewhere: Vec<String>,
     /// The results of the hosts that were asked to dial this host back.
     pub dialled_back: Vec<DialBack>,
     /// The agent's UDP socket.

@@ -2,10 +2,10 @@
 
 use axum::{
     Json,
-    http::StatusCode,
+    http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use odeon_protocol::{Failure, Reason, control::Refusal, rollout::KEY_REJECTED};
+use odeon_protocol::{Failure, Reason, control::Refusal, is_worth_retrying, rollout::KEY_REJECTED};
 use serde_json::{Value, json};
 
 /// An error response.
@@ -47,7 +47,8 @@ impl From<Refusal> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        (self.status, Json(self.body())).into_response()
+        let retry = is_worth_retrying(self.status.as_u16(), self.may_have_run).then_some([(header::RETRY_AFTER, "1")]);
+        (self.status, retry, Json(self.body())).into_response()
     }
 }
 

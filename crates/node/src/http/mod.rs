@@ -2,10 +2,11 @@
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `connections`, `pipeline`, `guard` | the steps that every request passes through, including access control |
+//! | `connections`, `pipeline`, `body`, `guard` | the steps that every request passes through, including access control |
 //! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
+//! | `workflows` | retrying, returning and cancelling deliveries and reminders |
 //! | `openapi` | the description of the routes and of the deployed messages |
 //! | `dashboard` | the files of the dashboard |
 
@@ -19,6 +20,7 @@ mod live;
 mod openapi;
 mod pipeline;
 mod queries;
+mod workflows;
 
 use crate::{
     config::AgentConfig,
@@ -119,6 +121,11 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/types", get(|state, query| list(state, query, ListKind::Types)))
         .route("/v1/types/{name}", get(queries::describe_type))
         .route("/v1/reminders", get(queries::reminders))
+        .route("/v1/reminders/retry", post(workflows::retry_reminder))
+        .route("/v1/reminders/cancel", post(workflows::cancel_reminder))
+        .route("/v1/deliveries", get(queries::deliveries))
+        .route("/v1/deliveries/retry", post(workflows::retry_delivery))
+        .route("/v1/deliveries/return", post(workflows::return_delivery))
         .route("/v1/stats", get(|state| answer(state, OperatorCommand::Stats)))
         .route("/v1/logs", get(|state, query| queries::recent(state, query, OperatorCommand::Logs)))
         .route("/v1/events", get(|state, query| queries::recent(state, query, OperatorCommand::Events)))
@@ -142,14 +149,17 @@ fn no_such_page() -> HttpError {
 const OBSERVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 async fn metrics(State(shared): State<Arc<HttpState>>) -> Response {
-    let observed = async {
-        tokio::join!(shared.get::<Health>(OperatorCommand::Health), shared.get::<Status>(OperatorCommand::Status))
-    };
+    // Prometheus scrapes every host, so none asks the others for their problems.
+    let status =
+        shared.on_controller::<Status>(|controller, reply| controller.status(false, |status| reply(Ok(status))));
+    let observed = async { tokio::join!(shared.get::<Health>(OperatorCommand::Health), status) };
     // The counters are most useful when the controller is stalled, so they do not wait for it for long.
     let (health, status) =
         timeout(OBSERVE_TIMEOUT, observed).await.map_or((None, None), |(health, status)| (health.ok(), status.ok()));
     shared.metrics.ready.set(health.is_some_and(|health| health.ready).into());
     let mut text = shared.metrics.render();
+    status.iter().for_each(|status| prometheus::render_problems(&mut text, &status.problems));
+    prometheus::render_resources(&mut text, *shared.metrics.resources.lock());
     if let Some(StateStore::BuiltIn(store)) = status.and_then(|status| status.states) {
         render_store(&mut text, &store);
     }

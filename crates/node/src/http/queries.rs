@@ -30,6 +30,7 @@ pub(super) struct Parameters {
     after: Option<String>,
     limit: Option<String>,
     all: Option<String>,
+    stuck: Option<String>,
     since: Option<String>,
     host: Option<String>,
     actor: Option<String>,
@@ -83,6 +84,14 @@ pub(super) async fn reminders(
 ) -> Result<Response, HttpError> {
     let type_name = given(given_as.type_name).map(|name| shared.stored_name(name));
     Ok(respond(shared.get(OperatorCommand::Reminders { type_name, after: given(given_as.after) }).await?))
+}
+
+pub(super) async fn deliveries(
+    State(shared): Shared,
+    Query(given_as): Query<Parameters>,
+) -> Result<Response, HttpError> {
+    let stuck = switch("stuck", given(given_as.stuck).as_deref())?;
+    Ok(respond(shared.get(OperatorCommand::Deliveries { stuck, after: given(given_as.after) }).await?))
 }
 
 pub(super) async fn recent(

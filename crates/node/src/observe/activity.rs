@@ -1,9 +1,10 @@
 //! Keeps the figures that this host's workers report about their handlers. Times are milliseconds since 1970, and are passed in.
 
+use odeon_cluster::problems::host;
 use odeon_protocol::{
     WorkerId,
     activity::{Activity, ActorActivity, HandlerActivity},
-    api::{HandlerFailure, StuckHandler},
+    api::{HandlerFailure, Problem, StuckHandler},
     limits::HANDLER_SERIES_MAX,
     warnings::StateWarnings,
 };
@@ -101,6 +102,18 @@ impl HostActivity {
 
     pub(crate) fn stuck(&self) -> impl Iterator<Item = &StuckHandler> {
         self.stuck.values().flatten()
+    }
+
+    /// Returns the stuck handlers, the overloaded actors and the warnings of the host with this name.
+    pub(crate) fn problems(&self, name: &str, now: u64) -> Vec<Problem> {
+        let mut refused = BTreeMap::<&str, u64>::new();
+        let recent = self.window.iter().filter(|(at, _)| at.abs_diff(now) < WINDOW_MS);
+        for (actor, count) in recent.flat_map(|(_, report)| &report.refused) {
+            refused.entry(actor).and_modify(|sum| *sum = sum.saturating_add(*count)).or_insert(*count);
+        }
+        let overloaded = refused.into_iter().map(|(actor, count)| host::overloaded(name, actor, count));
+        let stuck = self.stuck().map(|stuck| host::stuck_handler(stuck, now));
+        stuck.chain(overloaded).chain(self.warnings().list().iter().map(host::state_field)).collect()
     }
 
     /// Returns an actor's failures, the newest first.

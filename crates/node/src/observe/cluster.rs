@@ -1,12 +1,13 @@
 //! Collects the answers of all hosts, and combines them.
 
-use super::{Answers, HostQuery, Observer, events, journal, stats, unix_millis};
-use crate::controller::refusal;
-use odeon_cluster::rollout::start::SchemaRecords;
+use super::{Answers, HostProblems, HostQuery, Observer, activity::HostStats, events, journal, stats, unix_millis};
+use crate::{controller::refusal, workflows::WakeErrors};
+use odeon_cluster::{problems::host::stuck_handler, rollout::start::SchemaRecords};
 use odeon_protocol::{
     Reason,
-    api::{ActorRow, Event, ListQuery, Listed, LogLine, Page, RecentQuery, Stats, TypeDetail},
+    api::{ActorRow, Event, HostResources, ListQuery, Listed, LogLine, Page, Problem, RecentQuery, Stats, TypeDetail},
     control::Refusal,
+    level::PULSES_LEVEL,
 };
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -53,11 +54,28 @@ impl Observer {
         Ok(Page { missing, ..query.select(unique.into_values()) })
     }
 
-    /// Returns the problems of the other hosts' states, for `odeon doctor`.
-    pub(crate) async fn state_problems(&self) -> Vec<String> {
-        let me = self.convention.me();
-        let given = self.ask::<Vec<String>>(&HostQuery::StateProblems, |node| node != me).await.given;
-        given.iter().flat_map(|(host, all)| all.iter().map(move |problem| format!("on {host}, {problem}"))).collect()
+    /// Returns the problems of the other hosts. Those of an earlier release report only their stuck handlers.
+    pub(crate) async fn problems(&self) -> Answers<HostProblems> {
+        let level = |node| self.convention.directory(|directory| directory.member(node).map(|member| member.level));
+        let is_other = |node| node != self.convention.me();
+        let (mut answers, earlier) = tokio::join!(
+            self.ask(&HostQuery::Problems, |node| is_other(node) && level(node) >= Some(PULSES_LEVEL)),
+            self.ask::<HostStats>(&HostQuery::Stats, |node| is_other(node) && level(node) < Some(PULSES_LEVEL)),
+        );
+        for (host, stats) in earlier.given {
+            let problems =
+                stats.stuck.iter().map(|of| Problem { host: host.clone(), ..stuck_handler(of, unix_millis()) });
+            let problems = problems.collect();
+            answers.given.push((host, HostProblems { problems, resources: HostResources::default() }));
+        }
+        answers
+    }
+
+    /// Returns why the leader could not wake some actors.
+    pub(crate) async fn wake_errors(&self) -> WakeErrors {
+        let leader = self.convention.status().leader.and_then(|leader| self.convention.host_named(&leader).ok());
+        let mut given = self.ask(&HostQuery::WakeErrors, |node| Some(node) == leader).await.given;
+        given.pop().map(|(_, errors)| errors).unwrap_or_default()
     }
 
     /// Returns the newest records of these types that the other hosts have.

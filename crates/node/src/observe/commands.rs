@@ -4,6 +4,7 @@ use super::events::event;
 use odeon_protocol::{
     api::{Event, EventKind},
     operator::OperatorCommand as Command,
+    workflow::Intervention,
 };
 
 /// Returns the event for a command that succeeds on `here`, or `None` if it only reads. Rollouts have their own events.
@@ -13,6 +14,7 @@ pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
         Command::Stop { target, forget: false, .. } => (actor(target), "stop".to_owned()),
         Command::Stop { target, forget: true, .. } => (actor(target), "stop --forget".to_owned()),
         Command::Delete { name, force } => (actor(name), if *force { "delete --force" } else { "delete" }.to_owned()),
+        Command::Intervene { name, intervention } => (actor(name), command_of(intervention)),
         Command::Kill { target } => (actor(target), "stop --kill".to_owned()),
         Command::Move { target, host, .. } => (actor(target), format!("move to {host}")),
         Command::Run { path, .. } => (here.to_owned(), format!("run {}", path.display())),
@@ -44,4 +46,15 @@ pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
         _ => return None,
     };
     Some(event(EventKind::Command, subject, detail))
+}
+
+fn command_of(intervention: &Intervention) -> String {
+    match intervention {
+        Intervention::RetryDelivery(id) => format!("deliveries retry {id}"),
+        Intervention::ReturnDelivery { id, force } => {
+            format!("deliveries return {id}{}", if *force { " --force" } else { "" })
+        }
+        Intervention::RetryReminder(key) => format!("reminders retry {key}"),
+        Intervention::CancelReminder(key) => format!("reminders cancel {key}"),
+    }
 }

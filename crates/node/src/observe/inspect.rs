@@ -109,7 +109,9 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
         (detail.type_name, detail.epoch) = (save.type_name.to_string(), save.id.epoch);
     }
     match WorkflowRecord::of_state(&state.0) {
-        Ok(record) => detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record)),
+        Ok(record) => {
+            detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record, super::unix_millis()))
+        }
         Err(why) => detail.notes.push(why.to_string()),
     }
     if state.0.len() > STATE_SHOWN_BYTES {

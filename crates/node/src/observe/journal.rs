@@ -91,12 +91,14 @@ impl RecentLog {
     }
 
     pub(crate) fn select(&self, query: &RecentQuery, host: &str) -> Vec<LogLine> {
-        let (from, field) =
-            (earliest(query, unix_millis()), query.actor.as_ref().map(|actor| format!("actor={actor}")));
+        let (from, field) = (
+            earliest(query, unix_millis()),
+            query.actor.as_ref().map(|actor| [format!("actor={actor}"), format!("actor={actor:?}")]),
+        );
         let matches = |line: &&LogLine| {
             line.time >= from
                 && query.level.is_none_or(|level| line.level <= level)
-                && field.as_ref().is_none_or(|field| has_field(&line.text, field))
+                && field.as_ref().is_none_or(|forms| forms.iter().any(|field| has_field(&line.text, field)))
         };
         let of_host = |line: &LogLine| LogLine { host: host.to_owned(), ..line.clone() };
         let mut lines: Vec<_> = self.0.lock().iter().rev().filter(matches).take(limit(query)).map(of_host).collect();

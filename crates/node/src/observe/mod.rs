@@ -7,6 +7,7 @@
 //! | `host` | answers for this host, by asking its workers |
 //! | `activity`, `stats`, `prometheus` | the figures of this host's handlers, their sum over the hosts, and their metrics |
 //! | `journal`, `events`, `letters` | this host's recent log lines, events and dead letters |
+//! | `resources` | this host's processors, memory and disk |
 //! | `traces` | samples and exports OpenTelemetry spans |
 //! | `changes`, `commands` | turn changes of the cluster and operators' commands into events |
 
@@ -21,6 +22,7 @@ mod journal;
 pub(crate) mod letters;
 mod names;
 pub(crate) mod prometheus;
+pub(crate) mod resources;
 mod stats;
 pub(crate) mod traces;
 
@@ -36,7 +38,7 @@ use crate::{
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     Direct, NodeId,
-    api::{ListQuery, RecentQuery},
+    api::{HostResources, ListQuery, Problem, RecentQuery},
     level::QUERIES_LEVEL,
     peer::HostOrder,
 };
@@ -70,17 +72,27 @@ pub(crate) enum HostQuery {
     Deactivated(Vec<Direct>),
     /// The recorded schemas of these types.
     Schemas(Vec<String>),
-    /// The host's unsaved actors, refused builds and fields that will not survive a restart.
-    StateProblems,
+    /// Answered by [`HostProblems`].
+    Problems,
+    /// Why the host could not wake some actors.
+    WakeErrors,
     /// The actors that would lose changes by this stop.
     Stop(crate::stops::PlannedStop),
 }
 
+/// One host's part of the status.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HostProblems {
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) resources: HostResources,
+}
+
 /// The answers of the hosts to one query.
-struct Answers<T> {
+pub(crate) struct Answers<T> {
     /// Each with the name of its host, in the order of the names.
-    given: Vec<(String, T)>,
-    missing: Vec<String>,
+    pub(crate) given: Vec<(String, T)>,
+    pub(crate) missing: Vec<String>,
 }
 
 /// Asks the hosts of a cluster.

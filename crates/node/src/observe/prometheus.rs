@@ -1,9 +1,13 @@
-//! Renders the figures of this host's handlers as Prometheus metrics.
+//! Renders the figures of this host's handlers, its problems and its resources as Prometheus metrics.
 
 use super::activity::HostActivity;
 use crate::metrics::label;
-use odeon_protocol::{activity::HandlerActivity, histogram::Histogram};
-use std::fmt::Write as _;
+use odeon_protocol::{
+    activity::HandlerActivity,
+    api::{HostResources, Problem, Severity},
+    histogram::Histogram,
+};
+use std::{collections::BTreeMap, fmt::Write as _};
 
 const MESSAGES: &str = "# HELP odeon_handler_messages_total Messages whose handler has begun, by actor type and message.\n\
     # TYPE odeon_handler_messages_total counter\n";
@@ -31,6 +35,31 @@ pub(crate) fn render(text: &mut String, activity: &HostActivity) {
     text.push_str(QUEUE);
     series.iter().for_each(|(labels, of)| histogram(text, "odeon_handler_queue_seconds", labels, &of.queue));
     _ = writeln!(text, "{STUCK}odeon_handlers_stuck {}", activity.stuck().count());
+}
+
+pub(crate) fn render_problems(text: &mut String, problems: &[Problem]) {
+    let mut counts = BTreeMap::<(String, Severity), usize>::new();
+    problems.iter().for_each(|problem| *counts.entry((problem.kind.word(), problem.severity)).or_default() += 1);
+    text.push_str(
+        "# HELP odeon_problems Problems that this host observes, by kind and severity.\n# TYPE odeon_problems gauge\n",
+    );
+    for ((kind, severity), count) in counts {
+        _ = writeln!(text, "odeon_problems{{kind={},severity={}}} {count}", label(&kind), label(severity.word()));
+    }
+}
+
+pub(crate) fn render_resources(text: &mut String, of: HostResources) {
+    let bytes = |bytes: Option<u64>| bytes.map(|bytes| bytes as f64);
+    let mut gauge = |name: &str, help: &str, value: Option<f64>| {
+        _ = writeln!(text, "# HELP odeon_{name} {help}\n# TYPE odeon_{name} gauge");
+        value.into_iter().for_each(|value| _ = writeln!(text, "odeon_{name} {value}"));
+    };
+    let busy = of.cpu_percent.map(|busy| busy as f64 / 100.0);
+    gauge("host_cpu_busy_ratio", "The busy share of the machine's processors.", busy);
+    gauge("host_memory_bytes", "The memory of the machine, or the limit of the container.", bytes(of.memory_bytes));
+    gauge("host_memory_free_bytes", "The available memory.", bytes(of.memory_free_bytes));
+    gauge("host_disk_bytes", "The size of the data directory's file system.", bytes(of.disk_bytes));
+    gauge("host_disk_free_bytes", "The available space in the data directory.", bytes(of.disk_free_bytes));
 }
 
 /// Renders every second bucket from 16 µs on, to keep the number of series low.

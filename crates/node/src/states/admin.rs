@@ -22,9 +22,9 @@ use odeon_protocol::{
     api::{StoredState, StoredStates},
     control::{Refusal, encode},
     level::DUE_INDEX_LEVEL,
-    limits::STATE_BYTES_MAX,
     peer::PeerRequest,
     state::hex,
+    workflow::check_state_size,
 };
 use serde_json::{Value, json};
 use std::{
@@ -215,10 +215,10 @@ impl StateKeeper {
     pub(crate) async fn import(&self, import: Import) -> Result<Value, Refusal> {
         let Import { name, type_name, state, declaration, replace } = import;
         check_name(&name).map_err(|error| refusal(Reason::Protocol, error.to_string()))?;
-        if !(1..=STATE_BYTES_MAX).contains(&state.0.len()) {
-            let text = format!("{name}: its state has {} bytes, and the limit is {STATE_BYTES_MAX}", state.0.len());
-            return Err(refusal(Reason::TooBig, text));
+        if state.0.is_empty() {
+            return Err(refusal(Reason::TooBig, format!("{name}: its state is empty")));
         }
+        check_state_size(&state.0).map_err(|error| refusal(Reason::TooBig, format!("{name}: {error}")))?;
         let held = || {
             let text = format!("{name}: an actor holds this name. Stop it first, or use --replace");
             refusal(Reason::Taken, text)

@@ -33,8 +33,14 @@ pub(super) fn of_spawn(path: &Path, error: &io::Error) -> String {
     }
 }
 
-/// Returns the advice to append if the memory limit is the likely cause of a process's end.
-pub(super) fn of_end(launch: &WorkerLaunch, cause: &ExitCause, has_started: bool) -> String {
+/// Returns the advice to append if the memory limit is the likely cause of a process's end. `has_oom_kill` is set if the kernel has
+/// killed some process for lack of memory while this one ran.
+pub(super) fn of_end(launch: &WorkerLaunch, cause: &ExitCause, has_started: bool, has_oom_kill: bool) -> String {
+    if has_oom_kill && matches!(cause, ExitCause::WorkerKilled { signal: 9 }) {
+        return ". It has probably run out of memory, because the kernel's OOM killer has been active. Raise the memory \
+                limit of the host or its container"
+            .to_owned();
+    }
     let limit = launch.version.as_ref().map_or(0, |version| version.settings.memory);
     let is_signal = matches!(cause, ExitCause::WorkerKilled { signal } if SIGNALS_OF_LOW_MEMORY.contains(signal));
     if limit == 0 || has_started && !is_signal {

@@ -13,6 +13,7 @@ mod spawner;
 
 use crate::{
     event::{ControllerEvent, HelloAnswer, ProcessGreeting, ProcessHello},
+    observe::resources::oom_kills,
     queue::Queue,
     router,
     task::boxed,
@@ -180,7 +181,7 @@ impl UnitTask {
     /// Runs one process from launch to exit. An error is one line with the cause and any advice.
     async fn run_once(&mut self) -> Result<(), String> {
         let id = self.kit.next_id();
-        let tail = Tail::default();
+        let (tail, earlier_kills) = (Tail::default(), oom_kills());
         let started = self.kit.spawner.start_process(&self.launch, &tail).await;
         let mut process = started.map_err(|error| match self.launch.interpreter() {
             Some(python) => format!("its interpreter {} cannot be started: {error}", python.display()),
@@ -209,7 +210,7 @@ impl UnitTask {
             end,
         });
         let last = tail.last(3).join(" | ");
-        let advice = causes::of_end(&self.launch, &cause, admitted.is_ok());
+        let advice = causes::of_end(&self.launch, &cause, admitted.is_ok(), oom_kills() > earlier_kills);
         let ended = match admitted {
             Err(why) if last.is_empty() => Err(why),
             Err(why) => Err(format!("{why} (last output: {last})")),

@@ -1,21 +1,23 @@
-//! Lists the keys of a type and the reminders, a page at a time. Neither wakes an actor.
+//! Lists the keys of a type, the reminders and the deliveries, a page at a time. No list wakes an actor.
 
-use super::Workflows;
-use crate::{controller::refusal, task::boxed};
-use odeon_cluster::workflow::{DueEntry, UnixMillis, WorkflowRecord};
+use super::{WakeErrors, Workflows};
+use crate::{controller::refusal, observe::Observer, task::boxed};
+use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Reason,
-    api::{Page, ReminderRow},
+    api::{DeliveryRow, Page, ReminderRow},
     control::Refusal,
-    limits::KEYS_PAGE_ENTRIES,
+    limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES},
 };
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 
 /// The number of states that are read at once. Each can have a mebibyte.
 const READS_AT_ONCE: usize = 64;
-/// A page ends after the actors with which it has reached this many reminders.
+/// A page ends after the actors with which it has reached this many rows.
 const ROWS_MAX: usize = 2048;
+/// An actor with an outbox is due within this time, also on a host whose clock is ahead.
+const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(15));
 
 impl Workflows {
     /// Unites the names in the store with those in the name directory, which also has the actors that have not saved anything.
@@ -46,7 +48,42 @@ impl Workflows {
         type_name: Option<String>,
         after: Option<String>,
     ) -> Result<Page<ReminderRow>, Refusal> {
-        let page = self.states.due_page(after.as_deref().map(parse_position).transpose()?, UnixMillis::MAX).await?;
+        let mut page = self.rows((type_name, after), UnixMillis::MAX, ReminderRow::all).await?;
+        page.items.sort_by(|one, other| (one.due, &one.name).cmp(&(other.due, &other.name)));
+        let now = self.now();
+        let overdue = page.items.iter_mut().filter(|row| row.due < now).map(|row| (&*row.name, &mut row.error));
+        self.add_wake_errors(overdue.collect()).await;
+        Ok(page)
+    }
+
+    pub(crate) async fn deliveries(self, stuck: bool, after: Option<String>) -> Result<Page<DeliveryRow>, Refusal> {
+        let now = self.now();
+        let rows = |name: &str, record: &WorkflowRecord| {
+            DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
+        };
+        let mut page = self.rows((None, after), workflow::after(now, OUTBOX_DUE_WITHIN), rows).await?;
+        self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.sender, &mut row.error)).collect()).await;
+        Ok(page)
+    }
+
+    /// Replaces the stored errors of actors that cannot run, because such an actor cannot save why.
+    async fn add_wake_errors(&self, rows: Vec<(&str, &mut Option<String>)>) {
+        let cluster = Observer { convention: self.convention.clone(), states: self.states.clone() };
+        let errors = if rows.is_empty() { WakeErrors::new() } else { cluster.wake_errors().await };
+        for (name, error) in rows {
+            *error = errors.get(name).map(|(_, why)| format!("the actor cannot run: {why}")).or(error.take());
+        }
+    }
+
+    /// Returns the rows of the actors in one page of the due index.
+    async fn rows<T>(
+        &self,
+        (type_name, after): (Option<String>, Option<String>),
+        until: UnixMillis,
+        rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
+    ) -> Result<Page<T>, Refusal> {
+        let page = self.states.due_page(after.as_deref().map(parse_position).transpose()?, until).await?;
+        let mut listed = BTreeSet::new();
         let (mut rows, mut has_more, mut last) = (Vec::new(), page.has_more, None);
         for entries in page.entries.chunks(READS_AT_ONCE) {
             if rows.len() >= ROWS_MAX {
@@ -60,14 +97,15 @@ impl Workflows {
             }
             for (due, save) in reads.join_all().await {
                 let save = save?.filter(|save| type_name.as_deref().is_none_or(|wanted| *save.type_name == *wanted));
-                // An entry from an outdated replica would list the actor twice. If its work has moved to a later time, it is listed there.
-                let Some(save) = save.filter(|save| save.due().is_some_and(|current| current <= due)) else { continue };
+                // An entry from an outdated replica would list the actor twice. If its work has moved to a later page, it is listed there.
+                let is_last = !page.has_more && rows.len() < ROWS_MAX;
+                let save = save.filter(|save| save.due().is_some_and(|current| current <= due || is_last));
+                let Some(save) = save.filter(|save| listed.insert(save.name.clone())) else { continue };
                 let record = save.state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-                rows.extend(record.iter().flat_map(|record| ReminderRow::all(&save.name, record)));
+                rows.extend(record.iter().flat_map(|record| rows_of(&save.name, record)));
             }
             last = entries.last();
         }
-        rows.sort_by(|one, other| (one.due, &one.name).cmp(&(other.due, &other.name)));
         Ok(Page { next: last.filter(|_| has_more).map(|(due, name)| format!("{due} {name}")), ..Page::whole(rows) })
     }
 }
@@ -75,6 +113,6 @@ impl Workflows {
 fn parse_position(position: &str) -> Result<DueEntry, Refusal> {
     let entry = position.split_once(' ').and_then(|(due, name)| Some((due.parse().ok()?, name.into())));
     entry.ok_or_else(|| {
-        refusal(Reason::Protocol, format!("after={position:?} is not the `next` of a page of reminders"))
+        refusal(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
     })
 }

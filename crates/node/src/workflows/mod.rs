@@ -5,23 +5,33 @@
 //! | `waker` | starts dormant actors whose reminders, deliveries or expiry are due |
 //! | `clock` | compares this host's time of day with the voters' |
 //! | `deletion` | deletes an actor for an operator or a program |
-//! | `lists` | lists keys and reminders |
+//! | `lists` | lists keys, reminders and deliveries |
+//! | `intervention` | retries, returns or cancels one of them for an operator |
+//! | `watch` | finds the work that is stuck |
 
 mod clock;
 mod deletion;
+mod intervention;
 mod lists;
 mod waker;
+mod watch;
+
+pub(crate) use watch::WakeErrors;
 
 use crate::{
     convention::ConventionHandle, inner_client, metrics::Metrics, states::StateKeeper, task::boxed, workers::Kit,
 };
+use odeon_cluster::problems::Watchlist;
 use odeon_protocol::{
     Address, Failure, Reason,
     workflow::{ClusterClock, UnixMillis, WorkflowRequest},
 };
 use odeon_transport::json_client::JsonClient;
 use parking_lot::Mutex;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +45,9 @@ pub(crate) struct Workflows {
     /// It connects when the first actor has to be woken or deleted.
     client: Arc<OnceCell<JsonClient>>,
     clock: Arc<Mutex<ClusterClock>>,
+    watchlist: Arc<Mutex<Watchlist>>,
+    /// The time of the oldest overdue entry of the due index, or the maximum.
+    oldest_due: Arc<AtomicU64>,
 }
 
 impl Workflows {
@@ -45,6 +58,8 @@ impl Workflows {
             metrics: metrics.clone(),
             kit: kit.clone(),
             client: Arc::default(),
+            watchlist: Arc::default(),
+            oldest_due: Arc::new(AtomicU64::new(UnixMillis::MAX)),
             clock: Arc::new(Mutex::new(ClusterClock { offset: clock::own_offset(), is_checked: false })),
         }
     }
@@ -57,6 +72,7 @@ impl Workflows {
                 () = stop.cancelled() => {}
                 () = workflows.states.stopped() => {}
                 () = clock::run(&workflows, on_clock) => {}
+                () = watch::run(&workflows) => {}
                 () = waker::run(&workflows) => {}
             }
         }));

@@ -13,11 +13,11 @@ use crate::task::boxed;
 use odeon_cluster::{
     tiers::belongs_to_its_name,
     workflow::{
-        DueEntry, UnixMillis, WorkflowRequest, millis,
+        DueEntry, UnixMillis, WorkflowRecord, WorkflowRequest, millis,
         wakes::{DuePage, WakeBackoff},
     },
 };
-use odeon_protocol::{Failure, Reason};
+use odeon_protocol::{Failure, Reason, limits::WORK_STUCK};
 use std::{
     sync::{
         Arc,
@@ -35,8 +35,6 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// An entry is overdue after this long. It is also the pause between two passes over such entries.
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
-/// Failed wakes are logged at most this often.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(workflows: &Workflows) {
     // The first loop has woken everything before this time.
@@ -89,8 +87,12 @@ async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
             && let Some(DuePage { entries, has_more, .. }) = wakes.read(after.take(), until).await
         {
             oldest = oldest.or(entries.first().map(|(due, _)| *due));
-            workflows.metrics.overdue_seconds.set(oldest.map_or(0, |due| workflows.now().saturating_sub(due) / 1000));
+            workflows.oldest_due.store(oldest.unwrap_or(UnixMillis::MAX), Ordering::Relaxed);
+            workflows.publish_overdue();
             for entry in entries {
+                if workflows.now().saturating_sub(entry.0) >= millis(WORK_STUCK - 2 * OVERDUE_AFTER) {
+                    workflows.watchlist.lock().suspect(&entry.1, workflows.now());
+                }
                 if backoff.allows(&entry, workflows.now()) {
                     wakes.begin(entry.1.clone()).await;
                 }
@@ -102,7 +104,7 @@ async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
             }
         }
         if !is_on_duty(workflows) {
-            workflows.metrics.overdue_seconds.set(0);
+            workflows.oldest_due.store(UnixMillis::MAX, Ordering::Relaxed);
         }
         sleep(OVERDUE_AFTER).await;
     }
@@ -111,13 +113,12 @@ async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
 /// The wakes that one loop has in flight.
 struct Wakes<'a> {
     workflows: &'a Workflows,
-    tasks: JoinSet<Result<(), (Arc<str>, Failure)>>,
-    next_log: UnixMillis,
+    tasks: JoinSet<()>,
 }
 
 impl<'a> Wakes<'a> {
     fn new(workflows: &'a Workflows) -> Self {
-        Self { workflows, tasks: JoinSet::new(), next_log: 0 }
+        Self { workflows, tasks: JoinSet::new() }
     }
 
     async fn read(&self, after: Option<DueEntry>, until: UnixMillis) -> Option<DuePage> {
@@ -127,18 +128,17 @@ impl<'a> Wakes<'a> {
 
     /// Waits for room, and begins to wake an actor.
     async fn begin(&mut self, name: Arc<str>) {
-        while let Some(ended) = match self.tasks.len() >= IN_FLIGHT_MAX {
-            true => self.tasks.join_next().await,
-            false => self.tasks.try_join_next(),
-        } {
-            let now = self.workflows.now();
-            if let (Ok(Err((actor, error))), true) = (ended, now >= self.next_log) {
-                self.next_log = now + millis(LOG_INTERVAL);
-                tracing::warn!(actor = &*actor, %error, "cannot wake an actor whose reminder or delivery is due; retrying");
-            }
+        while self.tasks.try_join_next().is_some() {}
+        if self.tasks.len() >= IN_FLIGHT_MAX {
+            self.tasks.join_next().await;
         }
         let workflows = self.workflows.clone();
-        self.tasks.spawn(boxed(async move { wake(&workflows, &name).await.map_err(|failure| (name, failure)) }));
+        self.tasks.spawn(boxed(async move {
+            let error = wake(&workflows, &name).await.err().map(|failure| WorkflowRecord::shorten(&failure.text));
+            if workflows.watchlist.lock().woken(&name, error.clone(), workflows.now()) {
+                tracing::warn!(actor = %name, error, "cannot wake an actor whose reminder or delivery is due; retrying");
+            }
+        }));
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
         handler_names::find_external,
         reply::{AnySlot, AskFacts, ReplyHandle},
         types::BUILTIN,
-        workflow::Builtin,
+        workflow::{Builtin, answer_needless_wake},
     },
     error::Error,
     live::watch::{WATCH_ENTRY, WatchRequest},
@@ -260,7 +260,10 @@ impl Arrival<'_> {
             written.is_strict = frame.extensions().flatten().any(|extension| extension == Extension::Strict);
         }
         match entry.read(&written, frame.body_slice(), origin, handle) {
-            Ok(envelope) => {
+            Ok(mut envelope) => {
+                if entry.tell.is_builtin && answer_needless_wake(self.cell, &mut envelope) {
+                    return;
+                }
                 // Messages from HTTP and the command line respect the mailbox limit. Each may come from a different client, so no flow
                 // window bounds them.
                 let force = header.type_id != 0;

@@ -21,7 +21,7 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{
-    Address, Direct, ExitCause, Serial,
+    Address, Direct, ExitCause, Reason, Serial,
     control::{Placed, Refusal},
     state::StateBytes,
 };
@@ -251,8 +251,11 @@ impl LocalNames {
             let closed = table.closed;
             let Some(found) = table.names.get_mut(name) else {
                 // An actor that has a state is dormant, even if it has never run in this program (N-3).
-                if closed || !(starts || self.states.contains(name)) {
+                if !(starts || self.states.contains(name)) {
                     return SendOutcome::Refused(nobody(name), envelope);
+                }
+                if closed {
+                    return SendOutcome::Refused(closing(name), envelope);
                 }
                 let by_key = || LocalDeclaration::by_key(system, name).map(LocalName::new);
                 let mut made = match self.restore(system, name).transpose().unwrap_or_else(by_key) {
@@ -283,7 +286,7 @@ impl LocalNames {
                 LocalNameState::Starting | LocalNameState::Stopping(_) => {
                     return found.hold(envelope, starts, force, waker);
                 }
-                LocalNameState::Dormant if closed => return SendOutcome::Refused(nobody(name), envelope),
+                LocalNameState::Dormant if closed => return SendOutcome::Refused(closing(name), envelope),
                 LocalNameState::Dormant => {
                     let sent = found.hold(envelope, starts, true, None);
                     found.state = LocalNameState::Starting;
@@ -430,7 +433,7 @@ impl LocalNames {
         }
         let error = failure
             .cloned()
-            .or_else(|| is_freed.then(|| nobody(name)))
+            .or_else(|| is_freed.then(|| if closed { closing(name) } else { nobody(name) }))
             .unwrap_or_else(|| Error::ActorStopped { text: format!("{name}: {cause}"), may_have_run: false });
         let failed_for_good = matches!(failure, Some(Error::NotFound)) || (failure.is_some() && !found.proven);
         let forget = failed_for_good && found.before.is_none();
@@ -487,6 +490,11 @@ impl LocalNames {
             }
         }
     }
+}
+
+/// Returns a temporary error, because the actor is available again in the program's next run.
+fn closing(name: &str) -> Error {
+    Error::new(Reason::Unreachable, format!("{name} cannot start, because the system is stopping"))
 }
 
 /// Creates a holder for a name whose state is `Starting`. Only the caller that set this state may call it.

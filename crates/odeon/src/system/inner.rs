@@ -127,6 +127,8 @@ pub(crate) struct SystemInner {
     pub(crate) topics: TopicHub,
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
+    /// The average latency of the recent saves.
+    pub(crate) commit_nanos: AtomicU64,
     pub(crate) unsaved: UnsavedActors,
     pub(crate) state_warnings: Mutex<StateWarnings>,
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
@@ -237,6 +239,7 @@ impl SystemInner {
             hosts: SeenHosts::default(),
             topics: TopicHub::default(),
             saving_bytes: AtomicUsize::new(0),
+            commit_nanos: AtomicU64::new(0),
             unsaved: UnsavedActors::default(),
             state_warnings: Mutex::default(),
             types: RwLock::default(),

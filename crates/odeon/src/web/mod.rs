@@ -18,6 +18,7 @@ use axum::{
 };
 use futures_util::{StreamExt, stream};
 use listener::{Connection, HandoverListener};
+use odeon_protocol::is_worth_retrying;
 use serde_json::json;
 use std::time::Duration;
 use tokio::{sync::watch, time::sleep};
@@ -109,6 +110,7 @@ impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let error = json!({ "kind": self.kind(), "message": self.to_string(), "may_have_run": self.may_have_run() });
-        (status, Json(json!({ "error": error }))).into_response()
+        let retry = is_worth_retrying(status.as_u16(), self.may_have_run()).then_some([(header::RETRY_AFTER, "1")]);
+        (status, retry, Json(json!({ "error": error }))).into_response()
     }
 }

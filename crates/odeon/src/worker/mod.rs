@@ -397,8 +397,18 @@ impl Worker {
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
         };
+        let stopped = async {
+            if let Some(served) =
+                served.filter(|served| !served.is_finished() && system.inner.service.receiver_count() > 0)
+            {
+                // The requests in flight still need their actors.
+                system.inner.service.send_replace(ServicePhase::Retired);
+                drop(timeout(STOP_GRACE / 2, served).await);
+            }
+            system.stop().await;
+        };
         tokio::select! {
-            () = system.stop() => result.and_then(|()| system.inner.unsaved.check_nothing_lost()),
+            () = stopped => result.and_then(|()| system.inner.unsaved.check_nothing_lost()),
             // A second interrupt exits immediately.
             _ = interrupt.recv() => std::process::exit(130),
         }

@@ -16,6 +16,7 @@ mod macros;
 mod members;
 mod messages;
 mod poll;
+mod progress;
 mod reminders;
 mod review;
 mod round_trips;

@@ -1,6 +1,6 @@
 //! The status of the cluster, and its hosts, workers, links and state replicas.
 
-use super::Listed;
+use super::{HostResources, Listed, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -37,6 +37,10 @@ pub struct Status {
     pub missing_links: Vec<MissingLink>,
     /// This host's message counts by outcome, apart from those of running workers.
     pub messages: Value,
+    /// Everything that is wrong, the most urgent first.
+    pub problems: Vec<Problem>,
+    /// The resources of the hosts that have responded.
+    pub resources: BTreeMap<String, HostResources>,
 }
 
 /// The condition of the store that holds the states of durable actors.

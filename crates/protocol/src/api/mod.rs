@@ -5,6 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `cluster` | the status, hosts, workers, links and state replicas |
+//! | `problems` | the list of problems, and the resources of hosts |
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
 //! | `workflows` | reminders and deliveries |
 //! | `types` | actor types and their messages |
@@ -19,6 +20,7 @@ mod cluster;
 mod deployments;
 mod list;
 mod operations;
+mod problems;
 mod recent;
 mod stats;
 mod types;
@@ -37,6 +39,7 @@ pub use operations::{
     BackupReport, DrainReport, Moved, NewToken, PlannedMoves, RebalanceHost, StayingName, StoredState, StoredStates,
     TokenRow,
 };
+pub use problems::{HostResources, Problem, ProblemKind, Severity};
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use types::{MessageDetail, TypeDetail, TypeRow};

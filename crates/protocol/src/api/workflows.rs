@@ -1,10 +1,15 @@
 //! The reminders, deliveries and idempotency keys of durable actors, as last saved.
 
-use crate::workflow::{Delivery, Reminder, UnixMillis, WorkflowRecord};
+use crate::{
+    limits::WORK_STUCK,
+    workflow::{Reminder, UnixMillis, WorkflowRecord},
+};
 use serde::{Deserialize, Serialize};
 
 /// `inspect` lists at most this many reminders and this many deliveries.
 const LISTED_MAX: usize = 50;
+/// The retries of a delivery take about [`WORK_STUCK`] to fail this often.
+const STUCK_FAILURES: u32 = 11;
 
 /// One reminder.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,8 +37,16 @@ pub struct ReminderRow {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeliveryRow {
+    /// Identifies it among the deliveries of its sender.
+    pub id: String,
+    /// The global name of the sender.
+    pub sender: String,
     /// The global name or the address of the receiver.
+    pub receiver: String,
+    /// The same as `receiver`.
     pub to: String,
+    /// The time since it was made. It is unknown if a worker of release 0.1.2 has saved it.
+    pub age_ms: Option<u64>,
     /// The name of its message.
     pub message: String,
     /// How many attempts have failed in a row.
@@ -84,22 +97,38 @@ impl ReminderRow {
     }
 }
 
-impl WorkflowDetail {
-    /// Describes the record of the actor with this name.
-    #[must_use]
-    pub fn new(name: &str, record: &WorkflowRecord) -> Self {
-        let row = |delivery: &Delivery| {
-            Some(DeliveryRow {
-                to: delivery.to.name().map_or_else(|| delivery.to.to_string(), ToString::to_string),
+impl DeliveryRow {
+    /// Lists the unanswered deliveries of an actor, the oldest first.
+    pub fn all(name: &str, record: &WorkflowRecord, now: UnixMillis) -> impl Iterator<Item = Self> {
+        record.outbox.iter().filter_map(move |(id, delivery)| {
+            Some(Self {
                 message: delivery.message.as_ref()?.name.to_string(),
+                id: id.to_string(),
+                sender: name.to_owned(),
+                receiver: delivery.receiver(),
+                to: delivery.receiver(),
+                age_ms: (delivery.made_at > 0).then(|| now.saturating_sub(delivery.made_at)),
                 failures: delivery.failures,
                 error: delivery.error.clone(),
             })
-        };
+        })
+    }
+
+    /// Returns whether it is old enough to be a problem.
+    #[must_use]
+    pub fn is_stuck(&self) -> bool {
+        self.age_ms.map_or(self.failures >= STUCK_FAILURES, |age| u128::from(age) >= WORK_STUCK.as_millis())
+    }
+}
+
+impl WorkflowDetail {
+    /// Describes the record of the actor with this name.
+    #[must_use]
+    pub fn new(name: &str, record: &WorkflowRecord, now: UnixMillis) -> Self {
         Self {
             reminders: ReminderRow::all(name, record).into_iter().take(LISTED_MAX).collect(),
             reminder_count: record.reminders.len(),
-            deliveries: record.outbox.values().filter_map(row).take(LISTED_MAX).collect(),
+            deliveries: DeliveryRow::all(name, record, now).take(LISTED_MAX).collect(),
             delivery_count: record.outbox.values().filter(|delivery| delivery.message.is_some()).count(),
             receipts: record.receipts.len(),
             idempotency_keys: record.replies.len(),

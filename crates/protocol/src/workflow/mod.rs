@@ -3,20 +3,25 @@
 //! | module | contents |
 //! |---|---|
 //! | `record` | the data that is saved with an actor's state |
+//! | `ages`, `size` | the times in that data, and its size limits |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
 //!
 //! `odeon_cluster::workflow` has the rules.
 
+mod ages;
 mod record;
 mod request;
+mod size;
 
 pub use record::{
-    Delivery, DeliveryId, Expiry, Receipt, Rejection, Reminder, StoredMessage, StoredReply, StoredValue,
-    WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
+    Delivery, DeliveryId, Expiry, InvalidDeliveryId, Receipt, Rejection, Reminder, StoredMessage, StoredReply,
+    StoredValue, WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
 };
 pub use request::{
-    KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key, explain_refusal,
+    Intervention, KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key,
+    explain_refusal,
 };
+pub use size::{StateTooBig, check_state_size, size_of_fields};
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //! the record, as postcard
 //! ```
 
-use super::UnixMillis;
+use super::{UnixMillis, ages};
 use crate::{
     Address, Reason,
     shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
@@ -18,6 +18,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, VecDeque},
+    fmt,
+    str::FromStr,
     sync::Arc,
 };
 
@@ -28,6 +30,8 @@ const VERSION: u8 = 1;
 const NEVER: UnixMillis = UnixMillis::MAX;
 /// Stored error texts are cut to this length, because every save writes them again.
 const ERROR_BYTES_MAX: usize = 400;
+/// Only this many deliveries, and as many reminders, keep their error texts.
+const ERRORS_MAX: usize = 256;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +55,9 @@ pub struct WorkflowRecord {
     /// Added to an instance's epoch in the ids of its deliveries. It keeps them increasing after the state has moved to another cluster,
     /// whose epochs may be lower.
     pub epoch_offset: u64,
+    /// When the deletion began, or 0 if there is none or the time is unknown.
+    #[serde(skip)]
+    pub deleting_since: UnixMillis,
 }
 
 /// A serialized message or reply.
@@ -107,6 +114,26 @@ pub struct DeliveryId {
     pub number: u64,
 }
 
+impl fmt::Display for DeliveryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.epoch, self.number)
+    }
+}
+
+/// A string is not a [`DeliveryId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the id of a delivery looks like 12-3. See `odeon deliveries`")]
+pub struct InvalidDeliveryId;
+
+impl FromStr for DeliveryId {
+    type Err = InvalidDeliveryId;
+
+    fn from_str(text: &str) -> Result<Self, InvalidDeliveryId> {
+        let parts = text.split_once('-').and_then(|(epoch, number)| epoch.parse().ok().zip(number.parse().ok()));
+        parts.map(|(epoch, number)| Self { epoch, number }).ok_or(InvalidDeliveryId)
+    }
+}
+
 /// An entry of the outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
@@ -122,6 +149,23 @@ pub struct Delivery {
     pub failures: u32,
     /// The last failure.
     pub error: Option<String>,
+    /// When it was made, or 0 if that is unknown.
+    #[serde(skip)]
+    pub made_at: UnixMillis,
+}
+
+impl Delivery {
+    /// Creates a delivery that has not been attempted.
+    #[must_use]
+    pub const fn new(to: Address, is_to_durable: bool, message: StoredMessage, made_at: UnixMillis) -> Self {
+        Self { to, is_to_durable, message: Some(message), is_in_doubt: false, failures: 0, error: None, made_at }
+    }
+
+    /// Returns the global name or the address of the receiver.
+    #[must_use]
+    pub fn receiver(&self) -> String {
+        self.to.name().map_or_else(|| self.to.to_string(), ToString::to_string)
+    }
 }
 
 /// The receiver's record of a delivery.
@@ -205,6 +249,12 @@ impl WorkflowRecord {
         self.expiry.filter(|_| self.reminders.values().all(|reminder| reminder.period > 0)).map(|expiry| expiry.at)
     }
 
+    /// Returns a stored beginning, or the time of the next attempt if the beginning is unknown.
+    #[must_use]
+    pub const fn since(&self, stored: UnixMillis) -> UnixMillis {
+        if stored == 0 { self.resume_at } else { stored }
+    }
+
     /// Cuts an error text to the length that is stored.
     #[must_use]
     pub fn shorten(text: &str) -> String {
@@ -220,9 +270,12 @@ impl WorkflowRecord {
             let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
             reminders.chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
         });
+        drop_excess(outbox.values_mut().map(|delivery| &mut delivery.error));
+        drop_excess(reminders.values_mut().map(|reminder| &mut reminder.error));
         if self.is_empty() {
             return;
         }
+        ages::store(self);
         let mut value = Vec::with_capacity(256);
         value.extend(self.due().unwrap_or(NEVER).to_le_bytes());
         value.push(VERSION);
@@ -239,11 +292,15 @@ impl WorkflowRecord {
         let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
         let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
         match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
-            [VERSION, record @ ..] => crate::control::decode(record).map(Some).map_err(|_| damaged),
+            [VERSION, record @ ..] => crate::control::decode(record).map(ages::restore).map(Some).map_err(|_| damaged),
             [later, ..] => Err(SavedStateError::Format(*later)),
             [] => Err(damaged),
         }
     }
+}
+
+fn drop_excess<'a>(errors: impl Iterator<Item = &'a mut Option<String>>) {
+    errors.filter(|error| error.is_some()).skip(ERRORS_MAX).for_each(|error| *error = None);
 }
 
 /// Appends a record that is already serialized, such as the value of another state's [`WORKFLOW_FIELD`].
@@ -272,14 +329,7 @@ mod tests {
         let message = |fingerprint| StoredMessage { name: "m".into(), type_id: 3, value: value(fingerprint) };
         let (id, error) = (DeliveryId { epoch: 2, number: 1 }, Some("no".to_owned()));
         let reminder = Reminder { message: message(1), due: 50, period: 9, failures: 1, retry_at: 60, error };
-        let delivery = Delivery {
-            to: Address::named("t/b", true),
-            is_to_durable: true,
-            message: Some(message(2)),
-            is_in_doubt: false,
-            failures: 0,
-            error: None,
-        };
+        let delivery = Delivery::new(Address::named("t/b", true), true, message(2), 0);
         let receipt = Receipt { rejection: Some(Rejection::new(Reason::Failed, "no", false)), expires_at: Some(8) };
         WorkflowRecord {
             reminders: [("r".into(), reminder)].into(),
@@ -291,6 +341,7 @@ mod tests {
             resume_at: 70,
             shapes: [1, 2, 3].map(|fingerprint| (fingerprint, vec![2].into())).into(),
             epoch_offset: 9,
+            deleting_since: 0,
         }
     }
 
@@ -331,6 +382,18 @@ mod tests {
         let state = saved(record);
         assert_eq!(due_of(&state), None);
         assert_eq!(Vec::from_iter(WorkflowRecord::of_state(&state).unwrap().unwrap().shapes.into_keys()), [3]);
+    }
+
+    #[test]
+    fn the_ages_are_stored_within_version_1() {
+        let mut record = WorkflowRecord { deleting_since: 77, ..full() };
+        let first = record.outbox.values().next().unwrap().clone();
+        for (number, made_at) in [(2, 1 << 41), (3, 5), (4, 0)] {
+            record.outbox.insert(DeliveryId { epoch: 2, number }, Delivery { made_at, ..first.clone() });
+        }
+        let state = saved(record.clone());
+        assert_eq!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8], 1);
+        assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(record)));
     }
 
     #[test]

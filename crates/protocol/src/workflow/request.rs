@@ -47,6 +47,46 @@ pub enum WorkflowRequest {
     },
     /// Like `Delete`, but discards the unfinished deliveries instead of waiting for them.
     ForceDelete,
+    /// Like `Deliver`, from a sender that refuses deliveries itself, because it is full or is being deleted.
+    DeliverBlocked {
+        /// The global name of the sender.
+        sender: Arc<str>,
+        /// The delivery.
+        id: DeliveryId,
+        /// A delivery that is still in flight and has to take effect first.
+        previous: Option<DeliveryId>,
+        /// The message.
+        message: SentMessage,
+        /// How full the sender's outbox is.
+        fill: usize,
+    },
+    /// Rejects a delivery, unless it already has an outcome. The reply is the same as for `Deliver`.
+    Recall {
+        /// The global name of the sender.
+        sender: Arc<str>,
+        /// The delivery.
+        id: DeliveryId,
+    },
+    /// An operator's request. The reply comes when its effect is committed.
+    Intervene(Intervention),
+}
+
+/// An operator's request about one delivery or reminder of an actor. Variants may only be appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Intervention {
+    /// Attempts a delivery now.
+    RetryDelivery(DeliveryId),
+    /// Gives a delivery to the sender's `returned` hook.
+    ReturnDelivery {
+        /// The delivery.
+        id: DeliveryId,
+        /// Whether to do so even if it may have taken effect.
+        force: bool,
+    },
+    /// Runs the overdue reminder with this key now.
+    RetryReminder(Arc<str>),
+    /// Removes the reminder with this key.
+    CancelReminder(Arc<str>),
 }
 
 /// A message with its schema.
@@ -118,7 +158,11 @@ impl WorkflowRequest {
     pub const fn may_be_json(&self) -> bool {
         matches!(
             self,
-            Self::Wake | Self::Delete | Self::ForceDelete | Self::Keyed { message: KeyedMessage::Json { .. }, .. }
+            Self::Wake
+                | Self::Delete
+                | Self::ForceDelete
+                | Self::Intervene(_)
+                | Self::Keyed { message: KeyedMessage::Json { .. }, .. }
         )
     }
 }

@@ -4,12 +4,12 @@ use super::{Figure, RUNS, by_http};
 use crate::{
     args::CreateArgs,
     client::AgentClient,
-    commands::store,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     local_hosts::{LocalHosts, Plan},
     output,
 };
 use odeon_node::StoreStatus;
+use odeon_node::problems::store;
 use odeon_protocol::operator::OperatorCommand;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,7 +1,9 @@
 //! Checks this host's membership in its convention (cluster).
 
 use super::Finding;
-use crate::{commands::store, output::span};
+use crate::output::span;
+pub(crate) use odeon_node::problems::many;
+use odeon_node::problems::{of_fork, store};
 use odeon_node::{
     StoreStatus,
     convention::MissingLink,
@@ -27,7 +29,6 @@ pub(super) fn judge(facts: &DoctorFacts) -> Vec<Finding> {
         None => findings.extend(database(facts).or_else(|| states(&facts.state_hosts))),
     }
     findings.extend(facts.schema_problems.iter().map(|problem| Finding::look("schema change", problem)));
-    findings.extend(facts.problems_elsewhere.iter().map(|problem| Finding::look("states elsewhere", problem)));
     findings.extend(set_aside(&facts.set_aside));
     findings.extend(facts.unsaved.iter().map(unsaved));
     findings.push(clocks(&facts.hosts));
@@ -54,12 +55,8 @@ fn host(host: &HostReport, is_led: bool) -> Option<Finding> {
         return None;
     }
     if state == "forked" {
-        let text = format!(
-            "{name} has stopped, because it has acknowledged changes that the running voters lack. One of them was started from \
-             an old copy of its data directory, so states may be outdated and revoked tokens may be valid. Keep the data \
-             directory of {name}. To continue with it, stop the other voters and run `odeon recover` on {name}"
-        );
-        return Some(Finding::look("fork", text));
+        let fork = of_fork(name);
+        return Some(Finding::look("fork", format!("{}. {}", fork.cause, fork.remedy)));
     }
     let why = host.silence.as_ref().map(|silence| format!(" ({})", told(silence))).unwrap_or_default();
     let advice = match state.as_str() {
@@ -196,8 +193,7 @@ fn replicas(store: &StoreStatus) -> Vec<Finding> {
     let mut findings: Vec<_> = problems.collect();
     let advice = store::advice(store);
     if !findings.is_empty() || advice.is_some() {
-        let advice = advice
-            .unwrap_or_else(|| "A replica catches up automatically once its host is up and its disk works".to_owned());
+        let advice = advice.unwrap_or_else(|| store::CATCHES_UP.to_owned());
         findings.insert(0, Finding::look("states", format!("{}. {advice}", store::summary(store))));
     }
     findings
@@ -307,11 +303,6 @@ fn versions(facts: &DoctorFacts) -> Finding {
         each.join("; ")
     );
     Finding::look(what, text)
-}
-
-/// Formats a count with a regular noun, for example `1 host` or `2 hosts`.
-pub(crate) fn many(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ fn disk_writes(writes: WriteTimes) -> Finding {
         return Finding::good(what, took);
     }
     let text = format!(
-        "{took}. While a voter writes this slowly, leases can expire and global names can move. Put \
+        "{took}. While a voter writes this slowly, saves and new global names are slow too. Put \
          --data on a local SSD that no other program writes to heavily"
     );
     Finding::look(what, text)

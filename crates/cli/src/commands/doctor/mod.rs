@@ -13,8 +13,9 @@ use crate::{
     output,
 };
 use odeon_node::doctor::DoctorFacts;
+use odeon_node::problems;
 use odeon_protocol::{
-    api::{Stats, StuckHandler, WorkerRow},
+    api::{Problem, ProblemKind, Stats, Status, StuckHandler, WorkerRow},
     operator::OperatorCommand,
     warnings::{StateWarning, WithWarnings},
 };
@@ -77,19 +78,56 @@ async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
     let stats: Stats = client.get(OperatorCommand::Stats).await.unwrap_or_default();
     findings.extend(stats.stuck.iter().map(stuck));
     findings.extend(warnings.list().iter().map(state_field));
+    add_problems(&mut findings, &client.get(OperatorCommand::Status).await?);
     Ok(findings)
 }
 
-fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Finding {
-    Finding::look("state field", format!("{field}: {text}. It was first seen in {actor}"))
+fn state_field(warning: &StateWarning) -> Finding {
+    Finding::look("state field", problems::host::state_field(warning).cause)
 }
 
-fn stuck(StuckHandler { actor, host, worker, running, .. }: &StuckHandler) -> Finding {
-    let remedy = match running.blocks_thread {
-        true => format!("restart its worker with `odeon workers restart {worker}` on {host}"),
-        false => "kill the actor with `odeon stop --kill`".to_owned(),
-    };
-    Finding::look("stuck handler", format!("{actor} on {host} is stuck: {running}. See `odeon inspect`, or {remedy}"))
+fn stuck(handler: &StuckHandler) -> Finding {
+    let Problem { cause, remedy, .. } = problems::host::stuck_handler(handler, 0);
+    Finding::look("stuck handler", format!("{cause}. {remedy}"))
+}
+
+/// Adds the cluster's problems, apart from those that this command's own checks have described in more detail.
+fn add_problems(findings: &mut Vec<Finding>, status: &Status) {
+    let described: Vec<_> = findings.iter().filter(|finding| !finding.ok).map(|finding| finding.what).collect();
+    for problem in &status.problems {
+        let what = heading(problem.kind);
+        if !described.contains(&what) || problem.host != status.host && problem.kind != ProblemKind::StuckHandler {
+            findings.push(Finding::look(
+                what,
+                format!("{}. {}", super::status::with_age(problem), output::printable(&problem.remedy)),
+            ));
+        }
+    }
+}
+
+const fn heading(kind: ProblemKind) -> &'static str {
+    match kind {
+        ProblemKind::Fork => "fork",
+        ProblemKind::NoLeader => "leader",
+        ProblemKind::StoreUnavailable => "states",
+        ProblemKind::WorkerFailing | ProblemKind::BuildRefused => "worker",
+        ProblemKind::UnsavedStates => "unsaved states",
+        ProblemKind::HostDown => "host",
+        ProblemKind::HostSilent => "udp",
+        ProblemKind::MissingLink => "links",
+        ProblemKind::Replica => "replica",
+        ProblemKind::DiskFull => "data directory",
+        ProblemKind::SlowDisk => "disk writes",
+        ProblemKind::StuckHandler => "stuck handler",
+        ProblemKind::StuckDelivery => "stuck delivery",
+        ProblemKind::StuckReminder => "stuck reminder",
+        ProblemKind::StuckDeletion => "stuck deletion",
+        ProblemKind::Overloaded => "overloaded",
+        ProblemKind::LargeState => "large state",
+        ProblemKind::StateField => "state field",
+        ProblemKind::SchemaChange => "schema change",
+        ProblemKind::Other => "problem",
+    }
 }
 
 /// Reports each worker that is not running, with the cause.

@@ -263,7 +263,8 @@ fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
     let (mut reminding, mut delivering) = (WorkflowRecord::default(), WorkflowRecord::default());
     crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
     let (to, message) = (Address::named("t/b", true), Some(message));
-    let delivery = Delivery { to, is_to_durable: true, message, is_in_doubt: false, failures: 0, error: None };
+    let delivery =
+        Delivery { to, is_to_durable: true, message, is_in_doubt: false, failures: 0, error: None, made_at: 0 };
     delivering.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
     let plan = |record: &WorkflowRecord, type_name, new_id| {
         let (old, new) = (with_message(1, "", Plain::Unit), with_message(new_id, "", Plain::Unit));

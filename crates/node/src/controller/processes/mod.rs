@@ -49,6 +49,8 @@ pub(super) struct WorkerUnit {
     pub(super) state: UnitState,
     /// Why its last process exited or was not admitted.
     pub(super) why: Option<String>,
+    /// The last such cause. It stays while the next process runs.
+    pub(super) last_crash: String,
     /// A warning that lists the types whose new actors are started by a newer build.
     pub(super) outdated: Option<String>,
     /// The types of its last worker. Cleared if a later worker fails to start.

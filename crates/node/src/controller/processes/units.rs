@@ -31,6 +31,7 @@ impl WorkerUnit {
             build: Build::default(),
             state: UnitState::Starting,
             why: None,
+            last_crash: String::new(),
             outdated: None,
             types: Vec::new(),
             dedicated,
@@ -61,7 +62,8 @@ impl Controller {
     pub(in crate::controller) fn on_unit_waits(&mut self, unit: u32, why: Option<String>) {
         self.process_changed(unit, why.clone().map_or(ProcessState::Starting, ProcessState::Crashed));
         let Some(state) = self.units.get_mut(&unit) else { return };
-        if why.is_some() {
+        if let Some(why) = &why {
+            state.last_crash.clone_from(why);
             state.crashes.crashed(now());
         }
         let first = state.first;

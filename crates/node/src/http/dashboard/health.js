@@ -1,6 +1,6 @@
 // Judges the health of the cluster. It reports only what the replies prove, so a missing reply never counts as good news.
 
-import { capitalize, duration, list, plural, sentence } from './format.js';
+import { capitalize, duration, plural, sentence } from './format.js';
 
 const SEVERITY = ['bad', 'warn', 'plain', 'good'];
 
@@ -34,36 +34,32 @@ export function dataSafety(store) {
   return verdict('good', 'Safe', `saved states would survive the loss of ${plural(store.may_lose, 'host')}`);
 }
 
-/** Lists the problems that do not concern the state store, the most serious one first. */
-function clusterProblems(status, hosts, stats) {
-  const problems = [];
+/** The kinds of problem whose details are on the page of the hosts, or on that of one actor. */
+const PAGES = {
+  hosts: ['fork', 'no_leader', 'host_down', 'host_silent', 'missing_link', 'replica', 'disk_full', 'slow_disk', 'worker_failing', 'build_refused'],
+  actor: ['stuck_handler', 'stuck_delivery', 'stuck_reminder', 'stuck_deletion', 'overloaded', 'large_state'],
+};
+
+/** Turns one of the agent's problems into a finding. Its cause begins with a summary, which a colon ends. */
+function finding({ kind, severity, subject, since, cause, remedy }) {
+  const [clause, ...details] = cause.split(': ');
+  const advice = [details.length > 0 && sentence(details.join(': ')), `It began ${duration(Math.max(0, Date.now() - since))} ago.`, sentence(remedy)];
+  return {
+    tone: severity === 'critical' ? 'bad' : 'warn',
+    // A name must not be capitalized.
+    clause: PAGES.actor.includes(kind) && clause.startsWith(subject) ? `the actor ${clause}` : clause,
+    advice: advice.filter(Boolean).join(' '),
+    path: PAGES.actor.includes(kind) ? `actors/${encodeURIComponent(subject)}` : PAGES.hosts.includes(kind) && 'hosts',
+  };
+}
+
+/** Lists the problems, the most serious one first. An unavailable store has its own verdict. */
+function clusterProblems(status) {
+  const problems = status.problems.filter(({ kind }) => kind !== 'store_unavailable').map(finding);
   const add = (tone, clause, advice, path) => problems.push({ tone, clause, advice, path });
-  const inState = (state) => (hosts.value ?? []).filter((host) => host.state === state).map((host) => host.name);
-  const are = (names) => (names.length === 1 ? `host ${names[0]} is` : `hosts ${list(names)} are`);
-  const [down, suspect, stuck] = [inState('down'), inState('suspect'), stats.value?.stuck ?? []];
-  if (!status.leader) {
-    add('bad', `host ${status.host} cannot reach a quorum of the voters`,
-      `Actors with global names pause until a majority of ${list(status.voters)} is reachable.`, 'hosts');
-  }
-  // An eviction needs a quorum.
-  const ifLost = status.leader ? 'remove it with `odeon evict`' : 'see `odeon recover`';
-  if (down.length) add('warn', `${are(down)} down`, `Restart each agent. If a host is permanently lost, ${ifLost}.`, 'hosts');
-  if (suspect.length) add('warn', `${are(suspect)} not responding`, 'Check the agent and the network with `odeon doctor`.', 'hosts');
-  if (!down.length && !suspect.length && status.up < status.hosts) {
+  if (status.up < status.hosts && status.problems.every(({ kind }) => kind !== 'host_down')) {
     add('warn', `${status.up} of ${plural(status.hosts, 'host')} ${status.up === 1 ? 'is' : 'are'} up`, '', 'hosts');
   }
-  if (status.missing_links.length) {
-    const links = status.missing_links.map((link) => `${link.from} to ${link.to} (${duration(link.seconds * 1000)})`);
-    add('warn', `${plural(links.length, 'link')} between hosts ${links.length === 1 ? 'is' : 'are'} missing`,
-      `There is no connection from ${list(links)}. Check the firewall.`, 'hosts');
-  }
-  if (stuck.length) {
-    add('warn', `${plural(stuck.length, 'handler')} ${stuck.length === 1 ? 'is' : 'are'} stuck`,
-      `The oldest has been running for ${duration(stuck[0].running.for_ms)}.`, 'actors');
-  }
-  const silent = stats.missing.filter((host) => !down.includes(host) && !suspect.includes(host));
-  if (silent.length) add('warn', `${are(silent)} not reporting statistics`, 'Stuck handlers there are not shown.', 'hosts');
-  if (stats.error) add('warn', 'stuck handlers cannot be checked', sentence(stats.error.message));
   // `failover` also covers the state store, which has its own verdict.
   if (status.leader && !status.failover && status.states?.may_lose !== 0) {
     add('warn', 'the cluster has no failover', 'It would lose its quorum if a voter failed. `odeon status` lists the voters.');
@@ -71,14 +67,14 @@ function clusterProblems(status, hosts, stats) {
   return problems;
 }
 
-/** Takes the three feeds, and returns `{ tone, headline, findings }`. */
-export function assess(status, hosts, stats) {
+/** Takes the feed of the status, and returns `{ tone, headline, findings }`. */
+export function assess(status) {
   if (status.error) {
     const findings = [{ tone: 'plain', clause: status.error.message.replace(/\.$/, ''), advice: 'Run `odeon status` on any host.' }];
     return { tone: 'warn', headline: 'The health of the cluster and the safety of its data are unknown.', findings };
   }
   if (!status.value) return { tone: 'plain', headline: 'Checking the cluster…', findings: [] };
-  const [data, problems] = [dataSafety(status.value.states), clusterProblems(status.value, hosts, stats)];
+  const [data, problems] = [dataSafety(status.value.states), clusterProblems(status.value)];
   const allUp = status.value.hosts === 1 ? 'the only host is up' : `all ${status.value.hosts} hosts are up`;
   const conjunction = problems.length > 0 === (data.tone !== 'good') ? 'and' : 'but';
   const findings = [data.tone !== 'good' && { ...data, clause: data.label }, ...problems].filter(Boolean);

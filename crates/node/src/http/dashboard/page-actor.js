@@ -26,6 +26,15 @@ const KILL = {
   query: '?kill=true',
   text: 'The actor stops at once. Its running handler is cancelled, its waiting messages are not handled, and unsaved changes may be lost.',
 };
+const RETRY_DELIVERY = { action: 'Retry', path: 'deliveries/retry', done: 'The delivery is being retried.' };
+const RETURN_DELIVERY = {
+  action: 'Return',
+  path: 'deliveries/return',
+  text: 'The delivery goes back to this actor, unless it may have taken effect.',
+  done: 'The delivery was returned.',
+};
+const RETRY_REMINDER = { action: 'Retry', path: 'reminders/retry', done: 'The reminder is being retried.' };
+const CANCEL_REMINDER = { action: 'Remove', path: 'reminders/cancel', text: 'Its handler will not run.', done: 'The reminder was cancelled.' };
 /** A browser needs seconds to lay out a state of one megabyte, and would do so on every change. */
 const VALUE_LENGTH_MAX = 20_000;
 const FIELDS_MAX = 200;
@@ -46,6 +55,17 @@ export function actorPage(page, target) {
       feed.refresh();
     },
   }, action);
+  const workButton = ({ action, path, text, done }, parameters) => h('button', {
+    type: 'button',
+    class: `work-${action.toLowerCase()}`,
+    onclick: async () => {
+      if (text && !await confirmAction(page, { title: `${action} ${parameters.id ?? parameters.key}?`, text, action })) return;
+      patch(outcome, await request(withQuery(path, { actor: name, ...parameters }), { method: 'POST' }).then(
+        () => notice('good', done),
+        (error) => notice('bad', prose(sentence(error.message)))));
+      feed.refresh();
+    },
+  }, action);
   const actions = [STOP, KILL].map(stopButton);
   bind(page, summary, [feed], () => (isGone()
     ? empty('There is no such actor', 'It may have stopped. `odeon names` lists the global names. ', link('actors', 'Search for actors'))
@@ -53,8 +73,8 @@ export function actorPage(page, target) {
   const details = h('div', { class: 'page', hidden: true },
     columns('two', panel(page, { id: 'state', title: 'State', aside: 'As last saved', feed }, stateTable), sendPanel(page, target, feed)),
     columns('two', panel(page, { title: 'Mailbox', feed }, senderTable), panel(page, { title: 'Timers', feed }, timerTable)),
-    columns('two', panel(page, { id: 'reminders', title: 'Reminders', aside: 'As last saved', feed }, reminderTable),
-      panel(page, { id: 'deliveries', title: 'Deliveries', aside: 'As last saved', feed }, deliveryTable)),
+    columns('two', panel(page, { id: 'reminders', title: 'Reminders', aside: 'As last saved', feed }, (actor) => reminderTable(actor, workButton)),
+      panel(page, { id: 'deliveries', title: 'Deliveries', aside: 'As last saved', feed }, (actor) => deliveryTable(actor, workButton))),
     panel(page, { title: 'Recent failures', feed }, (actor) => failureTable(actor.last_failures, { withActor: false })
       ?? empty('No recent failures', '`odeon top` shows the error rates of all actor types.')));
   feed.subscribe(page.signal, () => {
@@ -137,21 +157,24 @@ function when(time) {
 const failures = ({ failures: number, error }) => (number ? [badge(plural(number, 'failure'), 'bad'), ' ', error] : muted('none'));
 const more = (shown, total) => total > shown.length && h('p', { class: 'note' }, `${count(total - shown.length)} more are not shown.`);
 
-function reminderTable({ workflow }) {
+function reminderTable({ workflow }, button) {
   if (!workflow?.reminder_count) return empty('No reminders', '`odeon reminders` lists those of all actors.');
   return [table(workflow.reminders, (reminder) => reminder.key, [
     ['Key', (reminder) => reminder.key, 'name'],
     ['Message', (reminder) => code(reminder.message)],
     ['Due', (reminder) => [when(reminder.due), reminder.every_ms != null && muted(` · every ${duration(reminder.every_ms)}`)]],
-    ['Failures', failures],
+    ['Failures', (reminder) => [failures(reminder), reminder.failures > 0
+      && h('p', null, button(RETRY_REMINDER, { key: reminder.key }), ' ', button(CANCEL_REMINDER, { key: reminder.key }))]],
   ]), more(workflow.reminders, workflow.reminder_count)];
 }
 
-function deliveryTable({ workflow }) {
+function deliveryTable({ workflow }, button) {
   if (!workflow?.delivery_count) return empty('No deliveries are waiting', 'A message from `ctx.deliver` appears here until it is answered.');
-  return [table(workflow.deliveries.map((delivery, index) => ({ ...delivery, index })), (delivery) => delivery.index, [
+  return [table(workflow.deliveries, (delivery) => delivery.id, [
     ['Receiver', (delivery) => actorLink(delivery.to), 'name'],
     ['Message', (delivery) => code(delivery.message)],
-    ['Failures', failures],
+    ['Age', (delivery) => duration(delivery.age_ms), 'number'],
+    ['Failures', (delivery) => [failures(delivery), delivery.failures > 0
+      && h('p', null, button(RETRY_DELIVERY, { id: delivery.id }), ' ', button(RETURN_DELIVERY, { id: delivery.id }))]],
   ]), more(workflow.deliveries, workflow.delivery_count)];
 }

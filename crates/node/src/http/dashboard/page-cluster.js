@@ -1,7 +1,7 @@
 // The pages of the hosts and of the troupes.
 
 import { h } from './dom.js';
-import { count, duration, list, plural } from './format.js';
+import { bytes, count, duration, list, plural } from './format.js';
 import { stringify } from './json.js';
 import { roleOf } from './map.js';
 import { actorLink, badge, chips, code, empty, heading, link, muted, panel, prose, table, typeLink } from './widgets.js';
@@ -17,12 +17,19 @@ export function hostsPage(page) {
   const { status } = page;
   const unreached = (host) => host.unreached.length > 0 && h('p', { class: 'alarm' }, `Cannot reach ${list(host.unreached)}`);
   const logsLink = (host) => h('span', { title: 'Show its logs' }, link('logs', host.name, { host: host.name }));
+  const resource = (field, format) => (host) => {
+    const value = status.value?.resources[host.name]?.[field];
+    return value == null ? null : format(value);
+  };
   const hostTable = (hosts) => table(hosts, (host) => host.id, [
     ['Host', (host) => [logsLink(host), host.name === status.value?.host && muted(' (this agent)')], 'name'],
     ['State', (host) => [badge(host.state), unreached(host)]],
     ['Role', (host) => badge(roleOf(host, status.value))],
     ['Actors', (host) => count(host.actors), 'number'],
     ['Workers', (host) => count(host.workers), 'number'],
+    ['CPU', resource('cpu_percent', (percent) => `${percent} %`), 'number'],
+    ['Free memory', resource('memory_free_bytes', bytes), 'number'],
+    ['Free disk', resource('disk_free_bytes', bytes), 'number'],
     ['Round trip', (host) => duration(host.round_trip_ms), 'number'],
     ['Address', (host) => code(host.address), 'tight'],
     ['Capabilities', (host) => {

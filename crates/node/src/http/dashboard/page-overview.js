@@ -13,7 +13,7 @@ const SYMBOLS = { good: '✓', warn: '!', bad: '!', plain: '…' };
 export function overviewPage(page) {
   const [{ status }, hosts, stats] = [page, page.feed('hosts'), page.feed('stats')];
   const [health, tiles] = [h('div', { id: 'health', class: 'live' }), h('div', { class: 'live' })];
-  bind(page, health, [status, hosts, stats], () => healthBanner(assess(status, hosts, stats)));
+  bind(page, health, [status], () => healthBanner(assess(status)));
   bind(page, tiles, [status], () => keyFigures(status));
   const chart = (title, format, ...series) => chartPanel(page, stats, { title, format, series });
   return [

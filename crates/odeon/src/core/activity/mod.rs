@@ -26,7 +26,7 @@ use odeon_protocol::{
 };
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     mem,
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, SystemTime},
@@ -72,10 +72,19 @@ struct Period {
     actors: BTreeMap<Serial, ActorActivity>,
     failures: VecDeque<HandlerFailure>,
     spans: Vec<Span>,
+    delayed: BTreeSet<String>,
+    large: BTreeSet<String>,
+    refused: BTreeMap<String, u64>,
 }
 
 fn unix_time() -> Duration {
     simulated::wall_time().or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok()).unwrap_or_default()
+}
+
+fn add_if_room(actors: &mut BTreeSet<String>, head: &Head) {
+    if actors.len() < FAILURES_REPORTED {
+        actors.insert(head.target());
+    }
 }
 
 impl ActivityLog {
@@ -132,6 +141,24 @@ impl ActivityLog {
         period.failures.push_back(failure);
     }
 
+    /// Records that a delivery or a reminder of the actor may be stuck.
+    pub(crate) fn delayed(&self, head: &Head) {
+        add_if_room(&mut self.period.lock().delayed, head);
+    }
+
+    /// Records that the actor's state is close to its limit.
+    pub(crate) fn large(&self, head: &Head) {
+        add_if_room(&mut self.period.lock().large, head);
+    }
+
+    /// Counts an ask that an overloaded actor has refused.
+    pub(crate) fn refused(&self, head: &Head) {
+        let (actor, refused) = (head.target(), &mut self.period.lock().refused);
+        if refused.len() < ACTORS_REPORTED || refused.contains_key(&actor) {
+            *refused.entry(actor).or_default() += 1;
+        }
+    }
+
     fn span_ended(&self, mut span: Span) {
         span.error.iter_mut().for_each(|error| error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX)));
         let mut period = self.period.lock();
@@ -156,7 +183,8 @@ impl ActivityLog {
 
     /// Ends the period, and returns its report. `counts` are those of the runner threads.
     pub(crate) fn report(&self, counts: Vec<(HandlerName, u64)>) -> Activity {
-        let Period { mut handlers, actors, failures, spans } = mem::take(&mut *self.period.lock());
+        let Period { mut handlers, actors, failures, spans, delayed, large, refused } =
+            mem::take(&mut *self.period.lock());
         counts.into_iter().for_each(|(name, count)| handlers.entry(name).or_default().0.count += count);
         let named = |((type_name, message), (figures, _)): (HandlerName, (HandlerActivity, u64))| HandlerActivity {
             type_name: type_name.to_owned(),
@@ -176,6 +204,9 @@ impl ActivityLog {
             failures: failures.into(),
             spans,
             stuck: None,
+            delayed,
+            large,
+            refused,
         }
     }
 }

@@ -104,7 +104,7 @@ impl Entries {
         self.0.iter().flat_map(|buffer| &buffer.slots[buffer.first..]).map(|slot| &**slot)
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut MailboxEntry> {
+    pub(crate) fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut MailboxEntry> {
         self.0.iter_mut().flat_map(|buffer| &mut buffer.slots[buffer.first..]).map(|slot| &mut **slot)
     }
 
@@ -118,11 +118,16 @@ impl Entries {
         slots.map(ManuallyDrop::into_inner)
     }
 
+    /// Removes the first entry.
+    pub(crate) fn pop_front(&mut self) -> Option<MailboxEntry> {
+        // SAFETY: it is ours, and read once.
+        self.take_in_place().map(|entry| unsafe { ptr::read(entry.as_ptr()) })
+    }
+
     /// Takes all entries, the oldest first.
     pub(crate) fn drain(mut self, mut take: impl FnMut(MailboxEntry)) {
-        while let Some(entry) = self.take_in_place() {
-            // SAFETY: it is ours, and read once.
-            take(unsafe { ptr::read(entry.as_ptr()) });
+        while let Some(entry) = self.pop_front() {
+            take(entry);
         }
         self.recycle();
     }

@@ -27,6 +27,7 @@ use crate::{
     supervision::{ChildExited, Returned},
     system::SystemInner,
 };
+use odeon_cluster::overload::Shedder;
 use odeon_protocol::{
     Address, Direct, Serial,
     control::{Policy, WireCodec},
@@ -138,6 +139,8 @@ pub(crate) struct Extra {
     /// Set if the actor keeps its grant when it is idle.
     pub(crate) reactivation: Option<Box<Reactivation>>,
     pub(crate) live: Option<Box<LiveState>>,
+    /// Set while the actor is overloaded.
+    pub(crate) shedder: Option<Box<Shedder>>,
 }
 
 impl Extra {

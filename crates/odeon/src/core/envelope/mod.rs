@@ -67,6 +67,14 @@ impl MailboxEntry {
         }
     }
 
+    pub(crate) fn into_envelope(self) -> Option<Envelope> {
+        match self {
+            Self::Message(envelope) => Some(envelope),
+            Self::Timed(timed) => Some(timed.0),
+            Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
+        }
+    }
+
     pub(crate) fn envelope_mut(&mut self) -> Option<&mut Envelope> {
         match self {
             Self::Message(envelope) => Some(envelope),
@@ -261,6 +269,12 @@ impl Envelope {
     /// Whether the message is of that type.
     pub(crate) fn is<M: Message>(&self) -> bool {
         self.table.message == TypeId::of::<M>()
+    }
+
+    /// Returns the message if it is of that type, and leaves it in its place in the mailbox.
+    pub(crate) fn get<M: Message>(&self) -> Option<&M> {
+        // SAFETY: V-1: the tables of this message type hold an `M`, and `value` points to it.
+        self.is::<M>().then(|| unsafe { &*std::ptr::from_ref(self.value()).cast::<M>() })
     }
 
     /// Returns the message if it is of that type. This drops an ask's reply handle, so take the handle first.

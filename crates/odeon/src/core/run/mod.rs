@@ -8,6 +8,7 @@ mod deactivation;
 mod ending;
 mod sampling;
 mod saving;
+mod shedding;
 mod workflow;
 
 pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
@@ -183,7 +184,7 @@ impl RunningCell<'_> {
             return self.step_while_not_live();
         }
         if self.body().looks != 0
-            && let Some(next) = self.make_way().or_else(|| self.reconcile_saves())
+            && let Some(next) = self.make_way().or_else(|| self.reconcile_saves()).or_else(|| self.shed())
         {
             return next;
         }
@@ -281,9 +282,24 @@ impl RunningCell<'_> {
         NextStep::Stop(CellTurn::Rest)
     }
 
-    /// Fills the empty batch and takes its first entry in place, or says what becomes of the cell as there is none.
+    /// Fills the empty batch and takes its first entry in place.
     #[inline(never)]
     fn take_batch(&self) -> Result<NonNull<MailboxEntry>, CellTurn> {
+        self.fill_batch()?;
+        self.body().batch.take_in_place().ok_or(CellTurn::Again)
+    }
+
+    /// Returns the next entry if it is a message, or ends the turn because there is none.
+    fn peek(&self) -> Result<Option<&Envelope>, CellTurn> {
+        if self.body().batch.is_empty() {
+            self.fill_batch()?;
+        }
+        Ok(self.body().batch.first().and_then(MailboxEntry::envelope).filter(|next| !next.is_fence()))
+    }
+
+    /// Fills the empty batch, or ends the turn because the mailbox is empty too.
+    #[inline(always)]
+    fn fill_batch(&self) -> Result<(), CellTurn> {
         loop {
             let mut inbox = self.head.inbox.lock();
             let taken = inbox.queue.len();
@@ -310,8 +326,8 @@ impl RunningCell<'_> {
             }
             drop(inbox);
             woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
-            if let Some(entry) = self.body().batch.take_in_place() {
-                return Ok(entry);
+            if taken > 0 {
+                return Ok(());
             }
         }
     }
@@ -428,6 +444,7 @@ impl RunningCell<'_> {
         if self.head.saves.as_ref().is_some_and(|saves| saves.workflow.is_managed()) {
             return false;
         }
+        self.note_expired();
         self.head.system.counters.late.fetch_add(1, Ordering::Relaxed);
         mem::take(handle).fail(reply::too_late(&self.head.address(), message, false));
         true

@@ -1,6 +1,6 @@
 //! The steps of the message loop that save a durable actor.
 
-use super::{NextStep, RunningCell};
+use super::{NextStep, RunningCell, shedding::SHEDS};
 use crate::{
     core::{
         envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
@@ -105,7 +105,7 @@ impl RunningCell<'_> {
     #[cold]
     pub(super) fn reconcile_saves(&mut self) -> Option<NextStep> {
         let looks = self.body().looks;
-        self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF;
+        self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF | SHEDS;
         let saves = self.head.saves.as_ref()?;
         if looks & SAVE_DUE != 0 {
             if saves.workflow.is_present()

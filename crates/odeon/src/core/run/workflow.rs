@@ -5,10 +5,11 @@ use crate::{
     core::{
         envelope::Envelope,
         saves::{ActorSaves, SAVE_DUE, WAITS_FOR_SAVES},
-        workflow::{self, DueWork, Request, Workflow},
+        workflow::{self, Builtin, DueWork, Request, Workflow},
     },
     error::Error,
 };
+use odeon_cluster::workflow::WorkflowRequest;
 use std::task::Context;
 
 impl RunningCell<'_> {
@@ -38,8 +39,11 @@ impl RunningCell<'_> {
     pub(super) fn wait_for_workflow(&mut self, saves: &ActorSaves) -> Option<NextStep> {
         // The previous message's save may have waited for the next one.
         self.save_if_due();
-        if saves.workflow.is_full() && Workflow::open(self.task, saves).holds_messages() {
-            return Some(self.suspend());
+        if saves.workflow.is_full()
+            && !saves.workflow.has_waiting_reminder()
+            && let Some(next) = self.wait_for_room(saves)
+        {
+            return Some(next);
         }
         if !saves.workflow.has_waiting_reminder() {
             return None;
@@ -50,6 +54,16 @@ impl RunningCell<'_> {
         self.advance_saves(saves);
         let holds = Workflow::open(self.task, saves).reminder_holds_messages();
         holds.then(|| self.suspend())
+    }
+
+    /// Waits if the full outbox would refuse the next message. Deliveries and releases do not wait, because they may make room.
+    fn wait_for_room(&self, saves: &ActorSaves) -> Option<NextStep> {
+        let next = match self.peek() {
+            Ok(next) => next.filter(|next| !next.table().reads)?,
+            Err(turn) => return Some(NextStep::Stop(turn)),
+        };
+        let needs_room = next.get::<Builtin>().is_none_or(|request| matches!(request.0, WorkflowRequest::Keyed { .. }));
+        (needs_room && Workflow::open(self.task, saves).holds_messages()).then(|| self.suspend())
     }
 
     #[cold]

@@ -2,15 +2,19 @@
 
 use super::{ActorSaves, machine::Save};
 use crate::{
-    core::cell::{AnyCell, Head},
+    core::{
+        cell::{AnyCell, Head},
+        clock,
+    },
     error::{Error, Result},
 };
 use odeon_protocol::{
     Reason,
     control::Refusal,
-    limits::STATE_BYTES_MAX,
+    limits::STATE_BYTES_LARGE,
     simulated,
     state::{SaveId, StateBytes, StateSave},
+    workflow::{StateTooBig, check_state_size, size_of_fields},
 };
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -41,7 +45,13 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) fn new(head: &Head, written: Result<Vec<u8>>) -> Self {
         let size = written.as_ref().map_or(0, Vec::len);
-        let bytes = if size <= STATE_BYTES_MAX { written.map(StateBytes::from) } else { Err(too_big(head, size)) };
+        if size >= STATE_BYTES_LARGE && written.as_ref().is_ok_and(|state| size_of_fields(state) >= STATE_BYTES_LARGE) {
+            head.system.activity.large(head);
+        }
+        let bytes = written.and_then(|bytes| match check_state_size(&bytes) {
+            Ok(()) => Ok(StateBytes::from(bytes)),
+            Err(excess) => Err(too_big(head, excess)),
+        });
         Self { size, hash: bytes.as_ref().map_or(0, |bytes| hash_of(&bytes.0)), bytes }
     }
 }
@@ -52,9 +62,9 @@ pub(super) fn hash_of(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-fn too_big(head: &Head, size: usize) -> Error {
+fn too_big(head: &Head, StateTooBig { bytes, limit }: StateTooBig) -> Error {
     let text = format!(
-        "the state of {} is {size} bytes, but the limit is {STATE_BYTES_MAX}. Store less in it, or split it \
+        "the state of {} is {bytes} bytes, but the limit is {limit}. Store less in it, or split it \
          across several actors",
         head.label()
     );
@@ -66,8 +76,15 @@ pub(super) fn send(cell: &Arc<dyn AnyCell>, save: Save, bytes: StateBytes, waite
     let (Some(identity), Some(saves)) = (&head.identity, &head.saves) else { return };
     let size = bytes.0.len();
     head.system.saving_bytes.fetch_add(size, Ordering::Relaxed);
-    let receipt =
-        SaveReceipt { cell: Arc::downgrade(cell), saves: saves.clone(), save, waiter, size, is_answered: false };
+    let receipt = SaveReceipt {
+        cell: Arc::downgrade(cell),
+        saves: saves.clone(),
+        save,
+        waiter,
+        size,
+        sent_at: clock::coarse(),
+        is_answered: false,
+    };
     let request = StateSave {
         name: identity.name.clone(),
         id: SaveId { epoch: identity.epoch, number: save.number },
@@ -91,6 +108,7 @@ pub(crate) struct SaveReceipt {
     save: Save,
     waiter: Option<SaveWaiter>,
     size: usize,
+    sent_at: u64,
     is_answered: bool,
 }
 
@@ -106,6 +124,9 @@ impl SaveReceipt {
         }
         if let Some(system) = self.saves.system.upgrade() {
             system.saving_bytes.fetch_sub(self.size, Ordering::Relaxed);
+            let (mean, latency) =
+                (system.commit_nanos.load(Ordering::Relaxed), clock::coarse().saturating_sub(self.sent_at));
+            system.commit_nanos.store((3 * mean + latency) / 4, Ordering::Relaxed);
         }
         self.saves.answered(self.cell.upgrade().as_ref(), self.save, self.size, &result);
         notify(self.waiter.take(), result);

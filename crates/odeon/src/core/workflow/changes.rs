@@ -12,6 +12,9 @@ use std::{mem, sync::Arc, time::Duration};
 /// The due index wakes an actor this long after its outbox last made progress. A running actor has finished by then.
 pub(super) const RESUME_DELAY: Duration = Duration::from_secs(3);
 
+/// The size of a reminder without its key and its message, roughly.
+const REMINDER_BYTES: usize = 28;
+
 /// One call of a context's method.
 pub(crate) enum Change {
     Remind { key: Arc<str>, due: UnixMillis, period: u64, message: SentMessage },
@@ -22,7 +25,7 @@ pub(crate) enum Change {
 
 impl Change {
     /// Returns by how much the change can grow the saved state, at most.
-    pub(super) fn size(&self) -> usize {
+    fn size(&self) -> usize {
         const OVERHEAD: usize = 100;
         let of = |SentMessage { message, shape }: &SentMessage| {
             OVERHEAD + message.name.len() + message.value.bytes.0.len() + shape.0.len()
@@ -56,7 +59,6 @@ impl WorkflowState {
         }
         let (now, (version, _)) = (head.system.clock.now(), saves.versions());
         for change in mem::take(&mut self.staged) {
-            self.size += change.size();
             match change {
                 Change::Remind { key, due, period, message } => {
                     let message = self.keep_shape(message);
@@ -75,14 +77,20 @@ impl WorkflowState {
                     if self.record.outbox.is_empty() {
                         self.record.resume_at = workflow::after(now, RESUME_DELAY);
                     }
-                    let message = Some(self.keep_shape(message));
-                    let delivery =
-                        Delivery { to, is_to_durable, message, is_in_doubt: false, failures: 0, error: None };
+                    let delivery = Delivery::new(to, is_to_durable, self.keep_shape(message), now);
                     self.outbox.add(&mut self.record, delivery, head.instance_epoch(), version);
                 }
                 Change::Delete => self.begin_deletion(now),
             }
         }
+    }
+
+    /// Returns roughly the size of the reminders and the outbox after the staged changes, or `None` if these add nothing.
+    pub(super) fn size_with_staged(&self) -> Option<usize> {
+        let added = Some(self.staged.iter().map(Change::size).sum::<usize>()).filter(|added| *added > 0)?;
+        let reminders = self.record.reminders.iter();
+        let reminders = reminders.map(|(key, of)| key.len() + of.message.name.len() + of.message.value.bytes.0.len());
+        Some(added + self.outbox.size() + reminders.map(|size| size + REMINDER_BYTES).sum::<usize>())
     }
 
     fn keep_shape(&mut self, SentMessage { message, shape }: SentMessage) -> StoredMessage {
@@ -92,5 +100,6 @@ impl WorkflowState {
 
     pub(super) fn begin_deletion(&mut self, now: UnixMillis) {
         (self.record.is_deleting, self.record.resume_at) = (true, workflow::after(now, RESUME_DELAY));
+        self.record.deleting_since = now;
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     },
     error::{Error, Result},
 };
-use odeon_cluster::workflow::{WorkflowReply, outbox::Outbox};
+use odeon_cluster::workflow::WorkflowReply;
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -31,18 +31,20 @@ impl Workflow<'_> {
         if discarded > 0 {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the deliveries of an actor that is deleted by force");
         }
+        let error = Error::NoSuchActor(format!("{} was deleted by force", self.head.label()));
+        state.returns.drain(..).for_each(|pending| pending.asker.fail(error.clone()));
         state.record.outbox.clear();
         state.record.receipts.clear();
-        (state.outbox, state.attempts) = (Outbox::default(), Vec::new());
+        (state.outbox, state.receipts, state.attempts) = Default::default();
     }
 
-    /// Keeps an actor that has got a delivery back, because its `returned` hook may put something of value into the state.
-    pub(super) fn cancel_deletion(&mut self) {
+    /// Keeps an actor that has to run another handler or hook, because that may put something of value into the state.
+    pub(super) fn cancel_deletion(&mut self, cause: &str) {
         if mem::take(&mut self.state.record.is_deleting) {
+            self.state.record.deleting_since = 0;
             let actor = self.head.label();
-            tracing::warn!(%actor, "the deletion is cancelled, because a delivery was returned to the actor");
-            let error =
-                Error::Handler(format!("{actor} was not deleted, because one of its deliveries was returned to it"));
+            tracing::warn!(%actor, "the deletion of an actor is cancelled, because {cause}");
+            let error = Error::Handler(format!("{actor} was not deleted, because {cause}"));
             self.state.deleters.drain(..).for_each(|asker| asker.fail(error.clone()));
         }
     }

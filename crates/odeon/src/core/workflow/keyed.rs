@@ -14,7 +14,6 @@ use crate::{
 };
 use odeon_cluster::workflow::{
     KeyedMessage, StoredValue, WorkflowReply, check_idempotency_key,
-    outbox::Pressure,
     replies::{self, KeyAdmission},
 };
 use odeon_protocol::{Direct, frame::Codec, hash::fnv1a_from, state::StateBytes};
@@ -91,7 +90,7 @@ impl Workflow<'_> {
         let message_hash = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
         match replies::admit(&mut self.state.record, key, message_hash, head.system.clock.now()) {
             KeyAdmission::New if entry.ask.reads => self.check_not_deleting()?,
-            KeyAdmission::New => self.check_room(Pressure::Full)?,
+            KeyAdmission::New => self.check_room()?,
             KeyAdmission::Repeat(outcome) => return self.repeat(key, outcome, askers).map(|()| None),
             KeyAdmission::Conflict => {
                 let text = format!(
@@ -161,7 +160,6 @@ impl Workflow<'_> {
             let Some(recorded) = slot.outcome.lock().take() else { continue };
             let recorded = recorded.and_then(|reply| slot.fates.lock().error().map_or(Ok(reply), Err));
             if let Ok((value, shape)) = &recorded {
-                self.state.size += key.len() + value.bytes.0.len();
                 self.state.record.shapes.insert(value.fingerprint, shape.clone());
             }
             replies::finish(&mut self.state.record, &key, &recorded.clone().map(|(value, _)| value));

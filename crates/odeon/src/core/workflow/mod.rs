@@ -10,6 +10,7 @@
 //! | `steps` | what happens before and after a handler |
 //! | `poll` | what happens between two messages: sending, housekeeping and alarms |
 //! | `new_reminders` | makes a reminder wait for its commit |
+//! | `operator` | retries, returns and cancellations by an operator |
 //! | `deletion` | the last save of a deleted actor |
 //! | `transaction` | undoes a handler that fails |
 //!
@@ -26,6 +27,7 @@ mod deletion;
 mod keyed;
 mod message;
 mod new_reminders;
+mod operator;
 mod poll;
 mod requests;
 mod steps;
@@ -34,7 +36,7 @@ mod transaction;
 pub(crate) use changes::{Change, stage};
 pub(crate) use deletion::{erase, free_name_at_end};
 pub(crate) use message::{Builtin, BuiltinReply, sent_message, written_as};
-pub(crate) use requests::{Request, take_without_state};
+pub(crate) use requests::{Request, answer_needless_wake, take_without_state};
 pub(crate) use steps::DueWork;
 pub use transaction::Transaction;
 
@@ -50,8 +52,9 @@ use crate::{
 };
 use keyed::PendingKey;
 use new_reminders::NewReminders;
-use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox};
+use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox, receipts::Receipts};
 use odeon_protocol::Time;
+use operator::PendingReturn;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::sync::{
     Arc,
@@ -80,6 +83,8 @@ const ERASING: u16 = 64;
 const IN_TRANSACTION: u16 = 128;
 /// The next reminder is due, but it is not committed (WD-3).
 const REMINDER_WAITS: u16 = 256;
+/// The mailbox has a tick for work that is due.
+const TICK_QUEUED: u16 = 512;
 
 /// The place for an actor's workflow. It stays empty in an actor that uses none.
 #[derive(Default)]
@@ -92,6 +97,7 @@ pub(crate) struct WorkflowSlot {
 struct WorkflowState {
     record: WorkflowRecord,
     outbox: Outbox,
+    receipts: Receipts,
     new_reminders: NewReminders,
     /// The changes of the running handler. They are applied when it ends or saves.
     staged: Vec<Change>,
@@ -105,14 +111,14 @@ struct WorkflowState {
     releases: Vec<(u64, ReplyHandle)>,
     /// The requests that are answered once the state is deleted.
     deleters: Vec<ReplyHandle>,
+    returns: Vec<PendingReturn>,
     /// The version that will contain the housekeeping so far, and the time at which a save is made for it.
     housekeeping: Option<(u64, u64)>,
     /// When the alarm rings that was set last.
     alarm_at: Option<u64>,
-    is_tick_queued: bool,
     /// While the outbox is full: when the actor stops waiting for it to drain, on the machine's clock.
     waits_until: Option<u64>,
-    /// The size of the record when it was last written, plus the changes since then.
+    /// The size of the record when it was last written.
     size: usize,
 }
 
@@ -219,6 +225,10 @@ impl WorkflowSlot {
         if let Some(mut record) = WorkflowRecord::of_state(saved).map_err(state::unreadable_state)? {
             let mut state = self.lock();
             state.outbox = Outbox::load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
+            state.receipts = Receipts::load(&record);
+            // Release 0.1.2 stores no ages, so they count from now.
+            let ages = record.outbox.values_mut().map(|delivery| &mut delivery.made_at);
+            ages.filter(|time| **time == 0).for_each(|time| *time = head.system.clock.now());
             state.record = record;
         }
         Ok(())
@@ -243,9 +253,10 @@ impl WorkflowSlot {
     pub(crate) fn close(&self, error: &Error) {
         self.flags.store(0, Ordering::SeqCst);
         let Some(state) = self.state.lock().take() else { return };
-        let WorkflowState { job, pending_keys, releases, deleters, .. } = *state;
+        let WorkflowState { job, pending_keys, releases, deleters, returns, .. } = *state;
         let keyed = pending_keys.into_iter().flat_map(|pending| pending.askers);
         let waiting = releases.into_iter().map(|(_, asker)| asker).chain(deleters).chain(keyed);
+        let waiting = waiting.chain(returns.into_iter().map(|pending| pending.asker));
         waiting.chain(job.and_then(Job::into_asker)).for_each(|asker| asker.fail(error.clone()));
     }
 }

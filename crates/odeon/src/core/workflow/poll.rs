@@ -1,6 +1,8 @@
 //! What the workflow does between two messages: it sends deliveries, takes their answers, saves its housekeeping (WD-2) and sets its alarm.
 
-use super::{AWAITS_COMMIT, Builtin, ERASING, FULL, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer};
+use super::{
+    AWAITS_COMMIT, Builtin, ERASING, FULL, TICK_QUEUED, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer,
+};
 use crate::{
     core::{
         MailboxEntry,
@@ -15,11 +17,10 @@ use crate::{
 use odeon_cluster::workflow::{
     self, Delivery, DeliveryId, UnixMillis, WorkflowReply, explain_refusal,
     outbox::{Attempt, Pressure},
-    receipts, reminders,
+    reminders,
 };
-use odeon_protocol::Failure;
+use odeon_protocol::{Failure, limits::WORK_STUCK};
 use std::{
-    mem,
     pin::Pin,
     sync::{Arc, Weak},
     task::{Context, Poll, Wake, Waker},
@@ -63,9 +64,9 @@ impl Workflow<'_> {
         self.state.releases.extract_if(.., is_committed).for_each(|(_, asker)| answer(asker, WorkflowReply::Done));
         self.state.housekeeping.take_if(|(version, _)| *version <= committed);
         self.send(committed);
-        let receipts = self.state.record.receipts.len();
-        receipts::expire(&mut self.state.record, self.head.system.clock.now());
-        if self.state.record.receipts.len() < receipts {
+        self.finish_returns();
+        let state = &mut *self.state;
+        if state.receipts.expire(&mut state.record, self.head.system.clock.now()) {
             self.note_housekeeping(false);
         }
         let now = self.head.system.clock.monotonic();
@@ -132,8 +133,18 @@ impl Workflow<'_> {
             let now = self.monotonic();
             let backoff = self.state.outbox.next_retry(now).map_or(Duration::ZERO, |retry| retry.since(now));
             self.state.record.resume_at = workflow::after(self.head.system.clock.now(), backoff + RESUME_DELAY);
+            let oldest = self.state.record.outbox.values().next();
+            oldest.into_iter().for_each(|oldest| self.report_if_delayed(oldest.made_at));
         }
         has_answers
+    }
+
+    /// Asks the agent to watch this actor if work that began at `since` is about to count as stuck. The due index does not show such
+    /// work, because each attempt postpones the actor's due time.
+    pub(super) fn report_if_delayed(&self, since: UnixMillis) {
+        if workflow::after(since, WORK_STUCK - RESUME_DELAY) <= self.head.system.clock.now() {
+            self.head.system.activity.delayed(self.head);
+        }
     }
 
     fn log_if_stuck(&self, ids: &[DeliveryId]) {
@@ -174,7 +185,8 @@ impl Workflow<'_> {
     pub(super) fn schedule(&mut self) {
         let (time, due) = (&self.head.system.clock, self.next_due());
         let is_due = due.is_some_and(|due| due <= time.now());
-        if (is_due || self.state.outbox.has_returned()) && !mem::replace(&mut self.state.is_tick_queued, true) {
+        if (is_due || self.state.outbox.has_returned()) && !self.saves.workflow.has(TICK_QUEUED) {
+            self.saves.workflow.set(TICK_QUEUED, true);
             // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
             _ = cell::push(self.cell, MailboxEntry::Tick(WORKFLOW_TICK), true);
         }
@@ -182,11 +194,10 @@ impl Workflow<'_> {
         self.saves.workflow.set(FULL, is_full);
         self.state.waits_until.take_if(|_| !is_full);
         let (now, record) = (self.monotonic(), &self.state.record);
-        let receipts =
-            record.is_deleting.then(|| record.receipts.values().filter_map(|receipt| receipt.expires_at).min());
+        let receipts = self.state.receipts.next_expiry().filter(|_| record.is_deleting);
         let times = [
             due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
-            receipts.flatten().map(|expires| time.monotonic_at(expires)),
+            receipts.map(|expires| time.monotonic_at(expires)),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
             self.state.housekeeping.map(|(_, at)| at),
         ];

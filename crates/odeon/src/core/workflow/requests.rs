@@ -1,7 +1,7 @@
 //! Takes the requests that arrive in the built-in message.
 
 use super::{
-    Builtin, Workflow, deletion,
+    Builtin, MANAGED, TICK_QUEUED, Workflow, deletion,
     message::{self, Unreported, answer},
     steps::Job,
 };
@@ -12,8 +12,8 @@ use crate::{
 };
 use odeon_cluster::workflow::{
     DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
-    outbox::Pressure,
-    receipts::{self, Admission},
+    outbox::{Pressure, returned_by_operator},
+    receipts::Admission,
 };
 use odeon_protocol::Reason;
 use parking_lot::Mutex;
@@ -50,10 +50,20 @@ impl Workflow<'_> {
                 self.take_deletion(asker);
             }
             WorkflowRequest::Deliver { sender, id, previous, message } => {
-                return self.take_delivery((sender, id, previous), &message, (asker, origin));
+                return self.take_delivery((sender, id, previous), &message, None, (asker, origin));
             }
+            WorkflowRequest::DeliverBlocked { sender, id, previous, message, fill } => {
+                return self.take_delivery((sender, id, previous), &message, Some(fill), (asker, origin));
+            }
+            WorkflowRequest::Recall { sender, id } => {
+                let asker = self.admit_attempt((&sender, id, None), asker)?;
+                self.saves.may_change();
+                self.answer_delivery(sender, id, Some(returned_by_operator(false)), asker);
+            }
+            WorkflowRequest::Intervene(intervention) => self.take_intervention(&intervention, asker),
             WorkflowRequest::Release { sender, deliveries, is_urgent } => {
-                receipts::release(&mut self.state.record, &sender, &deliveries, self.head.system.clock.now());
+                let state = &mut *self.state;
+                state.receipts.release(&mut state.record, &sender, &deliveries, self.head.system.clock.now());
                 let is_urgent = is_urgent || self.state.releases.len() >= RELEASES_WAITING_MAX;
                 let version = self.note_housekeeping(is_urgent);
                 self.state.releases.push((version, asker));
@@ -63,24 +73,38 @@ impl Workflow<'_> {
         None
     }
 
+    /// Returns the asker of an attempt that is new. Any other one is answered.
+    fn admit_attempt(
+        &self,
+        (sender, id, previous): (&Arc<str>, DeliveryId, Option<DeliveryId>),
+        asker: ReplyHandle,
+    ) -> Option<ReplyHandle> {
+        match self.state.receipts.admit(&self.state.record, sender, id, previous) {
+            Admission::New => return Some(asker),
+            Admission::Repeat(rejection) => {
+                self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
+            }
+            Admission::OutOfOrder => asker.fail(out_of_order(&self.head.label())),
+            Admission::Full => {
+                asker.fail(Error::Full(format!("{} has too many deliveries that are not finished", self.head.label())));
+            }
+        }
+        None
+    }
+
     fn take_delivery(
         &mut self,
         (sender, id, previous): (Arc<str>, DeliveryId, Option<DeliveryId>),
         SentMessage { message, shape }: &SentMessage,
+        senders_fill: Option<usize>,
         (asker, origin): (ReplyHandle, MessageOrigin),
     ) -> Option<(Envelope, Job)> {
-        let room = match receipts::admit(&self.state.record, &sender, id, previous) {
-            Admission::New => self.check_room(Pressure::Overfull),
-            Admission::Repeat(rejection) => {
-                self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
-                return None;
-            }
-            Admission::OutOfOrder => Err(out_of_order(&self.head.label())),
-            Admission::Full => {
-                Err(Error::Full(format!("{} has too many deliveries that are not finished", self.head.label())))
-            }
-        };
-        if let Err(error) = room {
+        let asker = self.admit_attempt((&sender, id, previous), asker)?;
+        if senders_fill.is_some() && self.state.record.is_deleting && self.state.outbox.is_blocked(&self.state.record) {
+            self.cancel_deletion(&format!("{sender} cannot continue until it has taken a delivery"));
+            self.note_housekeeping(true);
+        }
+        if let Err(error) = self.refuse_unless(self.state.outbox.has_room_for_delivery(senders_fill)) {
             asker.fail(error);
             return None;
         }
@@ -105,7 +129,8 @@ impl Workflow<'_> {
         rejection: Option<Rejection>,
         asker: ReplyHandle,
     ) {
-        receipts::note(&mut self.state.record, sender, id, rejection.clone());
+        let state = &mut *self.state;
+        state.receipts.note(&mut state.record, (sender, id), rejection.clone());
         self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
     }
 
@@ -118,10 +143,14 @@ impl Workflow<'_> {
         }));
     }
 
-    /// Refuses a message if the actor is being deleted, or if its outbox has reached `limit`.
-    pub(super) fn check_room(&self, limit: Pressure) -> Result {
+    /// Refuses a message if the actor is being deleted, or if its outbox is full.
+    pub(super) fn check_room(&self) -> Result {
+        self.refuse_unless(self.state.outbox.pressure() < Pressure::Full)
+    }
+
+    fn refuse_unless(&self, has_room: bool) -> Result {
         self.check_not_deleting()?;
-        if self.state.outbox.pressure() < limit {
+        if has_room {
             return Ok(());
         }
         let name = self.head.label();
@@ -140,7 +169,19 @@ impl Workflow<'_> {
 }
 
 fn out_of_order(receiver: &str) -> Error {
-    Error::Full(format!("an earlier delivery has not reached {receiver} yet"))
+    Error::Full(format!("the delivery has reached {receiver} out of order"))
+}
+
+/// Answers a wake for an actor that is already doing its work, and returns whether it has. In the mailbox, the wake would wait for a slow
+/// handler, and occupy one of the leader's limited wakes meanwhile.
+#[cold]
+pub(crate) fn answer_needless_wake(cell: &Arc<dyn AnyCell>, envelope: &mut Envelope) -> bool {
+    let is_needless = matches!(envelope.get(), Some(Builtin(WorkflowRequest::Wake)))
+        && cell.head().saves.as_ref().is_some_and(|saves| saves.workflow.has(MANAGED | TICK_QUEUED));
+    if is_needless {
+        answer(envelope.handle().map(mem::take).unwrap_or_default(), WorkflowReply::Done);
+    }
+    is_needless
 }
 
 /// Takes a request for an actor that is not durable. Returns the message for its handler, if there is one.
@@ -156,8 +197,10 @@ pub(crate) fn take_without_state(
             answer(asker, WorkflowReply::Done);
         }
         // Without receipts, the order cannot be checked. The sender then repeats the delivery alone.
-        WorkflowRequest::Deliver { previous: Some(_), .. } => asker.fail(out_of_order(&head.label())),
-        WorkflowRequest::Deliver { sender, message: SentMessage { message, shape }, .. } => {
+        WorkflowRequest::Deliver { previous: Some(_), .. }
+        | WorkflowRequest::DeliverBlocked { previous: Some(_), .. } => asker.fail(out_of_order(&head.label())),
+        WorkflowRequest::Deliver { sender, message: SentMessage { message, shape }, .. }
+        | WorkflowRequest::DeliverBlocked { sender, message: SentMessage { message, shape }, .. } => {
             let report = Arc::new(DeliveryReport(Mutex::new(Some((asker, origin)))));
             match message::decode_tell(head, &message, &shape) {
                 Ok(mut envelope) => {
@@ -166,6 +209,9 @@ pub(crate) fn take_without_state(
                 }
                 Err(error) => report.send(Ok(Some(Rejection::new(error.reason(), &error.text(), false)))),
             }
+        }
+        WorkflowRequest::Recall { .. } | WorkflowRequest::Intervene(_) => {
+            asker.fail(Error::Unsupported(format!("{} is not a durable actor with a global name", head.label())));
         }
         WorkflowRequest::Keyed { .. } => asker.fail(Error::Unsupported(format!(
             "{} is not a durable actor with a global name, so it cannot store an idempotency key",

@@ -1,7 +1,7 @@
 //! What the workflow does before and after a handler or hook runs (WD-1).
 
 use super::{
-    AWAITS_COMMIT, MANAGED, STRICT, Workflow,
+    AWAITS_COMMIT, MANAGED, STRICT, TICK_QUEUED, Workflow,
     keyed::PendingKey,
     message::{self, Unreported},
 };
@@ -10,16 +10,9 @@ use crate::{
     error::{Error, Result},
     supervision::{Returned, ReturnedBody},
 };
-use odeon_cluster::workflow::{
-    DeliveryId, Rejection, Reminder, WorkflowRecord,
-    outbox::{Pressure, ReturnedDelivery},
-    receipts, reminders,
-};
+use odeon_cluster::workflow::{DeliveryId, Rejection, Reminder, WorkflowRecord, outbox::ReturnedDelivery, reminders};
 use odeon_protocol::Reason;
 use std::{mem, sync::Arc};
-
-/// A receipt or a key takes about this much of the saved state.
-const JOB_BYTES: usize = 100;
 
 /// A managed message.
 pub(crate) enum Job {
@@ -65,7 +58,7 @@ impl Workflow<'_> {
 
     /// Decides whether the handler of an ordinary message may run.
     pub(crate) fn admit_message(&mut self, envelope: &Envelope) -> Result {
-        let room = if envelope.table().reads { self.check_not_deleting() } else { self.check_room(Pressure::Full) };
+        let room = if envelope.table().reads { self.check_not_deleting() } else { self.check_room() };
         room.map_err(|error| match error {
             // The sender would take `ActorStopped` for a move, and send the tell again until the deletion has finished.
             Error::ActorStopped { text, .. } if !envelope.table().is_ask => Error::Full(text),
@@ -88,7 +81,10 @@ impl Workflow<'_> {
     pub(crate) fn begin(&mut self, mut job: Job) {
         self.note_use();
         match &mut job {
-            Job::Delivery { sender, id, .. } => receipts::note(&mut self.state.record, sender.clone(), *id, None),
+            Job::Delivery { sender, id, .. } => {
+                let state = &mut *self.state;
+                state.receipts.note(&mut state.record, (sender.clone(), *id), None);
+            }
             Job::Keyed { pending, message_hash } => {
                 pending.take().into_iter().for_each(|pending| self.begin_keyed(pending, *message_hash));
             }
@@ -98,14 +94,13 @@ impl Workflow<'_> {
     }
 
     fn manage(&mut self, job: Job) {
-        self.state.size += JOB_BYTES;
         self.state.job = Some(job);
         self.saves.workflow.set(MANAGED | STRICT, true);
     }
 
     /// Returns the work that is due now that its tick has reached the front of the mailbox.
     pub(crate) fn take_tick(&mut self) -> Option<DueWork> {
-        self.state.is_tick_queued = false;
+        self.saves.workflow.set(TICK_QUEUED, false);
         let now = self.head.system.clock.now();
         if self.state.outbox.has_returned() {
             return Some(DueWork::Returned);
@@ -147,16 +142,18 @@ impl Workflow<'_> {
     fn fail_reminder(&mut self, key: Arc<str>, reminder: Reminder, error: &str) {
         let (actor, failures) = (self.head.label(), reminder.failures + 1);
         tracing::warn!(%actor, reminder = &*key, failures, error, "a reminder failed and will be retried");
+        self.report_if_delayed(reminder.due);
         reminders::fail(&mut self.state.record, key, reminder, error, self.head.system.clock.now());
     }
 
     /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook.
     pub(crate) fn begin_returned(&mut self) -> Option<Returned> {
         let ((version, _), state) = (self.saves.versions(), &mut *self.state);
-        let ReturnedDelivery { to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
+        let ReturnedDelivery { id, to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
+        state.returns.iter_mut().for_each(|pending| pending.is_returned |= pending.id == id);
         let shape = state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
         self.saves.workflow.set(STRICT | AWAITS_COMMIT, true);
-        self.cancel_deletion();
+        self.cancel_deletion("one of its deliveries was returned to it");
         self.note_use();
         // A handler's error is a normal part of a workflow. The other reasons are usually mistakes.
         if rejection.reason != Reason::Failed {

@@ -1,13 +1,13 @@
 //! Undoes a handler of a `transactional` actor that returns an error.
 
-use super::{Change, IN_TRANSACTION};
+use super::IN_TRANSACTION;
 use crate::{
     actor::{Actor, Outcome},
     context::Context,
     core::{cell::Head, saves::Fate, wire::caught},
     error::Result,
 };
-use odeon_protocol::limits::STATE_BYTES_MAX;
+use odeon_protocol::limits::{STATE_BYTES_MAX, WORKFLOW_BYTES_MAX};
 
 /// The durable fields of an actor before a handler. `#[actor(.., transactional)]` puts one around each handler.
 #[derive(Debug)]
@@ -93,13 +93,12 @@ fn write<A: Actor>(head: &Head, actor: &A) -> Result<Vec<u8>> {
 }
 
 fn check_size<A: Actor>(head: &Head, actor: &A) -> std::result::Result<(), String> {
-    let mut size = write(head, actor).map_err(|error| format!("{}, so the message was undone", error.text()))?.len();
-    if let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) {
-        let state = saves.workflow.lock();
-        size += state.size + state.staged.iter().map(Change::size).sum::<usize>();
-    }
-    if size <= STATE_BYTES_MAX {
-        return Ok(());
-    }
-    Err(format!("the state would have {size} bytes, but the limit is {STATE_BYTES_MAX}, so the message was undone"))
+    let size = write(head, actor).map_err(|error| format!("{}, so the message was undone", error.text()))?.len();
+    let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
+    let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {
+        _ if size > STATE_BYTES_MAX => ("state", size, STATE_BYTES_MAX),
+        Some(size) if size > WORKFLOW_BYTES_MAX => ("reminders and deliveries", size, WORKFLOW_BYTES_MAX),
+        _ => return Ok(()),
+    };
+    Err(format!("the {part} would have {size} bytes, but the limit is {limit}, so the message was undone"))
 }

@@ -53,7 +53,7 @@ fn data_directories() {
 fn writes() {
     let took = |p99_us| disk_writes(WriteTimes { count: 50, median_us: 1500, p99_us });
     good(&took(100_000), "1.5 ms (p50), 100 ms (p99), measured over 50 writes");
-    look_at(&took(100_001), &["100 ms (p99)", "a voter", "leases", "SSD"]);
+    look_at(&took(100_001), &["100 ms (p99)", "a voter", "saves", "SSD"]);
 }
 
 #[test]

@@ -3,24 +3,29 @@
 //! The caller numbers the versions of the actor's state. Each change here names the first version that contains it, and
 //! [`Outbox::poll`] is told the latest version that is committed.
 
+mod operator;
+mod pressure;
+mod progress;
+
+pub use operator::{InterventionError, RecallStatus, returned_by_operator};
+pub use pressure::Pressure;
+
 use super::{
     Delivery, DeliveryId, Rejection, SentMessage, StoredMessage, WorkflowRecord, WorkflowReply, WorkflowRequest,
-    backoff,
 };
 use odeon_protocol::{
     Address, Failure, Reason, Time,
-    limits::{DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_DELIVERIES},
+    limits::DELIVERIES_IN_FLIGHT_MAX,
     planted::{self, Fault},
 };
+use progress::{Form, Progress, Stage, is_gone};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
-    time::Duration,
 };
 
-/// The first retry is immediate, because the usual cause is that the receiver has just restarted. The second one waits for this long.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// A delivery that is refused this often in a row has waited for more than two seconds.
+const BLOCKED_FAILURES: u32 = 9;
 
 /// What one instance knows about its outbox beyond the saved record.
 #[derive(Debug, Default)]
@@ -30,28 +35,8 @@ pub struct Outbox {
     made: u64,
     /// The size of the messages in the outbox.
     bytes: usize,
-}
-
-#[derive(Debug, Default)]
-struct Progress {
-    /// The next request may be sent once this version is committed.
-    needs: u64,
-    stage: Stage,
-    not_before: Time,
-    /// When the last attempt with an unknown outcome was sent, at the latest.
-    in_doubt_since: Option<Time>,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-enum Stage {
-    #[default]
-    Ready,
-    InFlight,
-    /// It waits for the sender's `returned` hook.
-    Rejected {
-        rejection: Rejection,
-        has_receipt: bool,
-    },
+    /// Whether a receiver has refused a delivery since the outbox was last empty.
+    was_refused: bool,
 }
 
 /// A request that the caller has to send. Its outcome goes to [`Outbox::answered`].
@@ -68,6 +53,8 @@ pub struct Attempt {
 /// A delivery that goes to the sender's `returned` hook.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReturnedDelivery {
+    /// Its id.
+    pub id: DeliveryId,
     /// The receiver.
     pub to: Address,
     /// The message.
@@ -76,25 +63,13 @@ pub struct ReturnedDelivery {
     pub rejection: Rejection,
 }
 
-/// How full an outbox is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Pressure {
-    /// There is room.
-    Low,
-    /// It is half full, so receipts are released without delay.
-    High,
-    /// The actor takes no messages that could add deliveries, apart from deliveries and reminders. Otherwise two actors that deliver to each
-    /// other would block each other.
-    Full,
-    /// It is twice as large as that. Deliveries and reminders wait too.
-    Overfull,
-}
-
 /// The deliveries to one receiver that [`Outbox::poll`] has passed so far.
 #[derive(Default)]
 struct Lane {
     /// The last delivery that is in flight.
     previous: Option<DeliveryId>,
+    /// Whether this poll has sent it.
+    is_previous_new: bool,
     /// Whether an earlier delivery has to be sent first.
     is_blocked: bool,
     /// Whether the receiver is known to keep receipts. Only then can it put several deliveries in flight into order.
@@ -129,21 +104,20 @@ impl Outbox {
         self.progress.insert(id, Progress { needs, ..Progress::default() });
     }
 
-    /// Returns how full the outbox is.
+    /// Returns whether some receiver keeps refusing, because it is full or is being deleted.
     #[must_use]
-    pub fn pressure(&self) -> Pressure {
-        match (2 * self.progress.len() / OUTBOX_DELIVERIES).max(2 * self.bytes / OUTBOX_BYTES) {
-            0 => Pressure::Low,
-            1 => Pressure::High,
-            2 | 3 => Pressure::Full,
-            _ => Pressure::Overfull,
-        }
+    pub fn is_blocked(&self, record: &WorkflowRecord) -> bool {
+        let mut entries = record.outbox.values().zip(self.progress.values());
+        entries.any(|(delivery, progress)| progress.is_refused && delivery.failures >= BLOCKED_FAILURES)
+            && !planted::is(Fault::DeletionsWaitForEachOther)
     }
 
     /// Returns the requests to send now.
     pub fn poll(&mut self, record: &WorkflowRecord, sender: &Arc<str>, committed: u64, now: Time) -> Vec<Attempt> {
         let (mut attempts, mut lanes) = (Vec::<Attempt>::new(), HashMap::<&Address, Lane>::new());
         let is_urgent = record.is_deleting || self.pressure() >= Pressure::High;
+        let is_blocked = self.was_refused && (record.is_deleting || self.pressure() == Pressure::Overfull);
+        let fill = is_blocked.then(|| self.fill());
         let entries = record.outbox.values().zip(self.progress.values());
         let is_sent = |(delivery, progress): &(&Delivery, &Progress)| {
             progress.stage == Stage::InFlight && delivery.message.is_some()
@@ -164,18 +138,21 @@ impl Outbox {
                 }
                 continue;
             };
-            let is_next = !lane.is_blocked && (lane.previous.is_none() || lane.has_receipts);
-            if is_due && is_next && in_flight < DELIVERIES_IN_FLIGHT_MAX {
+            // After a failure behind another delivery, it waits until that one is answered or is sent again.
+            let may_follow = lane.has_receipts && (!progress.has_followed || lane.is_previous_new);
+            let is_next = !lane.is_blocked && (lane.previous.is_none() || may_follow);
+            lane.is_previous_new = is_due && is_next && in_flight < DELIVERIES_IN_FLIGHT_MAX;
+            if lane.is_previous_new {
                 (progress.stage, in_flight) = (Stage::InFlight, in_flight + 1);
                 let shape = record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
-                let (sender, previous, message) =
-                    (sender.clone(), lane.previous, SentMessage { message: message.clone(), shape });
-                let request = WorkflowRequest::Deliver { sender, id: *id, previous, message };
+                let message = SentMessage { message: message.clone(), shape };
+                let request = request(progress, (sender.clone(), *id, lane.previous), message, fill);
                 attempts.push(Attempt { to: delivery.to.clone(), ids: vec![*id], request });
             }
             match progress.stage {
-                Stage::Ready => lane.is_blocked = true,
-                Stage::InFlight => lane.previous = Some(*id),
+                Stage::InFlight if delivery.failures == 0 => lane.previous = Some(*id),
+                // A delivery that has failed is retried alone.
+                Stage::Ready | Stage::InFlight => lane.is_blocked = true,
                 Stage::Rejected { .. } => {}
             }
         }
@@ -200,8 +177,10 @@ impl Outbox {
             let (Some(delivery), Some(progress)) = (record.outbox.get_mut(id), self.progress.get_mut(id)) else {
                 continue;
             };
-            let is_gone = |failure: &Failure| matches!(failure.reason, Reason::NoSuchActor | Reason::NotFound);
             match outcome {
+                // An operator has returned the delivery by force while this attempt was in flight.
+                Err(_) if progress.stage != Stage::InFlight => {}
+                Ok(WorkflowReply::Delivered { .. }) if delivery.message.is_none() => {}
                 Err(failure) if delivery.message.is_none() && is_gone(failure) => {
                     self.finish(record, *id, false, version)
                 }
@@ -215,14 +194,14 @@ impl Outbox {
                     let rejection = Rejection { may_have_run, ..rejection.clone() };
                     progress.stage = Stage::Rejected { rejection, has_receipt: *has_receipt };
                 }
-                Err(failure) if is_gone(failure) && !progress.may_still_take_effect(delivery, now) => {
-                    // A durable actor is not deleted while it has a receipt (WF-6), so it has not run the delivery.
-                    let may_have_run = delivery.is_in_doubt && !delivery.is_to_durable;
-                    let rejection = Rejection::new(failure.reason, &failure.text, may_have_run);
-                    progress.stage = Stage::Rejected { rejection, has_receipt: false };
+                Err(failure) => {
+                    progress.fail(delivery, failure, now);
+                    self.was_refused |= progress.is_refused;
                 }
-                Err(failure) => progress.fail(delivery, &failure.text, failure.may_have_run, now),
-                Ok(_) => progress.fail(delivery, "the receiver sent an unexpected reply", true, now),
+                Ok(_) => {
+                    let text = "the receiver sent an unexpected reply".to_owned();
+                    progress.fail(delivery, &Failure { reason: Reason::Failed, text, may_have_run: true }, now);
+                }
             }
         }
     }
@@ -241,7 +220,7 @@ impl Outbox {
         })?;
         let Delivery { to, message, .. } = record.outbox.get(&id)?.clone();
         self.finish(record, id, has_receipt, version);
-        Some(ReturnedDelivery { to, message: message?, rejection })
+        Some(ReturnedDelivery { id, to, message: message?, rejection })
     }
 
     /// Drops the message, and also the entry unless the receiver has a receipt to release.
@@ -255,29 +234,25 @@ impl Outbox {
         } else {
             record.outbox.remove(&id);
             self.progress.remove(&id);
+            self.was_refused &= !self.progress.is_empty();
         }
     }
 }
 
-impl Progress {
-    fn fail(&mut self, delivery: &mut Delivery, error: &str, may_have_run: bool, now: Time) {
-        let delay = if delivery.failures == 0 {
-            Duration::ZERO
-        } else {
-            backoff(RETRY_DELAY, delivery.failures, RETRY_DELAY_MAX)
-        };
-        (self.stage, self.not_before) = (Stage::Ready, now + delay);
-        (delivery.failures, delivery.error) =
-            (delivery.failures.saturating_add(1), Some(WorkflowRecord::shorten(error)));
-        if may_have_run && delivery.message.is_some() {
-            (delivery.is_in_doubt, self.in_doubt_since) = (true, Some(now));
-        }
-    }
-
-    /// Returns whether an earlier attempt could reach a durable receiver that is created again.
-    fn may_still_take_effect(&self, delivery: &Delivery, now: Time) -> bool {
-        delivery.is_to_durable && self.in_doubt_since.is_some_and(|since| now.since(since) < DELIVERY_LINGERS)
-    }
+/// Builds the next attempt of a delivery. `fill` is set if the sender is blocked.
+fn request(
+    progress: &mut Progress,
+    (sender, id, previous): (Arc<str>, DeliveryId, Option<DeliveryId>),
+    message: SentMessage,
+    fill: Option<usize>,
+) -> WorkflowRequest {
+    let (form, request) = match fill.filter(|_| progress.form != Form::NotUnderstood) {
+        _ if progress.is_recalled => (Form::Recall, WorkflowRequest::Recall { sender, id }),
+        Some(fill) => (Form::Blocked, WorkflowRequest::DeliverBlocked { sender, id, previous, message, fill }),
+        None => (Form::Plain, WorkflowRequest::Deliver { sender, id, previous, message }),
+    };
+    (progress.form, progress.has_followed) = (form, previous.is_some());
+    request
 }
 
 impl Attempt {

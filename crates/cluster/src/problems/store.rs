@@ -1,10 +1,42 @@
-//! Describes the built-in state store for `odeon status` and `odeon doctor`.
+//! Describes the state store and its problems.
 
-use super::doctor::convention::many;
-use odeon_node::{ReplicaStatus, StoreStatus};
+use super::many;
+use odeon_protocol::api::{Problem, ProblemKind, ReplicaStatus, StateStore, StoreStatus};
+
+/// The remedy for a store that repairs itself.
+pub const CATCHES_UP: &str = "A replica catches up automatically once its host is up and its disk works";
+
+/// Returns the problems of a store. A complete replica that is a few saves behind is normal under load.
+#[must_use]
+pub fn problems(store: &StateStore) -> Vec<Problem> {
+    let unavailable = |cause, remedy: &str| Problem::new(ProblemKind::StoreUnavailable, "states", cause, remedy);
+    let store = match store {
+        StateStore::BuiltIn(store) => store,
+        StateStore::Database(store) => {
+            let cause = store.fault.iter().map(|fault| format!("the states cannot be saved to Postgres: {fault}"));
+            return cause
+                .map(|cause| unavailable(cause, "Saves resume by themselves once Postgres is available"))
+                .collect();
+        }
+    };
+    let whole = (!store.hosts.is_empty() && (!store.available || store.awaits_import)).then(|| {
+        unavailable(format!("the states are {}", summary(store)), advice(store).as_deref().unwrap_or(CATCHES_UP))
+    });
+    let impaired = store.replicas.iter().filter(|replica| !replica.up || !replica.complete || replica.fault.is_some());
+    let replicas = impaired.filter_map(|replica| {
+        Some(Problem::new(
+            ProblemKind::Replica,
+            &replica.host,
+            format!("the state replica on {}", problem(replica)?),
+            CATCHES_UP,
+        ))
+    });
+    whole.into_iter().chain(replicas).collect()
+}
 
 /// Returns where the states are, and which failures they tolerate.
-pub(super) fn summary(store: &StoreStatus) -> String {
+#[must_use]
+pub fn summary(store: &StoreStatus) -> String {
     let hosts = store.hosts.join(", ");
     let kept = match (store.hosts.len(), store.may_lose) {
         (0, _) => "the replicas are being set up".to_owned(),
@@ -20,7 +52,8 @@ pub(super) fn summary(store: &StoreStatus) -> String {
 }
 
 /// Returns what is wrong with a replica.
-pub(super) fn problem(replica: &ReplicaStatus) -> Option<String> {
+#[must_use]
+pub fn problem(replica: &ReplicaStatus) -> Option<String> {
     let ReplicaStatus { host, behind, .. } = replica;
     let behind = behind.unwrap_or(0) as usize;
     Some(match &replica.fault {
@@ -34,7 +67,8 @@ pub(super) fn problem(replica: &ReplicaStatus) -> Option<String> {
 }
 
 /// Returns what an operator has to do, if the store cannot repair itself.
-pub(super) fn advice(store: &StoreStatus) -> Option<String> {
+#[must_use]
+pub fn advice(store: &StoreStatus) -> Option<String> {
     if store.awaits_import {
         let host = store.hosts.first().map_or("HOST", String::as_str);
         return Some(format!(

@@ -1,0 +1,98 @@
+//! Describes the problems of one host's workers, actors and disk.
+
+use super::{many, quoted};
+use crate::slow_disks::HUNG;
+use odeon_protocol::{
+    api::{HostResources, Problem, ProblemKind, Severity, StuckHandler},
+    state::UnsavedStates,
+    warnings::StateWarning,
+    workflow::UnixMillis,
+};
+use std::time::Duration;
+
+/// A voter whose writes take this long is reported.
+const SLOW_WRITE: Duration = Duration::from_millis(150);
+/// A disk is reported if it has less than this much free space, and also less than a tenth.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+/// Describes a worker that keeps crashing or does not start.
+#[must_use]
+pub fn failing_worker(host: &str, worker: &str, starts: u32, why: &str) -> Problem {
+    let cause = format!("the worker {worker} on {host} keeps failing after {}: {why}", many(starts as usize, "start"));
+    let remedy = format!("Read `odeon logs --host {host}`, and start a corrected build or the previous one");
+    Problem::new(ProblemKind::WorkerFailing, format!("{worker} on {host}"), cause, remedy)
+}
+
+/// Describes a build that gets no actors.
+#[must_use]
+pub fn refused_build(host: &str, why: &str) -> Problem {
+    let cause = format!("the build of a worker on {host} is refused: {why}");
+    Problem::new(ProblemKind::BuildRefused, host, cause, format!("See `odeon workers` on {host}"))
+}
+
+/// Describes the actors of one type whose saves fail.
+#[must_use]
+pub fn unsaved(host: &str, of: &UnsavedStates, now: UnixMillis) -> Problem {
+    let UnsavedStates { type_name, count, seconds, why, .. } = of;
+    let cause = format!("{} of type {type_name} on {host} cannot be saved: {why}", many(*count as usize, "actor"));
+    let remedy = "Remove the cause before the worker stops, because the changes exist only in memory";
+    Problem::new(ProblemKind::UnsavedStates, format!("{type_name} on {host}"), cause, remedy)
+        .since(now.saturating_sub(seconds.saturating_mul(1000)))
+}
+
+/// Describes a handler that does not finish.
+#[must_use]
+pub fn stuck_handler(StuckHandler { actor, host, worker, running, .. }: &StuckHandler, now: UnixMillis) -> Problem {
+    let name = quoted(actor);
+    let remedy = match running.blocks_thread {
+        true => {
+            format!("See `odeon inspect {name}`, or restart its worker with `odeon workers restart {worker}` on {host}")
+        }
+        false => format!("See `odeon inspect {name}`, or kill the actor with `odeon stop --kill {name}`"),
+    };
+    Problem::new(ProblemKind::StuckHandler, actor, format!("{actor} on {host} is stuck: {running}"), remedy)
+        .since(now.saturating_sub(running.for_ms))
+}
+
+/// Describes an actor that has refused asks in the last seconds.
+#[must_use]
+pub fn overloaded(host: &str, actor: &str, refused: u64) -> Problem {
+    let cause =
+        format!("{actor} on {host} is overloaded: it has refused {} in the last 10 s", many(refused as usize, "ask"));
+    let remedy = "Send less to it, make its handlers faster, or spread the work over more actors. See `odeon top`";
+    Problem::new(ProblemKind::Overloaded, actor, cause, remedy)
+}
+
+/// Describes a field that will not survive a restart.
+#[must_use]
+pub fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Problem {
+    let cause = format!("{field}: {text}. It was first seen in {actor}");
+    Problem::new(ProblemKind::StateField, field, cause, "Correct the class, and deploy it")
+}
+
+/// Describes what a recent build does to stored values.
+#[must_use]
+pub fn schema_change(text: &str) -> Problem {
+    Problem::new(ProblemKind::SchemaChange, text, text, "If that is not intended, start the previous build again")
+}
+
+/// Returns the problems of a host's disk. `write` is the sustained latency of a voter's writes.
+pub fn of_disk(host: &str, resources: &HostResources, write: Duration) -> impl Iterator<Item = Problem> + use<> {
+    let space = resources.disk_free_bytes.zip(resources.disk_bytes);
+    let full = space.filter(|(free, all)| *free < FREE_BYTES_MIN.min(all / 10)).map(|(free, _)| {
+        let cause = format!("the disk of {host} is almost full: its data directory has {} MiB left", free >> 20);
+        Problem::new(
+            ProblemKind::DiskFull,
+            host,
+            cause,
+            "Free up space, because a full disk stops the host's saves and votes",
+        )
+    });
+    let slow = (write >= SLOW_WRITE).then(|| {
+        let cause = format!("the disk of {host} is slow: a write takes {} ms", write.as_millis());
+        let remedy = "Raise the volume's limit of operations, or put --data on a faster disk";
+        let severity = if write >= HUNG { Severity::Critical } else { Severity::Warning };
+        Problem { severity, ..Problem::new(ProblemKind::SlowDisk, host, cause, remedy) }
+    });
+    full.into_iter().chain(slow)
+}

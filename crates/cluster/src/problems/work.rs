@@ -1,0 +1,114 @@
+//! Finds the accepted work in a saved state that does not finish.
+
+use super::{many, quoted};
+use crate::workflow::{Delivery, UnixMillis, WorkflowRecord, after, size_of_fields};
+use odeon_protocol::{
+    api::{Problem, ProblemKind},
+    limits::{STATE_BYTES_LARGE, STATE_BYTES_MAX, WORK_STUCK},
+};
+
+/// Returns the problems of an actor, at most one of each kind. `wake_error` tells why the actor does not run, if it does not.
+#[must_use]
+pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMillis) -> Vec<Problem> {
+    let record = WorkflowRecord::of_state(state).ok().flatten().unwrap_or_default();
+    let wake_error = wake_error.map(|error| format!("the actor cannot run: {error}"));
+    let work = [delivery, reminder, deletion].map(|find| find(name, &record, wake_error.as_deref()));
+    let stuck = work.into_iter().flatten().filter(|problem| after(problem.since, WORK_STUCK) <= now);
+    stuck.chain(large(name, size_of_fields(state))).collect()
+}
+
+fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
+    let mut open = record.outbox.iter().filter_map(|(id, delivery)| Some((id, delivery, delivery.message.as_ref()?)));
+    let (id, delivery @ Delivery { error, .. }, message) = open.next()?;
+    let unknown = "no outcome is saved. One of the two is busy, or the sender's `returned` hook fails";
+    let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
+    let (message, to, others) = (&message.name, delivery.receiver(), and_more(open.count()));
+    let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");
+    let remedy = remedy(name, "deliveries return", &id.to_string(), wake_error.is_none());
+    Some(Problem::new(ProblemKind::StuckDelivery, name, cause, remedy).since(record.since(delivery.made_at)))
+}
+
+fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
+    let (key, reminder) = record.reminders.iter().min_by_key(|(_, of)| of.due).filter(|_| !record.is_deleting)?;
+    let failed = reminder
+        .error
+        .as_ref()
+        .map(|error| format!("it has failed {}: {error}", many(reminder.failures as usize, "time")));
+    let why = wake_error.or(failed.as_deref()).unwrap_or("its handler has not finished, or the actor is busy");
+    let others = and_more(record.reminders.iter().filter(|(other, of)| *other != key && of.failures > 0).count());
+    let cause = format!("the reminder {key:?} of {name} is overdue{others}: {why}");
+    let remedy = remedy(name, "reminders cancel", key, wake_error.is_none());
+    Some(Problem::new(ProblemKind::StuckReminder, name, cause, remedy).since(reminder.due))
+}
+
+fn deletion(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
+    let since = if record.is_deleting { record.since(record.deleting_since) } else { record.expires_at()? };
+    let unreleased = record.receipts.iter().find(|(_, receipt)| receipt.expires_at.is_none());
+    let why = match (wake_error, record.outbox.values().next(), unreleased) {
+        (Some(error), ..) => error.to_owned(),
+        (_, Some(delivery), _) => format!("it waits for its delivery to {}", delivery.receiver()),
+        _ if !record.is_deleting => "it has expired, but has not run since".to_owned(),
+        (.., Some(((sender, _), _))) => format!("it waits for {sender} to finish a delivery"),
+        _ => "a restart has interrupted a delivery to it, so it waits for two minutes".to_owned(),
+    };
+    let remedy = format!("See `odeon inspect {0}`. `odeon delete --force {0}` discards its deliveries", quoted(name));
+    let cause = format!("the deletion of {name} has not finished: {why}");
+    Some(Problem::new(ProblemKind::StuckDeletion, name, cause, remedy).since(since))
+}
+
+fn large(name: &str, bytes: usize) -> Option<Problem> {
+    let cause = format!(
+        "the state of {name} is large: it has {} KiB, and the limit is {} KiB",
+        bytes >> 10,
+        STATE_BYTES_MAX >> 10
+    );
+    let remedy = "Store less in it, or split it across several actors";
+    (bytes >= STATE_BYTES_LARGE).then(|| Problem::new(ProblemKind::LargeState, name, cause, remedy))
+}
+
+/// Returns the remedy for stuck work. The command that gives it up needs an actor that can run.
+fn remedy(name: &str, command: &str, item: &str, can_run: bool) -> String {
+    let (actor, item) = (quoted(name), quoted(item));
+    let separator = if item.trim_start_matches('\'').starts_with('-') { " --" } else { "" };
+    let next = match can_run {
+        true => format!("See `odeon inspect {actor}`, or give up with `odeon {command} {actor}{separator} {item}`"),
+        false => format!("Read `odeon logs --actor {actor}`, and deploy a version that starts"),
+    };
+    format!("It is retried without a time limit. {next}")
+}
+
+fn and_more(count: usize) -> String {
+    if count == 0 { String::new() } else { format!(" (and {count} more)") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workflow::{DeliveryId, StoredMessage, StoredValue, millis, reminders};
+    use odeon_protocol::{Address, shape::begin_state};
+
+    #[test]
+    fn work_is_reported_with_its_age_and_cause_once_it_is_old_enough() {
+        let value = StoredValue { fingerprint: 1, bytes: vec![0].into() };
+        let (mut record, message) =
+            (WorkflowRecord::default(), StoredMessage { name: "Pay".into(), type_id: 1, value });
+        let delivery = Delivery::new(Address::named("t/b", true), true, message.clone(), 1000);
+        record.outbox.insert(DeliveryId { epoch: 2, number: 3 }, Delivery { error: Some("full".into()), ..delivery });
+        reminders::set(&mut record, "it's".into(), message, (2000, 0), false);
+        let mut state = Vec::new();
+        begin_state(&mut state);
+        record.append_to(&mut state);
+        let found = |wake_error, now| of_state("t/a", &state, wake_error, now + millis(WORK_STUCK));
+        assert_eq!([999, 1000, 2000].map(|now| found(None, now).len()), [0, 1, 2]);
+        let [delivery, reminder] = &found(None, 2000)[..] else { panic!() };
+        assert_eq!((delivery.since, &*delivery.cause), (1000, "the delivery of Pay from t/a to t/b is stuck: full"));
+        assert!(delivery.remedy.ends_with("return t/a 2-3`") && reminder.remedy.ends_with(r"t/a 'it'\''s'`"));
+        assert!(found(Some("no host"), 2000).iter().all(|problem| problem.cause.ends_with("cannot run: no host")));
+    }
+
+    #[test]
+    fn a_remedy_offers_only_a_command_that_works_as_typed() {
+        assert!(remedy("t/a", "reminders cancel", "-1", true).ends_with("`odeon reminders cancel t/a -- -1`"));
+        assert!(!remedy("t/a", "reminders cancel", "tick", false).contains("cancel"));
+    }
+}

@@ -1,0 +1,94 @@
+//! Samples the use of this host's processors, memory and data directory.
+
+use crate::{metrics::Metrics, task::aside};
+use odeon_protocol::{api::HostResources, simulated};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::sleep;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The ticks of all processors since the machine started: the idle ones, and all.
+type Ticks = (u64, u64);
+
+/// Keeps [`Metrics::resources`] current. A hung disk blocks only one thread.
+pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>) {
+    let mut earlier = None;
+    // A simulated run must not depend on the real machine.
+    while simulated::wall_time().is_none() {
+        let data = data.clone();
+        let Some((resources, ticks)) = aside(move || read(&data, earlier)).await else { return };
+        (*metrics.resources.lock(), earlier) = (resources, ticks);
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns how many processes the kernel has killed for lack of memory, on this machine or in one of its containers.
+pub(crate) fn oom_kills() -> Option<u64> {
+    simulated::wall_time().is_none().then(|| value_of(&text_of("/proc/vmstat"), "oom_kill"))?
+}
+
+fn text_of(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+fn read(data: &Path, earlier: Option<Ticks>) -> (HostResources, Option<Ticks>) {
+    let (ticks, memory, disk) = (ticks(&text_of("/proc/stat")), memory(text_of), rustix::fs::statvfs(data).ok());
+    let idle = |(now, earlier): (Ticks, Ticks)| {
+        (100 * now.0.saturating_sub(earlier.0)).checked_div(now.1.checked_sub(earlier.1)?)
+    };
+    let resources = HostResources {
+        cpu_percent: ticks.zip(earlier).and_then(idle).map(|idle| 100 - idle.min(100)),
+        memory_bytes: memory.map(|(all, _)| all),
+        memory_free_bytes: memory.map(|(_, free)| free),
+        disk_bytes: disk.as_ref().map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize)),
+        disk_free_bytes: disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+    };
+    (resources, ticks)
+}
+
+fn ticks(stat: &str) -> Option<Ticks> {
+    let counts: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|count| count.parse().ok()).collect();
+    Some((counts.get(3)? + counts.get(4)?, counts.iter().sum()))
+}
+
+/// Returns the size and the available part of the memory, within the limit of the agent's control group.
+fn memory(text_of: impl Fn(&str) -> String) -> Option<(u64, u64)> {
+    let (info, groups) = (text_of("/proc/meminfo"), text_of("/proc/self/cgroup"));
+    let (all, free) = (value_of(&info, "MemTotal:")? << 10, value_of(&info, "MemAvailable:")? << 10);
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
+    let file = |name| text_of(&format!("/sys/fs/cgroup{group}/memory.{name}"));
+    let (Ok(limit), Ok(used)) = (file("max").trim().parse::<u64>(), file("current").trim().parse::<u64>()) else {
+        return Some((all, free));
+    };
+    let used = used.saturating_sub(value_of(&file("stat"), "inactive_file").unwrap_or(0));
+    Some((all.min(limit), free.min(limit.saturating_sub(used))))
+}
+
+fn value_of(text: &str, key: &str) -> Option<u64> {
+    text.split_whitespace().skip_while(|word| *word != key).nth(1)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_memory_of_a_container_is_its_limit() {
+        let with_limit = |limit: &'static str| {
+            memory(|path| match path {
+                "/proc/meminfo" => "MemTotal: 8 kB\nMemFree: 1 kB\nMemAvailable: 4 kB\n".into(),
+                "/proc/self/cgroup" => "0::/odeon\n".into(),
+                "/sys/fs/cgroup/odeon/memory.max" => limit.into(),
+                "/sys/fs/cgroup/odeon/memory.current" => "900\n".into(),
+                _ => "anon 700\ninactive_file 200\n".into(),
+            })
+        };
+        assert_eq!(["max\n", "1000\n"].map(with_limit), [Some((8192, 4096)), Some((1000, 300))]);
+        assert_eq!(ticks("cpu  1 2 3 40 5 0 0 9 7 7\ncpu0 1"), Some((45, 60)));
+    }
+}

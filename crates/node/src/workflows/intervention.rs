@@ -1,0 +1,49 @@
+//! Passes an operator's request about a delivery or a reminder to its actor.
+
+use super::Workflows;
+use crate::controller::refusal;
+use odeon_protocol::{
+    Reason,
+    address::check_name,
+    control::Refusal,
+    limits::DELETE_WAIT,
+    workflow::{Intervention, WorkflowRequest},
+};
+use serde_json::{Value, json};
+
+impl Workflows {
+    pub(crate) async fn intervene(self, name: String, intervention: Intervention) -> Result<Value, Refusal> {
+        check_name(&name).map_err(|error| refusal(Reason::NoSuchActor, error.to_string()))?;
+        let request = WorkflowRequest::Intervene(intervention);
+        let Err(failure) = self.ask(&name.as_str().into(), false, &request, DELETE_WAIT).await else {
+            return Ok(json!({ "done": true }));
+        };
+        Err(match failure.reason {
+            Reason::Decode => refusal(
+                Reason::Unsupported,
+                format!(
+                    "{name} runs in a worker that was built with an earlier version of Odeon. Rebuild and deploy it"
+                ),
+            ),
+            Reason::Deadline => refusal(
+                Reason::Deadline,
+                format!(
+                    "{name} or its receiver has not responded, and the request may still take effect. See `odeon inspect {name}`"
+                ),
+            ),
+            Reason::StartFailed | Reason::NoSuchType | Reason::NoHost => refusal(
+                failure.reason,
+                format!(
+                    "{name} has to run for this, but cannot: {failure}. Deploy a version that starts, or remove the actor \
+                     with `odeon delete --force`"
+                ),
+            ),
+            // Otherwise it would look like the error for a delivery that has already finished.
+            Reason::ActorStopped => refusal(
+                Reason::Failed,
+                format!("{failure}. Its `returned` hook may have failed. See `odeon logs --actor {name}`"),
+            ),
+            reason => refusal(reason, failure.text),
+        })
+    }
+}

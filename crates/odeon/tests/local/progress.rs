@@ -1,0 +1,154 @@
+//! Deliveries and deletions finish at their limits and in cycles.
+#![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
+
+use odeon::{prelude::*, testing::TestSystem};
+
+#[message]
+#[derive(Clone)]
+struct Crate {
+    /// The remaining keys, the next one last.
+    route: Vec<String>,
+    contents: String,
+    is_kept: bool,
+}
+/// Ships copies of a crate in a second, and optionally deletes the sender then.
+#[message]
+struct Schedule(Ship);
+#[message]
+struct Ship(Crate, usize, bool);
+#[message(reply = (usize, usize))]
+struct Stocktake;
+
+#[data]
+#[derive(Default)]
+struct Depot {
+    stock: String,
+    arrived: usize,
+    returned: usize,
+}
+
+#[actor("progress.depot", durable, transactional)]
+impl Depot {
+    fn start(_: u64) -> Self {
+        Self::default()
+    }
+
+    fn schedule(&mut self, Schedule(ship): Schedule, ctx: &mut Context<Self>) {
+        ctx.remind("ship", Duration::from_secs(1), ship);
+    }
+
+    fn ship(&mut self, Ship(load, count, closes): Ship, ctx: &mut Context<Self>) {
+        (0..count).for_each(|_| self.take(load.clone(), ctx));
+        if closes {
+            ctx.delete();
+        }
+    }
+
+    fn take(&mut self, mut load: Crate, ctx: &mut Context<Self>) {
+        if let Some(next) = load.route.pop() {
+            return ctx.deliver(&ctx.named::<Self>(next), load);
+        }
+        self.arrived += 1;
+        self.stock.extend(load.is_kept.then_some(load.contents));
+    }
+
+    fn returned(&mut self, back: Returned) {
+        self.returned += usize::from(!back.may_have_run());
+    }
+
+    fn stocktake(&self, _: Stocktake) -> (usize, usize) {
+        (self.arrived, self.returned)
+    }
+}
+
+fn load(route: impl DoubleEndedIterator<Item = impl ToString>, bytes: usize) -> Crate {
+    Crate { route: route.rev().map(|key| key.to_string()).collect(), contents: "x".repeat(bytes), is_kept: false }
+}
+
+async fn schedule(system: &TestSystem, key: usize, ship: Ship) {
+    system.named::<Depot>(key.to_string()).ask(Schedule(ship)).await.unwrap();
+}
+
+async fn stocktake(system: &TestSystem, key: usize) -> (usize, usize) {
+    system.advance(Duration::from_secs(20)).await;
+    system.named::<Depot>(key.to_string()).ask(Stocktake).await.unwrap()
+}
+
+#[tokio::test]
+async fn overfull_outboxes_in_a_ring_drain() {
+    for size in 1..=4 {
+        let system = TestSystem::new();
+        for key in 0..size {
+            schedule(&system, key, Ship(load((1..=size).map(|hop| (key + hop) % size), 100_000), 3, false)).await;
+        }
+        for key in 0..size {
+            assert_eq!(stocktake(&system, key).await, (3, 0), "depot {key} of {size}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn deletions_in_a_ring_finish_or_are_cancelled() {
+    for size in 1..=3 {
+        let system = TestSystem::new();
+        for key in 0..size {
+            schedule(&system, key, Ship(load([(key + 1) % size, 9].into_iter(), 0), 1, true)).await;
+        }
+        assert_eq!(stocktake(&system, 9).await, (size, 0));
+        for key in 0..size {
+            assert_eq!(stocktake(&system, key).await, (0, 0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_delivery_to_a_rejected_key_is_returned_as_not_run() {
+    let system = TestSystem::new();
+    schedule(&system, 0, Ship(load(["abc"].into_iter(), 0), 2, false)).await;
+    assert_eq!(stocktake(&system, 0).await, (0, 2));
+}
+
+#[tokio::test]
+async fn receipts_do_not_push_a_state_over_its_limit() {
+    let system = TestSystem::new();
+    let kept = |route, bytes| Crate { is_kept: true, ..load(route, bytes) };
+    system.named::<Depot>("1").ask(kept(0..0, 1_000_000)).await.unwrap();
+    schedule(&system, 0, Ship(kept(1..2, 1000), 100, false)).await;
+    assert_eq!([stocktake(&system, 0).await, stocktake(&system, 1).await], [(0, 52), (49, 0)]);
+}
+
+#[tokio::test]
+async fn a_stopping_system_refuses_a_new_actor_with_a_temporary_error() {
+    let system = System::local();
+    system.stop().await;
+    let error = system.named::<Depot>("1").ask(Stocktake).await.unwrap_err();
+    assert!(error.is_temporary() && !error.may_have_run() && error.http_status() == 503, "{error}");
+}
+
+#[message]
+struct Grind;
+
+#[derive(Default)]
+struct Mill;
+
+#[actor("progress.mill")]
+impl Mill {
+    async fn grind(&mut self, _: Grind) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn an_overloaded_actor_refuses_asks_as_not_run_and_answers_others() {
+    let (system, mut asks, mut has_refused) = (System::local(), tokio::task::JoinSet::new(), false);
+    crate::common::eventually("a reply after a refusal", async || {
+        let mill = system.named::<Mill>("1");
+        asks.spawn(async move { mill.ask(Grind).timeout(Duration::from_millis(400)).await });
+        std::iter::from_fn(|| asks.try_join_next()).map(Result::unwrap).any(|outcome| {
+            has_refused |=
+                outcome.as_ref().is_err_and(|it| !it.may_have_run() && it.to_string().contains("overloaded"));
+            has_refused && outcome.is_ok()
+        })
+    })
+    .await;
+}
