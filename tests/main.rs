@@ -26,6 +26,7 @@ mod moves;
 mod observing;
 mod poll_service;
 mod postgres;
+mod progress;
 mod rebalancing;
 mod recovery;
 mod states;

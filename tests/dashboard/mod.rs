@@ -115,6 +115,26 @@ fn an_operator_inspects_an_actor_and_follows_a_rollout_and_a_host_failure() {
     browser.wait_for_text("#health", "unknown");
 }
 
+#[test]
+#[ignore = "needs chromium and chromium-driver"]
+fn an_operator_finds_a_stuck_delivery_in_the_overview_and_returns_it() {
+    let address = free_address("127.0.0.1");
+    let convention = Convention::one(&["--http", &address]);
+    crate::progress::deploy(&convention.agents[0]);
+    convention.agents[0].ask("probe.hub/<b>", "Fan", r#"{"count": 1, "route": ["probe.unknown/1"]}"#);
+    let dashboard = Dashboard { browser: Browser::start(), address };
+    let browser = &dashboard.browser;
+    dashboard.show("");
+    browser.wait_for_text("#health", "The delivery of probe.Load from probe.hub/<b> to probe.unknown/1 is stuck");
+    browser.click("#health a[href^='#/actors/']");
+    browser.wait_for_text("#deliveries", "no worker on any host runs the type probe.unknown");
+    browser.click(".work-return");
+    browser.click("dialog .danger");
+    browser.wait_for_text("#outcome", "The delivery was returned.");
+    browser.wait_for_text("#deliveries", "No deliveries are waiting");
+    dashboard.assert_no_console_errors();
+}
+
 fn find_an_actor_and_send_it_a_message(dashboard: &Dashboard, agent: &Agent) {
     let browser = &dashboard.browser;
     browser.click("#nav a[href='#/actors']");

@@ -449,7 +449,7 @@ pub(crate) fn hang_up(pid: u64) {
     signal(pid, rustix::process::Signal::HUP);
 }
 
-fn signal(pid: u64, signal: rustix::process::Signal) {
+pub(crate) fn signal(pid: u64, signal: rustix::process::Signal) {
     let pid = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw).expect("a process id");
     rustix::process::kill_process(pid, signal).expect("it can be sent");
 }

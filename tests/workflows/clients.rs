@@ -61,6 +61,20 @@ impl Asks {
         Self::spawn(convention, ENDLESS, (3, Some(Duration::from_millis(300))), request)
     }
 
+    /// Sends up to this many asks a second until [`Self::stop`] is called.
+    pub(crate) fn paced(
+        convention: &Convention,
+        rate: usize,
+        request: impl Fn(usize) -> Request + Send + Sync + 'static,
+    ) -> Self {
+        Self::spawn(convention, ENDLESS, (rate, Some(Duration::from_secs(1))), request)
+    }
+
+    /// Sends asks as fast as they are answered until [`Self::stop`] is called.
+    pub(crate) fn unpaced(convention: &Convention, request: impl Fn(usize) -> Request + Send + Sync + 'static) -> Self {
+        Self::begin(convention, ENDLESS, request)
+    }
+
     /// Waits for the asks in flight, and returns the number of all asks.
     pub(crate) fn stop(self) -> usize {
         self.begun.store(ENDLESS, Ordering::Relaxed);

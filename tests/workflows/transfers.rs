@@ -27,7 +27,7 @@ pub(crate) fn transfer(index: usize, accounts: usize) -> (usize, usize, i64) {
     (account(), account(), random.below(1 << 40) as i64)
 }
 
-pub(super) fn request(transfer: (usize, usize, i64), repeat: Repeat) -> Request {
+pub(crate) fn request(transfer: (usize, usize, i64), repeat: Repeat) -> Request {
     request_of(PAYER, transfer, repeat)
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn request_of(kind: &str, (from, to, amount): (usize, usize, i64), re
 }
 
 /// Waits until this many deposits have arrived, and returns the totals of each account.
-pub(super) fn until_received(
+pub(crate) fn until_received(
     convention: &Convention,
     kind: &'static str,
     accounts: usize,

@@ -39,6 +39,7 @@ mod namer;
 mod pace;
 mod parent;
 mod players;
+pub mod pressure;
 mod relay;
 mod saved;
 mod sequence;

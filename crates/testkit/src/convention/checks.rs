@@ -23,6 +23,7 @@
 //! | module | invariant |
 //! |---|---|
 //! | `agreement` | all hosts hold their leases and have the same view |
+//! | `relays` | every accepted delivery finishes |
 //! | `journals` | every delivery and reminder has taken effect once, and in order |
 //! | `running` | every name has a running actor |
 
@@ -39,6 +40,7 @@ mod ledger;
 mod live;
 mod memory;
 mod order;
+mod relays;
 mod running;
 mod saved;
 mod workers;
@@ -96,6 +98,7 @@ pub(super) struct Checks {
     memory: Memory,
     pub(super) saved: saved::SavedCheck,
     pub(super) journals: journals::JournalsCheck,
+    pub(super) relays: relays::RelaysCheck,
     pub(super) granted: u64,
     pub(super) leases_lost: u64,
     pub(super) boots_over: u64,
@@ -112,6 +115,11 @@ impl Checks {
     /// Something was seen.
     pub(super) fn note(&mut self, what: impl Hash) {
         self.sum = hashed((self.sum, what));
+    }
+
+    /// Lets the agents track asks that are repeated for as long as necessary, as those of a watch are.
+    pub(super) fn allow_repeated_asks(&mut self, count: usize) {
+        (0..count).for_each(|_| self.memory.watch_began());
     }
 
     /// An actor did something; `start` says which start of its agent that host has.
@@ -142,6 +150,7 @@ impl Checks {
                 self.memory.sent(true, now);
                 self.journals.saw(*key, event);
             }
+            StageEvent::Relay(event) => self.relays.saw(event),
             StageEvent::Live(event) => {
                 match event {
                     LiveEvent::Watches { .. } => self.memory.watch_began(),

@@ -28,6 +28,7 @@ mod observers;
 mod operations;
 mod paths;
 mod programs;
+mod relays;
 mod savers;
 mod stage;
 mod world;
@@ -201,6 +202,38 @@ pub fn tiers(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// Returns the invariant that was violated.
 pub fn workflows(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::workflows)
+}
+
+/// Durable actors on three hosts deliver in cycles and to one receiver, with small limits, while anything breaks.
+///
+/// # Errors
+/// Returns the work that has stalled, or the invariant that was violated.
+pub fn progress(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::progress)
+}
+
+/// The disks of all hosts are slow.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn slow_disks(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::new(seed).run(world::ConventionWorld::slow_disks)
+}
+
+/// Only the leader's disk is slow.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn slow_leader(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::new(seed).run(world::ConventionWorld::slow_leader)
+}
+
+/// The only voter that can win an election has a slow disk.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn slow_successor(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::slow_successor)
 }
 
 /// Busy durable actors spread onto a host that was drained and then restarted, while anything breaks the second time.

@@ -3,6 +3,7 @@
 use super::{
     actors::{Attempt, Bearer, Child, Member, User},
     journals::{Courier, LazyJournal, StrictJournal},
+    relays::Relay,
     savers::{CarefulSaver, LazySaver, RetiringSaver},
     stage::{self, StageEvent},
 };
@@ -86,7 +87,8 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
         }
         if command.args.is_empty() != deploys {
             worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
-            worker = worker.register::<StrictJournal>().register::<LazyJournal>().register::<Courier>();
+            worker =
+                worker.register::<StrictJournal>().register::<LazyJournal>().register::<Courier>().register::<Relay>();
         }
         let (socket, theirs) = Socket::memory();
         let (kill, (ended, end), pid) = (CancellationToken::new(), watch::channel(None), stage::number() as u32);

@@ -34,6 +34,8 @@ pub(super) enum StageEvent {
     Saver(u64, super::savers::SaverEvent),
     /// An event of the journal with that key.
     Journal(u64, super::journals::JournalEvent),
+    /// An event of a relay.
+    Relay(super::relays::RelayEvent),
     /// An event of a watch or a topic.
     Live(super::observers::LiveEvent),
     /// A user is asked to do something, by that number.

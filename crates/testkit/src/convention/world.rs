@@ -9,8 +9,10 @@ mod ends;
 mod live;
 mod operators;
 mod outages;
+mod progress;
 mod rebalancing;
 mod settling;
+mod slow_disks;
 mod tiers;
 mod voters;
 mod workflows;
@@ -27,7 +29,7 @@ use crate::{Random, panics, sleepers};
 use admission::Newcomer;
 use breaking::{AwayHost, Lasting};
 use odeon_node::{AgentEnd, StartError};
-use odeon_protocol::{Time, simulated};
+use odeon_protocol::{Time, planted, simulated};
 use odeon_transport::quic::simulated::Packet;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -115,6 +117,7 @@ impl ConventionWorld {
         let end = panics::watch(|| self.machines.iter_mut().for_each(SimulatedHost::kill));
         stage::clear();
         sleepers::clear();
+        planted::divide_limits(1);
         simulated::set_clocks(None);
         simulated::set_random(None);
         match outcome.and(end) {
@@ -126,6 +129,7 @@ impl ConventionWorld {
                 answered: self.checks.ledger.answered
                     + self.checks.live.terminated
                     + self.checks.saved.answered
+                    + self.checks.relays.accepted.len() as u64
                     + self.checks.journals.accepted.len() as u64,
                 failed: self.checks.ledger.failed,
                 sum: self.checks.sum,

@@ -249,6 +249,50 @@ fn each_planted_fault_of_workflows_is_found() {
 }
 
 #[test]
+fn accepted_work_finishes_after_the_faults_have_ended() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    let reports = seeds::run_all(&seeds::asked(), convention::progress, |found| found.story.len(), first);
+    let accepted: u64 = reports.iter().map(|run| run.answered).sum();
+    println!("{} seeds: {accepted} packages finished", reports.len());
+    assert!(accepted > 400 * reports.len() as u64);
+}
+
+#[test]
+fn each_planted_stall_is_found() {
+    for fault in planted::OF_PROGRESS {
+        let (seed, found) = seeds::first_to_find(fault, convention::progress);
+        println!("{fault:?}: found by seed {seed}: {}", found.what);
+        assert!(found.what.contains("have stalled"), "{}", found.what);
+    }
+    let (seed, found) = seeds::first_to_find(planted::Fault::LeadershipWaitsForDisk, convention::slow_disks);
+    println!("LeadershipWaitsForDisk: found by seed {seed}: {}", found.what);
+}
+
+#[test]
+fn slow_disks_cost_neither_the_leader_nor_a_lease() {
+    show();
+    let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
+    seeds::run_all(&seeds::asked(), convention::slow_disks, |found| found.story.len(), first);
+}
+
+#[test]
+fn a_voter_with_a_slow_disk_wins_against_one_with_a_shorter_log() {
+    show();
+    for seed in seeds::cases(0..24) {
+        convention::slow_successor(seed).unwrap_or_else(|found| panic!("{found}"));
+    }
+}
+
+#[test]
+fn a_leader_with_the_only_slow_disk_hands_over() {
+    show();
+    for seed in seeds::cases(0..12) {
+        convention::slow_leader(seed).unwrap_or_else(|found| panic!("{found}"));
+    }
+}
+
+#[test]
 fn rebalancing_refills_a_host_and_loses_nothing() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);

@@ -1,0 +1,186 @@
+//! Actors that reach the limits of deliveries, states and mailboxes. They run in a worker of their own, `probe pressure`.
+
+use crate::workflow::{Alarm, Payer};
+use odeon::{Address, prelude::*};
+use std::{path::Path, time::UNIX_EPOCH};
+
+/// Returns the worker.
+pub fn worker() -> odeon::Worker {
+    odeon::worker![Hub, Numbered, Single, Pool, Saver, Payer, Alarm]
+}
+
+/// Makes a hub deliver copies of a load.
+#[message]
+struct Fan {
+    count: u32,
+    /// The global names of the hubs that each load passes through.
+    route: Vec<String>,
+    #[serde(default)]
+    bytes: usize,
+    /// The last hub panics while this file exists.
+    #[serde(default)]
+    poison: String,
+    /// Whether the sender deletes itself.
+    #[serde(default)]
+    leaves: bool,
+}
+
+#[message]
+struct Load {
+    route: Vec<String>,
+    padding: String,
+    poison: String,
+}
+
+/// Sets a reminder.
+#[message]
+struct Plan {
+    /// In milliseconds since 1970.
+    at: u64,
+    /// How long its handler takes.
+    #[serde(default)]
+    millis: u64,
+    /// The hub fails to start while this file exists.
+    #[serde(default)]
+    blocker: String,
+}
+
+/// Takes a while.
+#[message]
+struct Toil {
+    millis: u64,
+}
+
+/// Sets the size of the state.
+#[message]
+struct Pad {
+    bytes: usize,
+}
+
+#[message(reply = Tallies)]
+struct Tally;
+
+#[data]
+#[derive(Clone, Default)]
+struct Tallies {
+    arrived: u64,
+    /// The `may_have_run` of each returned load.
+    returned: Vec<bool>,
+    toiled: u64,
+}
+
+#[data]
+#[derive(Default)]
+struct Hub {
+    tallies: Tallies,
+    blocker: String,
+}
+
+fn pass_on(mut load: Load, ctx: &mut Context<Hub>) {
+    let next = ctx.system().reference::<Hub>(Address::named(load.route.remove(0), true));
+    ctx.deliver(&next, load);
+}
+
+async fn toil(Toil { millis }: Toil) {
+    tokio::time::sleep(Duration::from_millis(millis)).await;
+}
+
+#[actor("probe.hub", durable = "always", idle = "1s")]
+impl Hub {
+    fn started(&mut self) -> odeon::Result {
+        if Path::new(&self.blocker).exists() { Err(Error::other("the hub is blocked")) } else { Ok(()) }
+    }
+
+    fn fan(&mut self, Fan { count, route, bytes, poison, leaves }: Fan, ctx: &mut Context<Self>) {
+        for _ in 0..count {
+            pass_on(Load { route: route.clone(), padding: "x".repeat(bytes), poison: poison.clone() }, ctx);
+        }
+        if leaves {
+            ctx.delete();
+        }
+    }
+
+    fn load(&mut self, load: Load, ctx: &mut Context<Self>) {
+        if !load.route.is_empty() {
+            return pass_on(load, ctx);
+        }
+        assert!(load.poison.is_empty() || !Path::new(&load.poison).exists(), "the load is poisoned");
+        self.tallies.arrived += 1;
+    }
+
+    fn returned(&mut self, back: Returned) {
+        self.tallies.returned.push(back.may_have_run());
+    }
+
+    fn plan(&mut self, Plan { at, millis, blocker }: Plan, ctx: &mut Context<Self>) {
+        self.blocker = blocker;
+        ctx.remind_at("toil", UNIX_EPOCH + Duration::from_millis(at), Toil { millis });
+    }
+
+    async fn toil(&mut self, work: Toil) {
+        toil(work).await;
+        self.tallies.toiled += 1;
+    }
+
+    fn tally(&self, _: Tally) -> Tallies {
+        self.tallies.clone()
+    }
+}
+
+/// Its key has to be a number.
+#[data]
+#[derive(Default)]
+struct Numbered {}
+
+#[actor("probe.numbered", durable)]
+impl Numbered {
+    fn start(_: u64) -> Self {
+        Self {}
+    }
+
+    fn load(&mut self, _: Load) {}
+}
+
+#[derive(Default)]
+struct Single;
+
+#[actor("probe.single")]
+impl Single {
+    async fn toil(&mut self, work: Toil) {
+        toil(work).await;
+    }
+}
+
+#[derive(Default)]
+struct Pool;
+
+#[actor("probe.pool", troupe(max = 4, idle = 4))]
+impl Pool {
+    async fn toil(&mut self, work: Toil) {
+        toil(work).await;
+    }
+}
+
+#[data]
+#[derive(Default)]
+struct Saver {
+    tallies: Tallies,
+    padding: String,
+}
+
+#[actor("probe.saver", durable = "always")]
+impl Saver {
+    async fn toil(&mut self, work: Toil) {
+        toil(work).await;
+        self.tallies.toiled += 1;
+    }
+
+    fn pad(&mut self, Pad { bytes }: Pad) {
+        self.padding = "x".repeat(bytes);
+        self.tallies.arrived += 1;
+    }
+
+    fn tally(&self, _: Tally) -> Tallies {
+        self.tallies.clone()
+    }
+}

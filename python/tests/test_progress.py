@@ -1,0 +1,66 @@
+"""Deliveries and deletions finish in cycles."""
+
+import pytest
+
+import odeon
+
+
+class Parcel(odeon.Message[None]):
+    route: list[str]
+    contents: str = ""
+
+
+class Ship(odeon.Message[None]):
+    route: list[str]
+    count: int = 1
+    size: int = 0
+    closes: bool = False
+    is_due: bool = False
+
+
+class Stocktake(odeon.Message[tuple[int, int]]): ...
+
+
+class Depot(odeon.Actor, name="progress.depot", durable=True, transactional=True):
+    arrived: int = 0
+    not_run: int = 0
+
+    def ship(self, ship: Ship):
+        if not ship.is_due:
+            self.ctx.remind("ship", "1s", Ship(ship.route, ship.count, ship.size, ship.closes, is_due=True))
+            return
+        for _ in range(ship.count):
+            self.take(Parcel(ship.route, "x" * ship.size))
+        if ship.closes:
+            self.ctx.delete()
+
+    def take(self, parcel: Parcel):
+        if parcel.route:
+            self.ctx.deliver(self.ctx.named(Depot, parcel.route[0]), Parcel(parcel.route[1:], parcel.contents))
+        else:
+            self.arrived += 1
+
+    def returned(self, back):
+        self.not_run += not back.may_have_run
+
+    @odeon.reads
+    def stocktake(self, _: Stocktake):
+        return self.arrived, self.not_run
+
+
+@pytest.mark.parametrize("size", [1, 2, 3])
+async def test_overfull_outboxes_in_a_ring_drain(system, size):
+    for key in range(size):
+        route = [str((key + hop + 1) % size) for hop in range(size)]
+        await system.named(Depot, key).ask(Ship(route, count=3, size=100_000))
+    await system.advance("20s")
+    assert [await system.named(Depot, key).ask(Stocktake()) for key in range(size)] == [(3, 0)] * size
+
+
+@pytest.mark.parametrize("size", [1, 2, 3])
+async def test_deletions_in_a_ring_finish_or_are_cancelled(system, size):
+    for key in range(size):
+        await system.named(Depot, key).ask(Ship([str((key + 1) % size), "end"], closes=True))
+    await system.advance("20s")
+    assert await system.named(Depot, "end").ask(Stocktake()) == (size, 0)
+    assert [await system.named(Depot, key).ask(Stocktake()) for key in range(size)] == [(0, 0)] * size
