@@ -63,7 +63,7 @@ impl Mixed {
     /// Checks that these hosts of the next build refuse `odeon note` immediately, rather than after a timeout.
     #[track_caller]
     fn refuse(&self, hosts: &[usize], behind: &str) {
-        let wanted = format!("feature level 11 on every host, but {behind} not support it. Upgrade Odeon there");
+        let wanted = format!("feature level 12 on every host, but {behind} not support it. Upgrade Odeon there");
         for host in hosts {
             let began = Instant::now();
             let ran = self.host(*host).odeon(&["note", "too early"]);
@@ -113,19 +113,19 @@ fn hosts_are_upgraded_one_by_one_and_what_is_new_waits_for_the_last() {
     // Either build tolerates extra or missing fields in a reply from the other.
     let doctor = mixed.host(0).odeon(&["doctor"]);
     assert!(
-        doctor.out.contains("feature level 10) on h1, h2") && doctor.out.contains("(feature level 11) on h3"),
+        doctor.out.contains("feature level 11) on h1, h2") && doctor.out.contains("(feature level 12) on h3"),
         "{doctor:?}"
     );
     assert!(matches!(versions(&mixed.host(2).json(&["note"]))[..], [None, None, Some(_)]));
     // The leader is of this build, and could not read the command.
-    mixed.refuse(&[2], "h1 (level 10) and h2 (level 10) do");
+    mixed.refuse(&[2], "h1 (level 11) and h2 (level 11) do");
     mixed.replace(1, &next);
-    mixed.refuse(&[1, 2], "h1 (level 10) does");
+    mixed.refuse(&[1, 2], "h1 (level 11) does");
     // The next leader is of the next build; the old one comes back as it was, and keeps the command from the log.
     mixed.replace(0, &this);
     assert_ne!(mixed.leader(), "h1");
     mixed.names_answer(2);
-    mixed.refuse(&[1, 2], "h1 (level 10) does");
+    mixed.refuse(&[1, 2], "h1 (level 11) does");
     mixed.replace(0, &next);
     mixed.note_everywhere();
     mixed.names_answer(3);
@@ -140,13 +140,13 @@ fn too_old(mixed: &mut Mixed, this: &Path) {
     let (name, ip, data) = mixed.convention.next_place();
     let joins = Agent::fails(&name, &ip, &data, &["--join", peer, "--token", token]);
     assert!(
-        joins.code == 6 && joins.err.contains("feature level 10") && joins.err.contains("Upgrade that host"),
+        joins.code == 6 && joins.err.contains("feature level 11") && joins.err.contains("Upgrade that host"),
         "{joins:?}"
     );
     mixed.begin(0, this);
     let ended = mixed.convention.agents[0].ends();
     let last = ended.err.lines().rev().find(|line| line.starts_with("odeon: ")).unwrap_or_default();
-    assert!(ended.code != 0 && last.contains("feature level 11") && last.contains("Start a release with"), "{last}");
+    assert!(ended.code != 0 && last.contains("feature level 12") && last.contains("Start a release with"), "{last}");
     mixed.convention.agents[0].again_as(&mixed.next, &["--worker", &mixed.probe]);
     mixed.convention.agents[0].ready();
     assert_eq!(mixed.host(0).json(&["note"])["note"], "all hosts are upgraded, says h3");
