@@ -207,4 +207,13 @@ mod tests {
         assert!(changes_of(&["1=2".to_owned()], Vec::new()).is_err());
         assert_eq!(changes(&["gpu"], &["ssd"]), [("gpu".into(), Some(Value::Bool(true))), ("ssd".into(), None)].into());
     }
+
+    #[test]
+    fn unsetting_a_capability_makes_room_at_the_limit() {
+        let all: Changes = (0..CAPABILITIES_MAX).map(|n| (format!("k{n}"), Some(Value::Bool(true)))).collect();
+        let own = Own::default().changed(&Map::new(), all).unwrap();
+        assert!(own.changed(&Map::new(), changes(&["gpu"], &[])).is_err());
+        let own = own.changed(&Map::new(), changes(&[], &["k0"])).unwrap();
+        assert!(own.changed(&Map::new(), changes(&["gpu"], &[])).is_ok());
+    }
 }

@@ -179,4 +179,15 @@ mod tests {
         assert_eq!(asks.lose_askers(|asker| asker == place(1)).len(), 1);
         assert_eq!(asks.len(), 1);
     }
+
+    #[test]
+    fn a_full_table_tracks_asks_again_after_a_reply() {
+        let (mut asks, asker, header) = (AskTable::default(), place(1), ask(place(5), 0));
+        let open = OpenAsk { towards: W1, of: header.to, message: message_of(&header), until: Time::ZERO };
+        asks.open.extend((1..=ASKS_MAX as u64).map(|number| ((asker, number), open)));
+        assert!(asks.insert((asker, 0), W1, &header, Time::ZERO).is_some());
+        assert!(asks.remove(&(asker, 1)).is_some());
+        assert_eq!(asks.insert((asker, 0), W1, &header, Time::ZERO), None);
+        assert!(asks.remove(&(asker, 0)).is_some());
+    }
 }

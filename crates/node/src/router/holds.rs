@@ -307,10 +307,16 @@ mod tests {
     }
 
     #[test]
-    fn too_much_is_refused() {
+    fn too_much_is_refused_until_frames_are_released_or_expire() {
         let mut holds = Holds { limit: 3, ..Holds::default() };
         assert_eq!(holds.push("n", held(b"abc"), FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
         assert_eq!(holds.push("n", held(b"d"), FRESH, Time::ZERO), Err("d".into()));
+        assert_eq!(holds.release("n").len(), 1);
+        assert_eq!(holds.push("n", held(b"def"), FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
+        let later = Time::ZERO + HELD_FOR;
+        assert_eq!(holds.push("n", held(b"g"), FRESH, later), Err("g".into()));
+        assert_eq!(holds.expire(later).len(), 1);
+        assert_eq!(holds.push("n", held(b"g"), FRESH, later), Ok(HoldOutcome::Ask));
     }
 
     #[test]

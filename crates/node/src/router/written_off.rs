@@ -310,4 +310,16 @@ mod tests {
         all.tick(Time::ZERO + 2 * COMES_BACK_FOR);
         assert!(!is_overtaken(&all, 2, 7) && all.sent_on.oldest.is_empty());
     }
+
+    #[test]
+    fn a_full_table_evicts_the_oldest_entry_for_a_new_one() {
+        let mut table = RecentlyUsed::<u32, ()>::default();
+        table.of(1, Time::ZERO);
+        table.of(2, Time::ZERO);
+        // Padding the queue is much faster than a million insertions.
+        table.oldest.resize(WRITTEN_OFF_KEPT, (Time::ZERO, 0));
+        table.of(3, Time::ZERO);
+        assert_eq!([1, 2, 3].map(|key| table.get(&key).is_some()), [false, true, true]);
+        assert_eq!(table.oldest.len(), WRITTEN_OFF_KEPT);
+    }
 }

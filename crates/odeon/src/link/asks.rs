@@ -82,3 +82,29 @@ impl PendingAsks {
         taken
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::{
+        clock,
+        reply::{AskFacts, LocalSlot},
+    };
+    use odeon_protocol::Direct;
+    use std::task::Waker;
+
+    #[test]
+    fn a_full_shard_accepts_asks_again_after_a_reply_or_a_loss() {
+        let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: "test.Count" };
+        let slot: Arc<dyn AnySlot> = LocalSlot::<u32>::new(facts, false, Waker::noop().clone());
+        let (asks, limit) = (PendingAsks::default(), ASKS_MAX as u64 / SHARDS);
+        // All these ids belong to the first shard.
+        let id = |index: u64| FIRST + index / 64 * 64 * SHARDS + index % 64;
+        let insert = |index: u64| asks.insert(id(index), PendingAsk { slot: slot.clone(), flow: 1, sequence: 0 });
+        assert!((0..limit).all(insert) && !insert(limit));
+        assert!(asks.take(id(0)).is_some());
+        assert!(insert(limit) && !insert(limit + 1));
+        assert_eq!(asks.take_where(|ask| ask.flow == 1).len() as u64, limit);
+        assert!(insert(limit + 1));
+    }
+}

@@ -363,4 +363,14 @@ mod tests {
         assert_eq!(hosts.try_next(), None);
         system.stop().await;
     }
+
+    #[tokio::test]
+    async fn dropping_a_watcher_makes_room_at_the_limit() {
+        let system = System::local();
+        let mut watchers: Vec<_> = (0..HOST_WATCHERS_MAX).map(|_| system.hosts().unwrap()).collect();
+        assert!(system.hosts().is_err());
+        drop(watchers.pop());
+        assert!(matches!(system.hosts().unwrap().try_next(), Some(HostChange::Here(_))));
+        system.stop().await;
+    }
 }

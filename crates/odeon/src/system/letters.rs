@@ -229,3 +229,36 @@ fn written(body: &ReturnedBody) -> (String, u64, Codec, Vec<u8>) {
         ReturnedBody::Lost { .. } => (String::new(), 0, Codec::Raw, Vec::new()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::frame::{Frame, Header, Kind};
+
+    fn letter() -> DeadLetter {
+        DeadLetter::of_frame(&Frame::new(Header::new(Kind::Returned), &[], b"body"), "h1")
+    }
+
+    #[tokio::test]
+    async fn dropping_a_subscription_makes_room_at_the_limit() {
+        let system = System::local();
+        let mut all: Vec<_> = (0..DEAD_LETTER_LISTENERS_MAX).map(|_| system.dead_letters().unwrap()).collect();
+        assert!(system.dead_letters().is_err());
+        drop(all.pop());
+        let mut letters = system.dead_letters().unwrap();
+        system.inner.letters.hear(&letter());
+        assert_eq!(letters.try_next(), Some(letter()));
+        system.stop().await;
+    }
+
+    #[tokio::test]
+    async fn a_full_subscription_receives_letters_again_after_it_is_read() {
+        let system = System::local();
+        let mut letters = system.dead_letters().unwrap();
+        (0..DEAD_LETTERS_KEPT + 3).for_each(|_| system.inner.letters.hear(&letter()));
+        assert_eq!(std::iter::from_fn(|| letters.try_next()).count(), DEAD_LETTERS_KEPT);
+        system.inner.letters.hear(&letter());
+        assert_eq!(letters.try_next().unwrap().missed, 3);
+        system.stop().await;
+    }
+}

@@ -2,7 +2,10 @@
 
 use super::agent::{Agent, until};
 use odeon::{Deferred, Reason, client::Admin, prelude::*};
-use odeon_protocol::control::{FromAgent, ToAgent};
+use odeon_protocol::{
+    control::{FromAgent, ToAgent},
+    limits::STATES_SAVING_BYTES,
+};
 use std::thread;
 use tokio::time::timeout;
 
@@ -404,4 +407,41 @@ async fn a_reply_that_was_deferred_before_a_delivery_waits_for_its_commit() {
         assert_eq!(reply.is_ok(), commits, "{reply:?}");
         system.stop().await;
     }
+}
+
+#[message]
+struct Fill(usize);
+
+#[derive(Default)]
+struct Document {
+    text: String,
+}
+
+#[actor("commits.document", durable = "always", state = text)]
+impl Document {
+    fn fill(&mut self, Fill(bytes): Fill) {
+        self.text = "x".repeat(bytes);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_save_above_the_limit_in_flight_begins_after_the_others_are_committed() {
+    const BYTES: usize = 1_000_000;
+    let (agent, count) = (Agent::with_store(), STATES_SAVING_BYTES.div_ceil(BYTES));
+    let system = odeon::worker![Document].attach(agent.socket()).await.unwrap();
+    let documents: Vec<_> = (0..=count).map(|key| system.named::<Document>(key.to_string())).collect();
+    for document in &documents {
+        document.ask(Fill(1)).await.unwrap();
+    }
+    agent.hold_saves();
+    for document in &documents[1..] {
+        document.tell(Fill(BYTES)).await.unwrap();
+    }
+    until("the limit is reached", || agent.held_saves() == count).await;
+    let mut asked = tokio::spawn(documents[0].ask(Fill(2)).timeout(LONG));
+    assert!(timeout(Duration::from_millis(100), &mut asked).await.is_err());
+    assert_eq!(agent.held_saves(), count, "the last save is postponed");
+    agent.commit_saves();
+    asked.await.unwrap().unwrap();
+    system.stop().await;
 }

@@ -39,7 +39,7 @@ pub struct Hold {
 }
 
 /// One semaphore for each test that needs one. An actor that receives a [`Hold`] handles no further message until it gets a permit.
-static GATES: [Semaphore; 2] = [Semaphore::const_new(0), Semaphore::const_new(0)];
+static GATES: [Semaphore; 3] = [const { Semaphore::const_new(0) }; 3];
 
 #[actor("test.sink", mailbox = 8)]
 impl Sink {
@@ -202,6 +202,10 @@ impl Calculator {
         0
     }
 
+    async fn hold(&mut self, hold: Hold) {
+        GATES[usize::from(hold.gate)].acquire().await.unwrap().forget();
+    }
+
     fn later(&mut self, _: Later, ctx: &mut Context<Self>) -> Deferred {
         let (reply, deferred) = ctx.defer();
         self.kept.push_back(reply);
@@ -258,7 +262,7 @@ async fn tells_that_are_forwarded_come_back_where_tens_of_thousands_wait() {
     let system = System::local();
     let (busy, forwarder) =
         (system.create::<Calculator>(()).await.unwrap(), system.create::<Calculator>(()).await.unwrap());
-    busy.tell(Slow).await.unwrap();
+    busy.tell(Hold { gate: 2 }).await.unwrap();
     eventually("it is busy, and takes nothing more", async || system.stats().waiting == 0).await;
     for _ in 0..FORWARDED_MAX + 8 {
         forwarder.tell(Passed { by: busy.clone() }).await.unwrap();
@@ -269,7 +273,11 @@ async fn tells_that_are_forwarded_come_back_where_tens_of_thousands_wait() {
         stats.dead_letters >= 8 && stats.waiting == FORWARDED_MAX as u64
     })
     .await;
-    busy.kill();
+    GATES[2].add_permits(1);
+    eventually("the mailbox has drained", async || system.stats().waiting == 0).await;
+    forwarder.tell(Passed { by: busy.clone() }).await.unwrap();
+    let all = FORWARDED_MAX as u64 + 1;
+    eventually("a forwarded tell is handled again", async || busy.ask(Added).await.unwrap() == all).await;
     system.stop().await;
 }
 
@@ -535,6 +543,9 @@ async fn what_comes_back_to_nobody_is_counted() {
         taken += 1;
     }
     assert_eq!(taken, 1024);
+    refuser.tell(Refuse { number: 1500 }).await.unwrap();
+    eventually("the drained queue takes a message", async || returned.try_next().is_some()).await;
+    assert_eq!(returned.missed(), 476);
     system.stop().await;
 }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 use odeon::{prelude::*, testing::TestSystem};
+use odeon_protocol::limits::WORKFLOW_BYTES_MAX;
 
 #[message]
 #[derive(Clone)]
@@ -115,6 +116,17 @@ async fn receipts_do_not_push_a_state_over_its_limit() {
     system.named::<Depot>("1").ask(kept(0..0, 1_000_000)).await.unwrap();
     schedule(&system, 0, Ship(kept(1..2, 1000), 100, false)).await;
     assert_eq!([stocktake(&system, 0).await, stocktake(&system, 1).await], [(0, 52), (49, 0)]);
+}
+
+#[tokio::test]
+async fn a_transaction_with_too_many_deliveries_is_undone_and_a_smaller_one_succeeds() {
+    let system = TestSystem::new();
+    let depot = system.named::<Depot>("0");
+    let ship = |count| Ship(load(1..2, WORKFLOW_BYTES_MAX / 16), count, false);
+    let error = depot.ask(ship(17)).await.unwrap_err();
+    assert!(error.to_string().contains("reminders and deliveries"), "{error}");
+    depot.ask(ship(2)).await.unwrap();
+    assert_eq!(stocktake(&system, 1).await, (2, 0));
 }
 
 #[tokio::test]

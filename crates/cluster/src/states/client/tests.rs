@@ -96,6 +96,28 @@ fn small_saves_overtake_large_ones_without_starving_them() {
     [1, 2].into_iter().for_each(|host| harness.answer(host, 0));
     let count = |name| harness.replies.iter().filter(|(of, _)| *of == name).count();
     assert_eq!(["small", "large"].map(count), [STATE_REQUESTS_MAX, 1]);
+    [1, 2].repeat(10).into_iter().for_each(|host| harness.answer(host, 0));
+    let saved = harness.replies.iter().filter(|(_, outcome)| outcome.is_ok()).count();
+    assert_eq!(saved, 2 * STATE_REQUESTS_MAX + 20, "later batches carry the rest");
+}
+
+#[test]
+fn a_full_queue_accepts_saves_again_after_a_commit_or_a_timeout() {
+    let state = StateBytes::from(vec![0_u8; STATES_WAITING_BYTES / 128 - REQUEST_BYTES]);
+    let id = SaveId { epoch: 1, number: 1 };
+    let large = StateSave { name: "large".into(), id, type_name: "t".into(), at: 0, state: Some(state) };
+    let ask = || ClientEvent::Ask { request: StateRequest::Save(large.clone()), reply: "large" };
+    for responding in [vec![1_u64, 2, 3], vec![1, 2], vec![]] {
+        let mut harness = Harness::default();
+        harness.handle((0..128).map(|_| ask()).chain([save("refused")]).collect());
+        assert_eq!(harness.replies, [("refused", Err(Reason::Full))]);
+        responding.repeat(128).into_iter().for_each(|host| harness.answer(host, 0));
+        harness.pass(WAIT);
+        assert_eq!((harness.replies.len(), harness.client.bytes), (129, 0));
+        harness.handle(vec![save("later")]);
+        [1, 2, 1, 2].into_iter().for_each(|host| harness.answer(host, 0));
+        assert_eq!(harness.replies[129..], [("later", Ok(StateOutcome::Saved))]);
+    }
 }
 
 #[test]

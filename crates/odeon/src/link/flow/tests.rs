@@ -2,7 +2,7 @@ use super::{receiver::Overrun, *};
 use odeon_protocol::{
     Counts, Reason,
     id::{Boot, NodeId},
-    limits::{FLOW_FIRST_WINDOW, FLOW_LARGE_BYTES, FLOW_WINDOW},
+    limits::{FLOW_FIRST_WINDOW, FLOW_LARGE_BYTES, FLOW_WINDOW, FLOWS_MAX},
     ring::Ring,
 };
 use proptest::prelude::*;
@@ -115,6 +115,18 @@ fn a_flow_takes_more_once_its_receiver_says_so() {
     assert_eq!((sending.send(&1, AGENT), sending.outstanding()), (SendStep::Wait, u64::from(FLOW_WINDOW) - 1));
     sending.settled(1, 0, FLOW_WINDOW);
     assert_eq!(sending.len(), 0);
+    assert!(go(sending.send(&1, AGENT)).opens);
+}
+
+#[test]
+fn a_full_table_opens_flows_again_after_one_has_settled() {
+    // This stride leaves the table a share of four flows.
+    let mut sending = Sending::<i32>::new(1, FLOWS_MAX as u32 / 4);
+    let flows = [0, 1, 2, 3].map(|key| go(sending.send(&key, AGENT)).flow);
+    assert_eq!(sending.send(&4, AGENT), SendStep::TooMany);
+    assert_eq!(go(sending.send(&1, AGENT)).sequence, 1, "open flows continue");
+    sending.settled(flows[0], 0, 1);
+    assert!(go(sending.send(&4, AGENT)).opens);
 }
 
 #[test]
