@@ -7,9 +7,10 @@ mod common;
 
 use common::eventually;
 use odeon::prelude::*;
+use odeon_protocol::limits::SPARE_RUNNERS_MAX;
 use std::{
     collections::BTreeSet,
-    sync::{Condvar, Mutex},
+    sync::{Condvar, Mutex, OnceLock},
     time::Instant,
 };
 
@@ -75,6 +76,37 @@ async fn sixteen_blocked_handlers_stop_nobody_else() {
     *OPEN.0.lock().unwrap() = true;
     OPEN.1.notify_all();
     for ask in blocked {
+        assert_eq!(ask.await.unwrap().unwrap(), 1);
+    }
+    system.stop().await;
+}
+
+static RELEASED: OnceLock<()> = OnceLock::new();
+
+#[derive(Default)]
+pub struct Waiter;
+#[actor("test.waiter")]
+impl Waiter {
+    fn block(&mut self, _: BlockThread) -> u64 {
+        RELEASED.wait();
+        1
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_handlers_run_after_all_spare_threads_were_blocked() {
+    let system = System::local();
+    let threads = std::thread::available_parallelism().map_or(2, usize::from) + SPARE_RUNNERS_MAX;
+    let mut waiters = Vec::new();
+    for _ in 0..threads + 8 {
+        waiters.push(system.create::<Waiter>(()).await.unwrap());
+    }
+    let asks = Vec::from_iter(
+        waiters.iter().map(|waiter| tokio::spawn(waiter.ask(BlockThread).timeout(Duration::from_secs(60)))),
+    );
+    eventually("every thread is blocked", async || system.stats().blocking >= threads as u64).await;
+    RELEASED.set(()).unwrap();
+    for ask in asks {
         assert_eq!(ask.await.unwrap().unwrap(), 1);
     }
     system.stop().await;

@@ -174,6 +174,8 @@ mod tests {
             (0..5000).for_each(|number| buffer.push(number, bytes));
             let expected = [Err(5007 - kept as u64)].into_iter().chain((5000 - kept..5000).map(Ok));
             assert_eq!(drain(&buffer), expected.collect::<Vec<_>>());
+            (0..kept).for_each(|number| buffer.push(number, bytes));
+            assert_eq!(drain(&buffer), (0..kept).map(Ok).collect::<Vec<_>>(), "all of its room is free again");
         }
     }
 }

@@ -207,6 +207,9 @@ mod tests {
         let mut feed = Feed::default();
         (1..=DELTAS_KEPT as u64 + 5).for_each(|version| feed.push(step(version)));
         assert_eq!(feed.deltas.len(), DELTAS_KEPT);
+        let last = DELTAS_KEPT as u64 + 5;
+        assert_eq!(versions(&feed, 4, last), None, "a follower that is too far behind takes a snapshot");
+        assert_eq!(versions(&feed, last - 1, last), Some(vec![last]));
     }
 
     #[test]

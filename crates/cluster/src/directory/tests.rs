@@ -2,7 +2,7 @@ use super::*;
 use crate::testing::{boot, claim, claim_of, declaration, founded, joiner, named, node, place};
 use odeon_protocol::{
     control::{OnStop, Policy},
-    limits::{ARGS_BYTES_MAX, NAME_BYTES_MAX},
+    limits::{ARGS_BYTES_MAX, FORMER_MEMBERS_KEPT, HOSTS_MAX, NAME_BYTES_MAX, TOKENS_MAX},
 };
 use proptest::prelude::*;
 
@@ -417,6 +417,48 @@ fn limits_are_kept() {
     assert!(matches!(denied(answer(&mut directory, claim(2, &long, 2, 0))), Denied::BadName(_)));
     let nameless = Joiner { name: String::new(), ..joiner(4) };
     assert!(matches!(denied(answer(&mut directory, admit(1, nameless))), Denied::BadName(_)));
+}
+
+#[test]
+fn a_revoked_or_expired_token_makes_room_for_another() {
+    let mut directory = founded();
+    let valid = |id, expires| Token { id: TokenId(id), role: Role::Member, admin: false, expires, uses: None };
+    directory.state.tokens.extend((100..).take(TOKENS_MAX).map(|id| (TokenId(id), valid(id, 1_000))));
+    let create = |id, now| Command::CreateToken { token: valid(id, 9_000), secret: Secret(vec![1]), now };
+    assert!(matches!(denied(answer(&mut directory, create(1, 0))), Denied::TooMany { .. }));
+    answer(&mut directory, Command::RevokeToken { token: TokenId(100) });
+    assert_eq!(answer(&mut directory, create(1, 0)), Answer::Done);
+    assert!(matches!(denied(answer(&mut directory, create(2, 999))), Denied::TooMany { .. }));
+    assert_eq!(answer(&mut directory, create(2, 1_000)), Answer::Done);
+}
+
+/// Inserts members from number 100 on. Admitting them one by one would take quadratic time.
+fn insert_members(directory: &mut Directory, count: usize, standing: Standing) {
+    let founder = directory.member(node(1)).unwrap().clone();
+    for host in (100..).take(count) {
+        let member = Member { node: node(host), name: format!("host-{host}"), standing, ..founder.clone() };
+        directory.state.members.insert(node(host), member);
+    }
+}
+
+#[test]
+fn a_full_cluster_admits_a_host_after_another_has_left_or_was_evicted() {
+    let mut directory = three();
+    insert_members(&mut directory, HOSTS_MAX - 3, Standing::In);
+    for (host, removal) in [(4, Command::Leave { node: node(2) }), (5, Command::Evict { node: node(3) })] {
+        assert!(matches!(denied(answer(&mut directory, admit(1, joiner(host)))), Denied::TooMany { .. }));
+        assert_eq!(answer(&mut directory, removal), Answer::Done);
+        assert!(matches!(answer(&mut directory, admit(1, joiner(host))), Answer::Admitted(_)));
+    }
+}
+
+#[test]
+fn hosts_leave_and_join_while_the_list_of_former_members_is_full() {
+    let mut directory = three();
+    insert_members(&mut directory, FORMER_MEMBERS_KEPT, Standing::Left);
+    assert_eq!(answer(&mut directory, Command::Leave { node: node(2) }), Answer::Done);
+    assert!(directory.member(node(100)).is_none() && directory.member(node(2)).is_some());
+    assert!(matches!(answer(&mut directory, admit(1, joiner(4))), Answer::Admitted(_)));
 }
 
 #[test]

@@ -109,3 +109,24 @@ impl TopicTable {
         self.hosts.of(topic)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_takes_a_new_topic_after_another_has_ended() {
+        let (mut table, [one, two]) = (TopicTable::default(), [1, 2].map(WorkerId));
+        let [first, second] = ["first", "second"].map(Arc::<str>::from);
+        // Subscribing to each of these would take seconds.
+        table.processes.by_topic =
+            (1..TOPICS_MAX).map(|number| (Arc::from(format!("{number:06}")), BTreeSet::new())).collect();
+        assert_eq!(table.subscribe(one, &first), Ok(()));
+        assert_eq!(table.subscribe(two, &second), Err(TooManyTopics));
+        assert!(table.unsubscribe(one, &first));
+        assert_eq!(table.subscribe(two, &second), Ok(()));
+        assert_eq!(table.subscribe(one, &first), Err(TooManyTopics));
+        table.forget_process(two);
+        assert_eq!(table.subscribe(one, &first), Ok(()));
+    }
+}

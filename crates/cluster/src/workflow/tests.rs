@@ -265,6 +265,29 @@ fn an_outbox_fills_up_by_count_or_by_size() {
 }
 
 #[test]
+fn a_full_outbox_drains_through_a_full_window_and_has_room_again() {
+    for (count, bytes) in [(OUTBOX_DELIVERIES, 1), (128, OUTBOX_BYTES / 128)] {
+        let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+        for number in 0..count as u64 {
+            let value = StoredValue { fingerprint: 1, bytes: vec![0; bytes].into() };
+            sender.outbox.add(&mut sender.record, delivery("r", StoredMessage { value, ..message(number) }), 0, 1);
+        }
+        assert!(sender.outbox.pressure() >= Pressure::Full);
+        let mut widest = 0;
+        for _ in 0..count {
+            sender.commit();
+            let before = receiver.effects.len();
+            for attempt in sender.poll() {
+                sender.answer(&attempt, &receiver.take(&attempt.request));
+            }
+            widest = widest.max(receiver.effects.len() - before);
+        }
+        assert_eq!((widest, receiver.effects.len()), (DELIVERIES_IN_FLIGHT_MAX, count));
+        assert_eq!((sender.outbox.pressure(), sender.outbox.size()), (Pressure::Low, 0));
+    }
+}
+
+#[test]
 fn receipts_are_bounded_recognize_repeats_when_full_and_make_room_again() {
     let (mut receiver, name) = (Receiver::default(), |number: usize| Arc::from(format!("{number:500}")));
     let count = (0..).find(|number| receiver.take_in_doubt(&name(*number), 1) == Admission::Full).unwrap();

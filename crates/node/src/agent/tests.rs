@@ -1,13 +1,17 @@
 //! Tests that act as an agent's processes, in order to force timings that real processes rarely hit.
 
 use super::*;
-use crate::config::{Bind, WorkerCommand};
+use crate::{
+    config::{Bind, WorkerCommand},
+    event::ProcessGreeting,
+};
 use odeon_protocol::{
     Direct, ExitCause, PROTOCOL_VERSION, Serial,
-    control::{FromAgent, Hello, Policy, Role, ToAgent, TypeInfo, WireCodec, decode, encode},
-    directory::{Answer, Claim, Command, Declaration},
+    access::Access,
+    control::{FromAgent, Hello, Policy, Role, Spec, ToAgent, TypeInfo, WireCodec, decode, encode},
+    directory::{Answer, Claim, Command, Declaration, Role as TokenRole},
     frame::{Extension, Frame, Header, Kind},
-    limits::CLIENTS_MAX,
+    limits::{CLIENTS_MAX, CREATIONS_WAITING_MAX, REMOTE_CLIENTS_MAX},
 };
 use std::{net::UdpSocket, time::Duration};
 use tempfile::TempDir;
@@ -114,14 +118,95 @@ async fn who_gives_up_before_the_welcome_keeps_no_place() {
         let (ours, mut theirs) = Socket::memory();
         say_hello(&mut theirs, Role::Client).await;
         drop(theirs);
-        workers::greet(kit, kit.next_id(), crate::event::ProcessGreeting::Embedded, ours)
+        workers::greet(kit, kit.next_id(), ProcessGreeting::Embedded, ours)
             .await
             .expect_err("nobody takes the welcome");
     }
     let (ours, mut theirs) = Socket::memory();
     say_hello(&mut theirs, Role::Client).await;
-    workers::greet(kit, kit.next_id(), crate::event::ProcessGreeting::Embedded, ours).await.expect("there is room");
+    workers::greet(kit, kit.next_id(), ProcessGreeting::Embedded, ours).await.expect("there is room");
     agent.stop().await;
+}
+
+/// Returns the socket of a new process, or the reason why the agent has refused it.
+async fn connect_as(agent: &Agent, greeting: ProcessGreeting, role: Role) -> Result<Socket, String> {
+    let (kit, (ours, mut theirs)) = (&agent.handle.kit, Socket::memory());
+    say_hello(&mut theirs, role).await;
+    workers::greet(kit, kit.next_id(), greeting, ours).await.map(|()| theirs)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_disconnects_makes_room_for_another() {
+    let (config, _dir) = settings();
+    let agent = Agent::start(config).await.unwrap();
+    agent.convention().ready().await;
+    agent.convention().create_token(TokenRole::Client, Duration::from_secs(600), None).await.unwrap();
+    let token = agent.convention().tokens().iter().find(|token| token.role == TokenRole::Client).unwrap().id;
+    let remote = convention::RemoteClient { token, access: Access::Client, from: ([127, 0, 0, 1], 0).into() };
+    let mut clients = Vec::new();
+    for (greeting, limit) in
+        [(ProcessGreeting::Remote(remote), REMOTE_CLIENTS_MAX), (ProcessGreeting::Client, CLIENTS_MAX)]
+    {
+        let why = loop {
+            match connect_as(&agent, greeting, Role::Client).await {
+                Ok(client) => clients.push(client),
+                Err(why) => break why,
+            }
+            assert!(clients.len() <= limit);
+        };
+        assert!(why.contains(&format!("limit of {limit} ")), "{why}");
+        clients.pop();
+        let admitted = async {
+            loop {
+                match connect_as(&agent, greeting, Role::Client).await {
+                    Ok(client) => break client,
+                    Err(_) => sleep(Duration::from_millis(5)).await,
+                }
+            }
+        };
+        clients.push(timeout(SOON, admitted).await.expect("room for another client"));
+    }
+    drop(clients);
+    agent.stop().await;
+}
+
+fn creation(request: u64, type_name: &str, remaining_ms: u32) -> ToAgent {
+    let spec = Spec {
+        type_name: type_name.into(),
+        args: Vec::new(),
+        codec: WireCodec::Json,
+        global_name: None,
+        on: None,
+        near: None,
+        policy: None,
+        parent: Direct::NONE,
+        remaining_ms,
+    };
+    ToAgent::Create { request, spec }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_creation_can_wait_again_after_a_full_list_of_creations_has_found_a_host() {
+    let (config, _dir) = settings();
+    let agent = Agent::start(config).await.unwrap();
+    agent.convention().ready().await;
+    let mut client = connect_as(&agent, ProcessGreeting::Client, Role::Client).await.unwrap();
+    for request in (10..).take(CREATIONS_WAITING_MAX + 1) {
+        say(&mut client, &creation(request, "test.actor", 600_000)).await;
+    }
+    hear(&mut client, |said| matches!(said, FromAgent::Created { result: Err(_), .. })).await;
+    let mut worker = connect_as(&agent, ProcessGreeting::Embedded, Role::Worker).await.unwrap();
+    hear(&mut worker, |said| matches!(said, FromAgent::Start(_))).await;
+    // Only the first of these has time to wait, so the second is refused before it.
+    say(&mut client, &creation(1, "test.missing", 600_000)).await;
+    say(&mut client, &creation(2, "test.missing", 1)).await;
+    hear(&mut client, |said| {
+        assert!(!matches!(said, FromAgent::Created { request: 1, .. }), "the list is still full");
+        matches!(said, FromAgent::Created { request: 2, .. })
+    })
+    .await;
+    drop((client, worker));
+    agent.stop.cancel();
 }
 
 /// An agent with one worker that runs `test.actor`. The test acts as that worker.

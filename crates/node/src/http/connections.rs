@@ -78,3 +78,33 @@ async fn one(stream: TcpStream, pipeline: Arc<RequestPipeline>, stop: Cancellati
     // A client that has stopped reading a stream of events must not keep its connection forever.
     let _ = timeout(LAST_RESPONSE, connection).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::guard::AccessRules;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn a_connection_above_the_limit_is_served_when_another_closes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, rules) = (listener.local_addr().unwrap(), AccessRules { names: Vec::new(), token: None });
+        let pipeline = RequestPipeline::new(rules, Arc::default(), axum::Router::new());
+        tokio::spawn(serve(listener, Arc::new(pipeline), CancellationToken::new()));
+        let request = async || {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+            stream
+        };
+        let mut served = Vec::new();
+        for _ in 0..most() {
+            let mut stream = request().await;
+            stream.read_u8().await.unwrap();
+            served.push(stream);
+        }
+        let mut waiting = request().await;
+        assert!(timeout(Duration::from_millis(50), waiting.read_u8()).await.is_err());
+        served.pop();
+        assert_eq!(timeout(HTTP_HEAD_WAIT / 2, waiting.read_u8()).await.unwrap().unwrap(), b'H');
+    }
+}

@@ -123,6 +123,16 @@ async fn a_producer_waits_for_its_consumer_and_is_cancelled_with_it() {
 }
 
 #[tokio::test]
+async fn a_producer_with_a_full_buffer_continues_when_its_consumer_reads() {
+    let system = System::local();
+    let producer = system.named::<Producer>("a");
+    let mut stream = producer.ask(Numbers(3000, Then::Finish)).await.unwrap();
+    eventually("the buffer is full", async || producer.ask(Progress).await.unwrap() == (1024, 1)).await;
+    assert_eq!(read(&mut stream).await, (3000, None));
+    system.stop().await;
+}
+
+#[tokio::test]
 async fn a_stream_whose_consumer_has_vanished_is_cancelled() {
     let test = TestSystem::new();
     let producer = test.named::<Producer>("a");

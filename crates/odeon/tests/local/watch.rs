@@ -149,6 +149,8 @@ async fn an_inbox_keeps_the_order_and_applies_backpressure() {
         assert_eq!(inbox.next().await.unwrap().0, number);
     }
     assert!(inbox.try_next().is_none());
+    recipient.tell(Number(accepted)).await.unwrap();
+    assert_eq!(inbox.next().await.unwrap().0, accepted);
     system.stop().await;
     assert!(inbox.next().await.is_none());
 }

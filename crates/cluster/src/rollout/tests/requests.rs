@@ -10,7 +10,7 @@ use crate::{
 use odeon_protocol::{
     deployment::{BuildId, DeployRequest, DeployStep},
     directory::{Declaration, Joiner, TokenId},
-    limits::HISTORY_ENTRIES_MAX,
+    limits::{DEPLOYMENTS_MAX, HISTORY_BUILDS_MAX, HISTORY_ENTRIES_MAX},
     rollout::{RolloutOutcome, RolloutStep},
 };
 use std::collections::BTreeMap;
@@ -71,6 +71,14 @@ impl Cluster {
         // A new leader may get the command again.
         (0..2).for_each(|_| self.apply(|_, _| begin.clone()));
         (1..=3).for_each(|host| self.step(DeployStep::Checked(node(host), [("poll.question".into(), true)].into())));
+    }
+
+    /// Proposes the first rollout of a deployment whose name is this number.
+    fn propose_new(&mut self, number: usize) -> Answer {
+        self.options.name = format!("d{number}");
+        let Ok(Response::Begin(attempt, rollout, terms, _)) = self.respond(build(1)) else { panic!("it begins") };
+        let step = RolloutStep::Begin(rollout, terms);
+        self.directory.apply(&Command::Rollout { name: self.options.name.clone(), attempt, step }).answer
     }
 
     fn deploy(&mut self, target: Target) {
@@ -256,4 +264,21 @@ fn a_member_outside_a_rollout_can_only_report_a_lost_host() {
     assert_eq!([3, 4, 5].map(|host| cluster.directory.may_fail_rollout(node(host), "a")), [true, true, false]);
     cluster.directory.apply(&Command::LeaseLost { node: node(2), generation: 1 });
     assert!(cluster.directory.may_fail_rollout(node(5), "a"));
+}
+
+#[test]
+fn a_removed_deployment_makes_room_for_another() {
+    let mut cluster = Cluster::with(&[]);
+    (0..DEPLOYMENTS_MAX).for_each(|number| assert_eq!(cluster.propose_new(number), Answer::Done));
+    assert!(matches!(cluster.propose_new(DEPLOYMENTS_MAX), Answer::Denied(Denied::TooMany { .. })));
+    cluster.options.name = "d0".into();
+    cluster.step(DeployStep::Remove);
+    assert_eq!(cluster.propose_new(DEPLOYMENTS_MAX), Answer::Done);
+}
+
+#[test]
+fn new_builds_replace_the_oldest_ones_that_are_kept() {
+    let builds = Vec::from_iter(1..=HISTORY_BUILDS_MAX as u64 + 2);
+    let kept = Cluster::with(&builds).directory.recent_builds();
+    assert_eq!(Vec::from_iter(kept.iter().rev().map(|build| build.bytes)), builds[2..]);
 }

@@ -383,6 +383,31 @@ mod tests {
         assert!(out.push(frame(number + 1, 10, Class::Normal)).is_ok());
     }
 
+    #[test]
+    fn a_lane_that_is_full_of_unacknowledged_frames_has_room_after_the_acknowledgement() {
+        for (is_large, class, limit) in [
+            (false, Class::Normal, LANE_KEPT_BYTES),
+            (false, Class::Urgent, LANE_BYTES_MAX),
+            (true, Class::Normal, LARGE_LANE_BYTES),
+            (true, Class::Urgent, LARGE_LANE_BYTES_MAX),
+        ] {
+            let mut out = if is_large { Outbound::of_large() } else { Outbound::default() };
+            // The clones of this frame share its memory.
+            let bytes = frame(0, if is_large { 2 * LARGE_FRAME_BYTES } else { OWN_BATCH_BYTES }, class);
+            let push = |out: &mut Outbound| match is_large {
+                true => out.push_large(bytes.clone(), LanePosition { lane: 0, number: 0 }).is_ok(),
+                false => out.push(bytes.clone()).is_ok(),
+            };
+            let count = limit.div_ceil(bytes.len()) as u64;
+            for _ in 0..count {
+                assert!(push(&mut out) && out.take(Waker::noop()).is_some());
+            }
+            assert!(!push(&mut out), "the limit is {limit}");
+            out.acknowledge(count).unwrap();
+            assert!(out.bytes() == 0 && push(&mut out), "the limit is {limit}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_peer_is_silent_while_it_owes_an_acknowledgement_for_long() {
         let mut out = Outbound::default();
