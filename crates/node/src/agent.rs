@@ -473,7 +473,8 @@ async fn finish(
     let how = controller.run().await;
     states.stop().await;
     if let Some(reply) = how.leaves {
-        reply(leave(&convention).await.map(|()| json!({ "left": convention.name() })));
+        let pinned = convention.directory(|directory| directory.pinned_to(convention.name()));
+        reply(leave(&convention).await.map(|()| json!({ "left": convention.name(), "pinned": pinned })));
     }
     convention.stop().await;
     // It may be gone already.

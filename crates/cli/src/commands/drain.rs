@@ -123,6 +123,9 @@ fn describe_plan(host: &str, plan: &DrainReport) -> String {
     for stays in &plan.staying_names {
         lines.push(format!("  {} cannot move: {}", stays.name, stays.why));
     }
+    if plan.pinned.count > 0 {
+        lines.push(format!("  pinned actors cannot start while {host} is drained or gone: {}", plan.pinned));
+    }
     lines.join("\n")
 }
 

@@ -7,7 +7,7 @@ use crate::{
     output, python,
 };
 use odeon_node::WorkerCommand;
-use odeon_protocol::api::{BuildReview, Health, WorkerRow};
+use odeon_protocol::api::{BuildReview, Health, PinnedNames, WorkerRow};
 use odeon_protocol::operator::OperatorCommand;
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -33,6 +33,7 @@ pub(crate) async fn evict(
         as_json,
         &format!("{host} is no longer a member. It cannot rejoin with its old key, but {tokens}"),
     );
+    warn_of_pinned(&done);
     Ok(())
 }
 
@@ -40,7 +41,14 @@ pub(crate) async fn evict(
 pub(crate) async fn leave(client: &AgentClient, force: bool, discard_unsaved: bool, as_json: bool) -> CommandOutcome {
     let done = client.operation(OperatorCommand::Leave { force, discard_unsaved }, "leave").await?;
     print_done(&done, as_json, "this host has left the cluster, and its agent is stopping");
+    warn_of_pinned(&done);
     Ok(())
+}
+
+fn warn_of_pinned(removal: &serde_json::Value) {
+    if let Ok(pinned @ PinnedNames { count: 1.., .. }) = serde_json::from_value(removal["pinned"].clone()) {
+        output::note(format!("pinned actors cannot run until a host joins under the same name: {pinned}"));
+    }
 }
 
 /// Starts a worker under the running agent.

@@ -115,9 +115,17 @@ impl Directory {
             }
         }
         self.unplaced.remove(&record.name);
+        if let Some(host) = &record.declaration.on
+            && let Some(pinned) = self.pinned.get_mut(host)
+        {
+            pinned.remove(&record.name);
+            if pinned.is_empty() {
+                self.pinned.remove(host);
+            }
+        }
     }
 
-    /// Adds a name to the indexes of held and unplaced names.
+    /// Adds a name to the indexes of held, unplaced and pinned names.
     pub(super) fn note_place(&mut self, record: &NameRecord) {
         if let Some(holder) = record.holder {
             self.held.entry(holder.node).or_default().insert(record.name.clone());
@@ -125,12 +133,15 @@ impl Directory {
         if record.state.is_unplaced() {
             self.unplaced.insert(record.name.clone());
         }
+        if let Some(host) = &record.declaration.on {
+            self.pinned.entry(host.clone()).or_default().insert(record.name.clone());
+        }
     }
 }
 
-/// Returns a name's index keys: its holder, and whether it is unplaced.
-fn found_by(record: &NameRecord) -> (Option<NodeId>, bool) {
-    (record.holder.map(|place| place.node), record.state.is_unplaced())
+/// Returns a name's index keys: its holder, whether it is unplaced, and the host that it is pinned to.
+fn found_by(record: &NameRecord) -> (Option<NodeId>, bool, Option<&str>) {
+    (record.holder.map(|place| place.node), record.state.is_unplaced(), record.declaration.on.as_deref())
 }
 
 /// The latest deltas, kept for followers that resume.

@@ -49,8 +49,10 @@ use members::MemberStart;
 use odeon_protocol::level::{added, is_default};
 use odeon_protocol::{
     Boot, NodeId,
+    api::PinnedNames,
     deployment::DeploymentRecord,
     level::added as read_added,
+    limits::DRAIN_NAMES_SHOWN,
     replica::ReplicaRecord,
     rollout::DeploymentHistory,
     state::{StateCopies, StateDatabase},
@@ -67,6 +69,8 @@ pub struct Directory {
     held: BTreeMap<NodeId, OrdSet<Arc<str>>>,
     /// The names that wait for a host. Derived from the records.
     unplaced: OrdSet<Arc<str>>,
+    /// The names that may run only on the host with a given name. Derived from the records.
+    pinned: OrdMap<String, OrdSet<Arc<str>>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -285,6 +289,21 @@ impl Directory {
     /// Returns the names that wait for a host.
     pub fn unplaced(&self) -> impl ExactSizeIterator<Item = &NameRecord> {
         self.unplaced.iter().filter_map(|name| self.name(name)).collect::<Vec<_>>().into_iter()
+    }
+
+    /// Returns the names that may run only on this host, whether or not their actors are running.
+    #[must_use]
+    pub fn pinned_to(&self, host: &str) -> PinnedNames {
+        let Some(names) = self.pinned.get(host) else { return PinnedNames::default() };
+        PinnedNames {
+            count: names.len(),
+            first: names.iter().take(DRAIN_NAMES_SHOWN).map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns the hosts that names are pinned to, and that are not members.
+    pub fn missing_hosts(&self) -> impl Iterator<Item = &str> {
+        self.pinned.keys().map(String::as_str).filter(|host| self.host_named(host).is_none())
     }
 
     /// Returns the tokens that have not been revoked or removed.

@@ -16,7 +16,7 @@ pub mod work;
 pub use watchlist::Watchlist;
 
 use odeon_protocol::{
-    api::{HostRow, MissingLink, Problem, ProblemKind},
+    api::{HostRow, MissingLink, PinnedNames, Problem, ProblemKind},
     limits::PROBLEMS_PER_KIND_MAX,
     workflow::UnixMillis,
 };
@@ -87,6 +87,17 @@ pub fn of_fork(name: &str) -> Problem {
         "Keep the data directory of {name}. To continue with it, stop the other voters and run `odeon recover` on {name}"
     );
     Problem::new(ProblemKind::Fork, name, cause, remedy)
+}
+
+/// Describes the actors that cannot start, because their host has left.
+#[must_use]
+pub fn of_missing_host(name: &str, pinned: &PinnedNames) -> Problem {
+    let cause = format!("no host is named {name}, so the actors that are pinned to it cannot run: {pinned}");
+    let remedy = format!(
+        "Join a host with `--name {}`, unpin them by an export and an import, or run `odeon delete NAME`",
+        quoted(name)
+    );
+    Problem::new(ProblemKind::PinnedHostMissing, name, cause, remedy)
 }
 
 /// Reports a host that is up and has not answered, because silence is not good news.

@@ -114,6 +114,7 @@ impl Controller {
             anew_names: anew.into_iter().take(DRAIN_NAMES_SHOWN).collect(),
             unserved_troupes: unserved,
             unsaved: self.unsaved(),
+            pinned: self.parts.convention.directory(|directory| directory.pinned_to(&self.parts.config.name)),
             staying: staying.len(),
             staying_names: staying
                 .into_iter()

@@ -45,7 +45,7 @@ impl Controller {
                 let text = format!("{host} was evicted, but no other host has taken its vote. Run `odeon doctor`");
                 return Err(refusal(Reason::NoQuorum, text));
             }
-            Ok(json!({ "evicted": host }))
+            Ok(json!({ "evicted": host, "pinned": convention.directory(|directory| directory.pinned_to(&host)) }))
         });
     }
 

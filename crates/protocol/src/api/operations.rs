@@ -32,6 +32,27 @@ pub struct DrainReport {
     pub staying: usize,
     /// The first of those.
     pub staying_names: Vec<StayingName>,
+    /// The global names that can run on no other host, including the dormant ones.
+    pub pinned: PinnedNames,
+}
+
+/// The global names that were created to run on one host only.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PinnedNames {
+    /// Their number.
+    pub count: usize,
+    /// The first of them.
+    pub first: Vec<String>,
+}
+
+impl std::fmt::Display for PinnedNames {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.count.saturating_sub(self.first.len()) {
+            0 => write!(f, "{}", self.first.join(", ")),
+            more => write!(f, "{} and {more} more", self.first.join(", ")),
+        }
+    }
 }
 
 /// A global name that cannot leave its host.

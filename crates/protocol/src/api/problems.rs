@@ -56,6 +56,8 @@ pub enum ProblemKind {
     HostSilent,
     /// One host cannot reach another.
     MissingLink,
+    /// Actors are pinned to a host that is not a member.
+    PinnedHostMissing,
     /// A state replica does not count towards quorums.
     Replica,
     /// A data directory is almost full.

@@ -115,6 +115,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::HostDown => "host",
         ProblemKind::HostSilent => "udp",
         ProblemKind::MissingLink => "links",
+        ProblemKind::PinnedHostMissing => "pinned actors",
         ProblemKind::Replica => "replica",
         ProblemKind::DiskFull => "data directory",
         ProblemKind::SlowDisk => "disk writes",
