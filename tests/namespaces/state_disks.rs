@@ -93,6 +93,35 @@ fn states_can_be_deleted_on_a_full_disk_and_their_space_is_returned() {
     assert_eq!(value(agent, STATES), 7);
 }
 
+#[test]
+#[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
+fn a_host_whose_disk_is_full_restarts_and_gets_actors_only_when_it_has_room() {
+    let world = World::empty(3);
+    let disk = Disk::of(&world.data(HOSTS[0]));
+    let mut world = world.form(3);
+    (0..90).for_each(|key| drop(world.agents[1].ask(&counter(key), "Raise", r#"{"by": 1}"#)));
+    for _ in 0..3 {
+        assert!(world.agents[0].stop());
+        disk.fill();
+        world.restart(0);
+        world.agents[0].ready();
+    }
+    let other = &world.agents[1];
+    let names = || other.json(&["names"]).as_array().into_iter().flatten().filter(|name| name["host"] == "h1").count();
+    wait_for("the problem", || other.odeon(&["status"]).out.contains("h1 is almost full").then_some(()));
+    (90..120).for_each(|key| drop(other.ask(&counter(key), "Raise", r#"{"by": 1}"#)));
+    other.json(&["rebalance"]);
+    assert_eq!(names(), 0);
+    assert_eq!(other.json(&["status"])["failover"], false);
+
+    disk.clear();
+    wait_for("actors to move there", || {
+        other.json(&["rebalance"]);
+        (names() > 0).then_some(())
+    });
+    (0..120).for_each(|key| assert_eq!(value(other, key), 1));
+}
+
 /// ext4 on a sparse file of a [`Disk`]. When that disk is full, writes succeed and fsync fails.
 struct ThinDisk(PathBuf, Disk);
 

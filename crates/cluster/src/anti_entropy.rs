@@ -41,6 +41,8 @@ const ASKS_A_SECOND: u32 = 16;
 /// An unreachable host is announced as an actor type whose name is this prefix plus the host's id. Older agents cannot parse any other
 /// kind of fact, and treat this one as a type that is never requested.
 const UNREACHED: &str = "!unreached/";
+/// A full disk is announced in the same way.
+const DISK_FULL: &str = "!disk-full";
 
 /// The kinds of facts that a host can publish about itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -164,7 +166,7 @@ impl Facts {
     /// Replaces the actor types that this host's workers run. Returns whether anything changed.
     pub fn set_types(&mut self, types: impl IntoIterator<Item = Arc<str>>) -> bool {
         let facts = types.into_iter().map(|name| (FactKey::Type(name), Fact::Yes));
-        self.replace(|key| matches!(key, FactKey::Type(name) if !name.starts_with(UNREACHED)), facts.collect())
+        self.replace(|key| matches!(key, FactKey::Type(name) if !name.starts_with('!')), facts.collect())
     }
 
     /// Replaces the running hosts that this host cannot reach. Returns whether anything changed.
@@ -185,6 +187,12 @@ impl Facts {
         self.replace(|key| *key == FactKey::Draining, facts.into_iter().collect())
     }
 
+    /// Sets whether this host's disk is full. Returns whether anything changed.
+    pub fn set_disk_full(&mut self, is_full: bool) -> bool {
+        let own = FactKey::Type(DISK_FULL.into());
+        self.replace(|key| *key == own, is_full.then(|| (own.clone(), Fact::Yes)).into_iter().collect())
+    }
+
     /// Sets whether a process on this host subscribes to dead letters. Returns whether anything changed.
     pub fn set_hears_dead_letters(&mut self, hears: bool) -> bool {
         let facts = hears.then_some((FactKey::HearsDeadLetters, Fact::Yes));
@@ -195,7 +203,7 @@ impl Facts {
     pub fn fill(&self, host: &mut HostView) -> bool {
         (host.capabilities, host.types) = (Map::new(), BTreeSet::new());
         (host.load, host.load_version) = (Load::default(), 0);
-        (host.draining, host.hears_dead_letters) = (false, false);
+        (host.draining, host.hears_dead_letters, host.is_disk_full) = (false, false, false);
         host.unreached = BTreeSet::new();
         let Some(sheet) = self.sheets.get(&host.node).filter(|sheet| sheet.boot == host.boot) else { return false };
         for (key, entry) in &sheet.entries {
@@ -203,6 +211,7 @@ impl Facts {
                 (FactKey::Capability(key), Some(Fact::Value(value))) => {
                     host.capabilities.insert(key.clone(), value.clone());
                 }
+                (FactKey::Type(name), Some(_)) if &**name == DISK_FULL => host.is_disk_full = true,
                 (FactKey::Type(name), Some(_)) => match name.strip_prefix(UNREACHED) {
                     Some(node) => host.unreached.extend(node.parse::<NodeId>()),
                     None => drop(host.types.insert(name.clone())),

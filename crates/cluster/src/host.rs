@@ -24,6 +24,8 @@ pub struct HostView {
     pub liveness: Liveness,
     /// Whether it has recently missed several of this host's direct probes.
     pub is_unsteady: bool,
+    /// Whether the disk of its data directory is full.
+    pub is_disk_full: bool,
     /// Whether that incarnation was declared dead, which is permanent.
     pub dead: bool,
     /// It takes no new actors.
@@ -40,6 +42,14 @@ pub struct HostView {
     pub load: Load,
     /// Increases with every load report.
     pub load_version: u64,
+}
+
+impl HostView {
+    /// Returns whether new actors go to other hosts if they can, and rebalancing leaves this one out.
+    #[must_use]
+    pub const fn is_avoided(&self) -> bool {
+        self.is_unsteady || self.is_disk_full
+    }
 }
 
 /// Whether a host seems alive. This is only a hint, and never causes anything to be freed, moved or evicted.

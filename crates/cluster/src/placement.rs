@@ -170,14 +170,14 @@ pub fn spread<'h>(
 }
 
 /// Returns the eligible hosts, sorted by id. Hosts that are not up are included only if no eligible host is up, and likewise
-/// for unsteady hosts.
+/// for hosts that are unsteady or have a full disk.
 fn fitting<'h>(wanted: &PlacementQuery<'_>, hosts: &'h [HostView]) -> Vec<&'h HostView> {
     let mut fitting: Vec<&HostView> = hosts.iter().filter(|host| wanted.unfit(host).is_none()).collect();
     if fitting.iter().any(|host| host.liveness == Liveness::Up) {
         fitting.retain(|host| host.liveness == Liveness::Up);
     }
-    if fitting.iter().any(|host| !host.is_unsteady) {
-        fitting.retain(|host| !host.is_unsteady);
+    if fitting.iter().any(|host| !host.is_avoided()) {
+        fitting.retain(|host| !host.is_avoided());
     }
     fitting.sort_by_key(|host| host.node);
     fitting

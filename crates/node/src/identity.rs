@@ -5,6 +5,7 @@
 //! DIR/identity.json   everything below, 0600, replaced whole
 //! DIR/directory.redb  the Raft log and snapshots
 //! DIR/states.redb     the state replica, with its log in states-*.log
+//! DIR/reserve         space for a start on a full disk
 //! DIR/left-ID.redb    those of a convention that was left for another one
 //! ```
 //!
@@ -225,6 +226,8 @@ impl DataDir {
         let io = |doing: &'static str| move |source| DataDirError::Io { path: path.to_owned(), doing, source };
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io("create"))?;
         let lock = lock(path)?;
+        // Without a reserve, the first write reports a full disk.
+        drop(crate::reserve::draw(path));
         // This file exists only if an agent was killed while it was waiting to join.
         let _ = fs::remove_file(path.join(WAITS));
         let mut record = match read(path)? {

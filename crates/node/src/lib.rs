@@ -39,6 +39,7 @@ mod metrics;
 mod observe;
 mod queue;
 pub mod recovery;
+mod reserve;
 mod router;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]

@@ -71,7 +71,11 @@ fn check_not_paused(hosts: &[RebalanceHost]) -> CommandOutcome {
 fn describe(hosts: &[RebalanceHost]) -> String {
     let mut lines: Vec<String> = hosts.iter().map(describe_host).collect();
     if remaining(hosts) == 0 {
-        lines.push("no moves are planned: the hosts are even enough, or their other actors cannot move".to_owned());
+        lines.push(
+            "no moves are planned: the hosts are even enough, or their other actors cannot move. A host that is \
+                    unsteady or has a full disk gets no actors"
+                .to_owned(),
+        );
     }
     lines.join("\n")
 }

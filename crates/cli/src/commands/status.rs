@@ -3,7 +3,7 @@
 use crate::{client::AgentClient, commands::doctor::convention::FAR_US, failure::CommandOutcome, output};
 use odeon_node::problems::store;
 use odeon_protocol::{
-    api::{DatabaseStatus, HostRow, MissingLink, Problem, StateStore, Status},
+    api::{DatabaseStatus, HostRow, MissingLink, Problem, ProblemKind, StateStore, Status},
     limits::PROBLEMS_PER_KIND_MAX,
     operator::OperatorCommand,
 };
@@ -84,9 +84,15 @@ fn far_voter(voters: &[HostRow]) -> Option<String> {
 /// Explains why the cluster cannot currently tolerate the failure of a host.
 fn no_failover(status: &Status, voters: &[HostRow]) -> String {
     let all = status.voters.len();
+    let is_replicated = !matches!(&status.states, Some(StateStore::BuiltIn(store)) if store.may_lose == 0);
+    let has_disk_problem =
+        status.problems.iter().any(|it| matches!(it.kind, ProblemKind::DiskFull | ProblemKind::SlowDisk));
     match voters.iter().filter(|host| host.state == "up" || host.state == "draining").count() {
         _ if all == 1 => "no (1 voter)".to_owned(),
         up if up > all / 2 && status.leader.is_none() => "no (there is no leader)".to_owned(),
+        up if up >= all / 2 + 2 && is_replicated && has_disk_problem => {
+            "no (the disk of a voter is full or hangs)".to_owned()
+        }
         up if up >= all / 2 + 2 => "no (the states are not fully replicated)".to_owned(),
         up if up > all / 2 => format!("no ({up} of {all} voters are up)"),
         up => format!("no ({up} of {all} voters are up, so no global name can be granted)"),

@@ -79,6 +79,13 @@ pub fn advice(store: &StoreStatus) -> Option<String> {
     if store.recoverable {
         return None;
     }
+    // A replica that cannot open its files reports no states, although it may have all of them.
+    if let Some(failed) = store.replicas.iter().find(|replica| replica.fault.is_some() && !replica.lost_data) {
+        return Some(format!(
+            "Free up space on {} or repair its disk, and keep its files. Its replica then continues by itself",
+            failed.host
+        ));
+    }
     let best =
         store.replicas.iter().filter(|replica| replica.up).max_by_key(|replica| (replica.complete, replica.states));
     let adopt = best.map_or_else(
@@ -117,6 +124,13 @@ mod tests {
             states,
             ..ReplicaStatus::default()
         }
+    }
+
+    #[test]
+    fn a_replica_that_cannot_open_its_files_has_not_lost_data() {
+        let full = ReplicaStatus { fault: Some("no space".into()), lost_data: false, ..replica("h1", false) };
+        let store = StoreStatus { replicas: vec![full], ..StoreStatus::default() };
+        assert!(advice(&store).unwrap().starts_with("Free up space on h1"));
     }
 
     #[test]

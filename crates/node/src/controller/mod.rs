@@ -269,7 +269,11 @@ impl Controller {
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
         let queue = events.clone();
         parts.workflows.start(parts.stop.clone(), move || go_on(&queue, |controller, ()| controller.on_clock(), ()));
-        let samples = crate::observe::resources::sample(parts.config.data.clone(), parts.metrics.clone());
+        let samples = crate::observe::resources::sample(
+            parts.config.data.clone(),
+            parts.metrics.clone(),
+            parts.convention.clone(),
+        );
         tokio::spawn(crate::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));

@@ -4,6 +4,7 @@ use super::{Controller, processes::UnitState};
 use crate::{
     convention::{self, clock::unix_now},
     observe::{Answers, HostProblems, unix_millis},
+    reserve,
 };
 use odeon_cluster::problems::{self, FirstSeen, host, store};
 use odeon_protocol::api::{Problem, ProblemKind, Severity, Status};
@@ -45,6 +46,11 @@ impl Controller {
         {
             *down = problems::of_fork(&down.subject);
         }
+        convention.directory(|directory| {
+            found.extend(
+                directory.missing_hosts().map(|host| problems::of_missing_host(host, &directory.pinned_to(host))),
+            );
+        });
         self.observing.ages.membership.stamp(found, name, unix_millis())
     }
 
@@ -61,6 +67,9 @@ impl Controller {
         found.extend(ages.store.stamp(status.states.iter().flat_map(store::problems).collect(), &status.host, now));
         for (host, part) in parts {
             found.extend(part.problems);
+            // A voter on a full disk works only until one of its files has to grow.
+            status.failover &=
+                !(status.voters.contains(&host) && part.resources.disk_free_bytes.is_some_and(reserve::is_full));
             status.resources.insert(host, part.resources);
         }
         // A voter whose disk hangs is up, but commits nothing.

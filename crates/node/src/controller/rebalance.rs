@@ -40,9 +40,9 @@ pub(super) struct Rebalancing {
 fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, requires: &str) -> Vec<HostShare> {
     let Ok(requires) = requires.parse() else { return Vec::new() };
     let query = PlacementQuery::new(type_name, &requires);
-    let hosts = hosts
-        .iter()
-        .filter(|host| host.liveness == Liveness::Up && !host.dead && !host.is_unsteady && query.lacks(host).is_none());
+    let hosts = hosts.iter().filter(|host| {
+        host.liveness == Liveness::Up && !host.dead && !host.is_avoided() && query.lacks(host).is_none()
+    });
     convention.directory(|directory| {
         let share = |host: &HostView| HostShare {
             node: host.node,

@@ -332,6 +332,11 @@ impl ConventionHandle {
         self.shared.peers.facts().set(|mine| mine.set_draining(draining));
     }
 
+    /// Publishes to all agents whether this host's disk is full.
+    pub(crate) fn set_disk_full(&self, is_full: bool) {
+        self.shared.peers.facts().set(|mine| mine.set_disk_full(is_full));
+    }
+
     /// Publishes to all agents whether this host has a listener for dead letters.
     pub fn set_hears_dead_letters(&self, hears: bool) {
         self.shared.peers.facts().set(|mine| mine.set_hears_dead_letters(hears));

@@ -1,6 +1,6 @@
 //! Samples the use of this host's processors, memory and data directory.
 
-use crate::{metrics::Metrics, task::aside};
+use crate::{convention::ConventionHandle, metrics::Metrics, reserve, task::aside};
 use odeon_protocol::{api::HostResources, simulated};
 use std::{
     fs,
@@ -15,13 +15,19 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The ticks of all processors since the machine started: the idle ones, and all.
 type Ticks = (u64, u64);
 
-/// Keeps [`Metrics::resources`] current. A hung disk blocks only one thread.
-pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>) {
+/// Keeps [`Metrics::resources`] current and the [`reserve`] complete, and announces a full disk. A hung disk blocks only one thread.
+pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>, convention: ConventionHandle) {
     let mut earlier = None;
     // A simulated run must not depend on the real machine.
     while simulated::wall_time().is_none() {
         let data = data.clone();
-        let Some((resources, ticks)) = aside(move || read(&data, earlier)).await else { return };
+        let sample = move || {
+            // Some file systems cannot reserve space.
+            drop(reserve::replenish(&data));
+            read(&data, earlier)
+        };
+        let Some((resources, ticks)) = aside(sample).await else { return };
+        convention.set_disk_full(resources.disk_free_bytes.is_some_and(reserve::is_full));
         (*metrics.resources.lock(), earlier) = (resources, ticks);
         sleep(INTERVAL).await;
     }

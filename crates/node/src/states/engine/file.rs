@@ -31,7 +31,8 @@ use std::{
 };
 
 const FORMAT: u32 = 4;
-const CACHE_BYTES: usize = 32 << 20;
+/// It is small because the kernel caches the file too, and because the comparisons of replicas fill any cache with tombstones.
+const CACHE_BYTES: usize = 8 << 20;
 
 type Bytes = TableDefinition<'static, &'static str, &'static [u8]>;
 const HEADS: Bytes = TableDefinition::new("heads");

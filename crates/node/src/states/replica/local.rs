@@ -5,6 +5,7 @@ use crate::{
     convention::now,
     medium::Medium,
     metrics::Metrics,
+    reserve,
     states::engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
 };
 use odeon_cluster::states::{
@@ -30,6 +31,7 @@ const SNAPSHOTS_MAX: usize = 4;
 /// A snapshot keeps the file from reusing space, so it expires if it is not read.
 const SNAPSHOT_EXPIRES: Duration = Duration::from_secs(60);
 const PURGES_PER_COMMIT: usize = 10_000;
+const PURGE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The reply to a load while the store waits for an operator.
 pub(in crate::states) const AWAITS_IMPORT: &str = "the cluster was restored without the states of its durable actors. \
@@ -78,12 +80,22 @@ pub(super) struct LocalReplica {
     failed_writes: u64,
     changed_at: Time,
     snapshots: BTreeMap<u64, (Snapshot, Time)>,
+    purge: Option<Purge>,
+}
+
+/// A purge in progress. If it is interrupted, the next one removes its remaining tombstones.
+struct Purge {
+    before: u64,
+    after: Arc<str>,
+    next_at: Time,
 }
 
 struct Fault {
     why: String,
     retry_at: Time,
     reopen_delay: Duration,
+    /// Whether the files are closed and the disk was full. The delay then ends as soon as it has room.
+    awaits_space: bool,
 }
 
 /// redb may panic on a damaged page.
@@ -107,6 +119,7 @@ impl LocalReplica {
             failed_writes: 0,
             changed_at: now(),
             snapshots: BTreeMap::new(),
+            purge: None,
         }
     }
 
@@ -238,7 +251,7 @@ impl LocalReplica {
         let (mark, cleanup) = before.follow(&self.view, self.me);
         match cleanup {
             Cleanup::None => {}
-            Cleanup::Purge(before) => self.purge(before.min(tombstone_cutoff()))?,
+            Cleanup::Purge(before) => self.purge(before.min(tombstone_cutoff()), None)?,
             Cleanup::SetAside => {
                 self.close();
                 self.set_aside("outdated", "it predates a purge, an adoption or a recovery")?;
@@ -266,14 +279,11 @@ impl LocalReplica {
         Ok((mark, *self.opening.get_or_insert(opening)))
     }
 
-    fn purge(&mut self, before: u64) -> Result<(), String> {
-        let mut after = None;
-        loop {
-            let purge = |batch: &mut Batch<'_>| batch.purge(before, after.as_deref(), PURGES_PER_COMMIT);
-            let next = self.with_engine(|engine| engine.maintain(false).and_then(|()| engine.commit(purge)))?;
-            let Some(next) = next else { return Ok(()) };
-            after = Some(next);
-        }
+    /// Purges one batch of tombstones. Maintenance continues with the others, because millions of them would block the saves for minutes.
+    fn purge(&mut self, before: u64, after: Option<&str>) -> Result<(), String> {
+        let next = self.with_engine(|engine| engine.commit(|batch| batch.purge(before, after, PURGES_PER_COMMIT)))?;
+        self.purge = next.map(|after| Purge { before, after, next_at: now() + PURGE_INTERVAL });
+        Ok(())
     }
 
     fn open(&mut self) -> Result<ReplicaMark, String> {
@@ -300,6 +310,7 @@ impl LocalReplica {
         }
         self.metrics.states.set(engine.totals().by_type.clone());
         (self.fault, self.is_current, self.opening, self.openings) = (None, false, None, self.openings + 1);
+        self.purge = None;
         Ok(self.engine.insert(engine).mark())
     }
 
@@ -344,25 +355,35 @@ impl LocalReplica {
             (Some(_), _) => (now() + PROBE_INTERVAL, delay),
             (None, _) => (now() + delay, (delay * 2).min(REOPEN_DELAY_MAX)),
         };
-        self.fault = Some(Fault { why: why.clone(), retry_at, reopen_delay });
+        let awaits_space = self.engine.is_none() && self.medium.free_bytes().is_some_and(reserve::is_full);
+        self.fault = Some(Fault { why: why.clone(), retry_at, reopen_delay, awaits_space });
         why
     }
 
     pub(super) fn needs_maintenance(&self) -> bool {
         self.fault.is_some()
+            || self.purge.is_some()
             || !self.snapshots.is_empty()
             || self.engine.as_ref().is_some_and(Engine::needs_maintenance)
     }
 
-    /// Runs checkpoints, expires snapshots, and tests a disk that has failed. Failures end up in the summary.
+    /// Runs checkpoints and purges, expires snapshots, and tests a disk that has failed. Failures end up in the summary.
     pub(super) fn maintain(&mut self) {
         self.snapshots.retain(|_, (_, used)| now().since(*used) < SNAPSHOT_EXPIRES);
+        if let Some(fault) = self.fault.as_mut().filter(|fault| fault.awaits_space)
+            && !self.medium.free_bytes().is_some_and(reserve::is_full)
+        {
+            (fault.retry_at, fault.awaits_space) = (now(), false);
+        }
         if self.fault.as_ref().is_some_and(|fault| now() >= fault.retry_at)
             && self.open().is_ok()
             && self.with_engine(Engine::probe).is_ok()
         {
             self.fault = None;
             tracing::info!("this host's state replica can be written again");
+        }
+        if let Some(Purge { before, after, .. }) = self.purge.take_if(|purge| now() >= purge.next_at) {
+            _ = self.purge(before, Some(&after));
         }
         if self.engine.is_some() {
             let is_idle = now().since(self.changed_at) >= IDLE_AFTER;
@@ -398,5 +419,29 @@ impl LocalReplica {
         if let Some(Err(error)) = self.engine.take().map(|engine| guarded(|| engine.close())) {
             tracing::warn!(%error, "the state replica keeps its write-ahead log, which the next start will replay");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::medium::SimulatedDisk;
+    use odeon_cluster::states::SaveId;
+
+    #[test]
+    fn a_large_purge_is_spread_over_several_turns() {
+        let medium = Medium::Simulated(SimulatedDisk::default());
+        let mut replica = LocalReplica::new(medium, NodeId(1), ConventionId(1), Arc::default());
+        let id = SaveId { epoch: 1, number: 1 };
+        let tombstone =
+            |key: usize| StateSave { name: key.to_string().into(), id, type_name: "t".into(), at: 5, state: None };
+        let fill = |batch: &mut Batch<'_>| (0..PURGES_PER_COMMIT + 7).try_for_each(|key| batch.copy(&tombstone(key)));
+        replica.open().unwrap();
+        replica.with_engine(|engine| engine.commit(fill)).unwrap();
+        replica.purge(7200, None).unwrap();
+        assert_eq!(replica.summary().report.old_tombstones, 7);
+        replica.purge.as_mut().unwrap().next_at = now();
+        replica.maintain();
+        assert!(replica.summary().report.old_tombstones == 0 && replica.purge.is_none());
     }
 }
