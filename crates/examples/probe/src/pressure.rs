@@ -6,7 +6,7 @@ use std::{path::Path, time::UNIX_EPOCH};
 
 /// Returns the worker.
 pub fn worker() -> odeon::Worker {
-    odeon::worker![Hub, Numbered, Single, Pool, Saver, Payer, Alarm]
+    odeon::worker![Hub, Numbered, Single, Pool, Crew, Saver, Payer, Alarm]
 }
 
 /// Makes a hub deliver copies of a load.
@@ -158,6 +158,21 @@ struct Pool;
 impl Pool {
     async fn toil(&mut self, work: Toil) {
         toil(work).await;
+    }
+}
+
+/// Replies with the number of such asks that the member has received.
+#[message(reply = u64)]
+struct Roll;
+
+#[derive(Default)]
+struct Crew(u64);
+
+#[actor("probe.crew", troupe(max = 8, idle = 1))]
+impl Crew {
+    fn roll(&mut self, _: Roll) -> u64 {
+        self.0 += 1;
+        self.0
     }
 }
 

@@ -165,6 +165,11 @@ impl Holds {
         expired
     }
 
+    /// Returns the number of frames that are held for the name.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.names.get(name).map_or(0, |queue| queue.returned.len() + queue.fresh.len())
+    }
+
     /// Returns the number of held frames.
     pub(crate) fn len(&self) -> usize {
         self.names.values().map(|queue| queue.returned.len() + queue.fresh.len()).sum()

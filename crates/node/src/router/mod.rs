@@ -386,6 +386,16 @@ impl RouterHandle {
         self.with(|router| router.troupes.take_used(troupe))
     }
 
+    /// Returns the number of messages that wait for a name to be resolved.
+    pub(crate) fn held_for_name(&self, name: &str) -> usize {
+        self.with(|router| router.held_for_name(name))
+    }
+
+    /// Returns the number of messages that wait for the list of a troupe's members.
+    pub(crate) fn held_for_troupe(&self, troupe: Direct) -> usize {
+        self.with(|router| router.held_for_troupe(troupe))
+    }
+
     /// Returns the troupes that this host uses, and forgets the others.
     pub(crate) fn troupes_in_use(&self) -> Vec<Direct> {
         self.with(|router| router.troupes.in_use(router.now))

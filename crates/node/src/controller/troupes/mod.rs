@@ -109,7 +109,7 @@ impl Controller {
                 if first.is_err() {
                     controller.troupes.kept.remove(&serial);
                 }
-                controller.add_idle_members(serial);
+                controller.add_first_members(serial, 0);
                 let created = first.map(|()| Placement { placed, place: Direct::NONE, epoch: 0 });
                 controller.once_grown(serial, Instant::now() + IDLE_MEMBERS_WAIT, Box::new(|| reply(created)));
             }),
@@ -137,8 +137,15 @@ impl Controller {
             serial,
             Box::new(move |controller, first| match first {
                 Ok(()) => {
-                    controller.add_idle_members(serial);
-                    controller.on_name(NameEvent::Started { name, serial, epoch });
+                    controller.add_first_members(serial, controller.parts.router.held_for_name(&name));
+                    let events = controller.events.clone();
+                    let started = move |controller: &mut Self, ()| {
+                        if controller.troupes.kept.contains_key(&serial) {
+                            controller.on_name(NameEvent::Started { name, serial, epoch });
+                        }
+                    };
+                    let until = Instant::now() + IDLE_MEMBERS_WAIT;
+                    controller.once_grown(serial, until, Box::new(move || super::go_on(&events, started, ())));
                 }
                 Err(why) => {
                     controller.troupes.kept.remove(&serial);
@@ -173,9 +180,9 @@ impl Controller {
         }
     }
 
-    /// Starts the idle members up front, because a burst of messages is shared only among the existing members.
-    fn add_idle_members(&mut self, serial: Serial) {
-        for _ in 1..self.troupes.kept.get(&serial).map_or(0, |troupe| troupe.idle) {
+    /// Starts the idle members up front, or one for each waiting message, because a burst is shared only among the existing members.
+    fn add_first_members(&mut self, serial: Serial, waiting: usize) {
+        for _ in 1..self.troupes.kept.get(&serial).map_or(0, |troupe| waiting.clamp(troupe.idle, troupe.max)) {
             self.grow(serial, Box::new(|_, _| {}));
         }
     }
@@ -426,14 +433,25 @@ impl Controller {
             *grow_then |= grow;
             return;
         }
+        self.ask_keeper(troupe, grow, (Vec::new(), Instant::now() + IDLE_MEMBERS_WAIT));
+    }
+
+    /// Asks another host for the members of its troupe. If more messages wait for that answer than there are members, it asks again as
+    /// long as the troupe grows beyond the `known` members.
+    fn ask_keeper(&mut self, troupe: Direct, grow: bool, (known, until): (Vec<Direct>, Instant)) {
         self.troupes.asking.insert(troupe, false);
         let used = self.parts.router.troupe_used(troupe);
         let (convention, request) = (self.parts.convention.clone(), PeerRequest::Troupe { troupe, grow, used });
-        let asked = async move { convention.call(troupe.node, request, CALL_WAIT).await };
+        let within = if known.is_empty() { CALL_WAIT } else { until.saturating_duration_since(Instant::now()) };
+        let asked = async move { convention.call(troupe.node, request, within).await };
         self.begin(asked, move |controller, answer| {
             let grow_then = controller.troupes.asking.remove(&troupe) == Some(true);
             let why = match answer {
                 Ok(PeerReply::Troupe { members, room }) => {
+                    let is_growing = room && members.len() > known.len() && Instant::now() < until;
+                    if is_growing && controller.parts.router.held_for_troupe(troupe) > members.len() {
+                        return controller.ask_keeper(troupe, true, (members, until));
+                    }
                     controller.parts.router.troupe(troupe, &members, room);
                     if grow_then && !grow {
                         controller.refresh(troupe, true);
@@ -444,6 +462,9 @@ impl Controller {
                 Ok(other) => refusal(Reason::Protocol, format!("unexpected reply from the troupe's host: {other:?}")),
                 Err(CallError::Refused(why)) => why,
                 Err(error) if !controller.is_dead(troupe.node, troupe.boot) => {
+                    if !known.is_empty() {
+                        return controller.parts.router.troupe(troupe, &known, true);
+                    }
                     let why = Refusal::from(error);
                     return controller.parts.router.keeper_unreached(troupe, &Why::not_run(why.reason, why.text));
                 }

@@ -101,6 +101,14 @@ impl Router {
         self.hold_for_another(name, mutable(frame.into_bytes()), troupe, HoldTurn::Last);
     }
 
+    pub(crate) fn held_for_name(&self, name: &str) -> usize {
+        self.holds.count(name)
+    }
+
+    pub(crate) fn held_for_troupe(&self, troupe: Direct) -> usize {
+        self.holds.count(&troupe_name(troupe))
+    }
+
     /// Sets the members of a troupe as reported by its keeper, and releases the messages held for it.
     pub(crate) fn troupe(&mut self, troupe: Direct, members: &[Direct], room: bool) {
         // Troupes cannot be nested.
