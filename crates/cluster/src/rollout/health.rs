@@ -40,6 +40,12 @@ impl Failure {
         };
         Self { text: format!("{actor} {cause}"), mark }
     }
+
+    /// Returns a mark that excuses any panic of this actor, and no failure of another one.
+    #[must_use]
+    pub fn mark_of_panic(actor: &str) -> FailureMark {
+        Self::new(actor, "", "panicked").mark
+    }
 }
 
 /// The most recent different failures of one version.

@@ -7,7 +7,7 @@ use odeon_protocol::{
     Reason,
     api::{DeliveryRow, Page, ReminderRow},
     control::Refusal,
-    limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES},
+    limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, WORK_STUCK},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
@@ -16,6 +16,8 @@ use tokio::task::JoinSet;
 const READS_AT_ONCE: usize = 64;
 /// A page ends after the actors with which it has reached this many rows.
 const ROWS_MAX: usize = 2048;
+/// Old work with fewer failures may have waited for a host, and have panicked only just now.
+const POISONED_FAILURES: u32 = 4;
 /// An actor with an outbox is due within this time, also on a host whose clock is ahead.
 const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(15));
 
@@ -66,6 +68,23 @@ impl Workflows {
         Ok(page)
     }
 
+    /// Returns the actors that have been panicking over a delivery or a reminder for a while, according to the first page of the due index.
+    pub(crate) async fn poisoned_actors(&self) -> Vec<String> {
+        let now = self.now();
+        let is_panic = |failures, error: &Option<String>| {
+            failures >= POISONED_FAILURES && error.as_ref().is_some_and(|error| error.contains("panicked: "))
+        };
+        let poisoned = |name: &str, record: &WorkflowRecord| {
+            let deliveries =
+                DeliveryRow::all(name, record, now).filter(|row| row.is_stuck() && is_panic(row.failures, &row.error));
+            let mut reminders = ReminderRow::all(name, record).into_iter();
+            let has_own =
+                reminders.any(|row| workflow::after(row.due, WORK_STUCK) <= now && is_panic(row.failures, &row.error));
+            deliveries.map(|row| row.receiver).chain(has_own.then(|| name.to_owned())).collect()
+        };
+        self.rows((None, None), UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
+    }
+
     /// Replaces the stored errors of actors that cannot run, because such an actor cannot save why.
     async fn add_wake_errors(&self, rows: Vec<(&str, &mut Option<String>)>) {
         let cluster = Observer { convention: self.convention.clone(), states: self.states.clone() };
@@ -83,29 +102,32 @@ impl Workflows {
         rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
     ) -> Result<Page<T>, Refusal> {
         let page = self.states.due_page(after.as_deref().map(parse_position).transpose()?, until).await?;
+        let end = page.entries.last().filter(|_| page.has_more).map_or(UnixMillis::MAX, |(due, _)| *due);
         let mut listed = BTreeSet::new();
-        let (mut rows, mut has_more, mut last) = (Vec::new(), page.has_more, None);
+        let (mut rows, mut has_more, mut last) = (Vec::<(Option<UnixMillis>, T)>::new(), page.has_more, None);
         for entries in page.entries.chunks(READS_AT_ONCE) {
             if rows.len() >= ROWS_MAX {
                 has_more = true;
+                rows.retain(|(due, _)| *due <= last.map(|(due, _): &DueEntry| *due));
                 break;
             }
             let mut reads = JoinSet::new();
-            for (due, name) in entries.iter().cloned() {
+            for (_, name) in entries.iter().cloned() {
                 let states = self.states.clone();
-                reads.spawn(boxed(async move { (due, states.read(name).await) }));
+                reads.spawn(boxed(async move { states.read(name).await }));
             }
-            for (due, save) in reads.join_all().await {
+            for save in reads.join_all().await {
                 let save = save?.filter(|save| type_name.as_deref().is_none_or(|wanted| *save.type_name == *wanted));
                 // An entry from an outdated replica would list the actor twice. If its work has moved to a later page, it is listed there.
-                let is_last = !page.has_more && rows.len() < ROWS_MAX;
-                let save = save.filter(|save| save.due().is_some_and(|current| current <= due || is_last));
+                let save = save.filter(|save| save.due().is_some_and(|current| current <= end));
                 let Some(save) = save.filter(|save| listed.insert(save.name.clone())) else { continue };
+                let due = save.due();
                 let record = save.state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-                rows.extend(record.iter().flat_map(|record| rows_of(&save.name, record)));
+                rows.extend(record.iter().flat_map(|record| rows_of(&save.name, record)).map(|row| (due, row)));
             }
             last = entries.last();
         }
+        let rows = rows.into_iter().map(|(_, row)| row).collect();
         Ok(Page { next: last.filter(|_| has_more).map(|(due, name)| format!("{due} {name}")), ..Page::whole(rows) })
     }
 }

@@ -10,18 +10,19 @@ use crate::{
         ActorRecord, Controller,
         processes::{UnitState, WorkerUnit},
     },
-    convention::now,
+    convention::{ConventionHandle, now},
     deployments::{
         ask_hosts,
         review::{Review, Reviewed},
     },
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
+    workflows::Workflows,
 };
 use odeon_cluster::{
     Directory,
     evacuation::{Departure, MoveKind, MovePlan},
     names::NameEvent,
-    rollout::{Census, Evacuate, RolloutAction, RolloutDuty, RolloutEvent},
+    rollout::{Census, Evacuate, Failure, RolloutAction, RolloutDuty, RolloutEvent},
 };
 use odeon_protocol::{
     Serial,
@@ -33,11 +34,27 @@ use odeon_protocol::{
     rollout::FailureMark,
 };
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
 use tracing::info;
 
 /// On each host, this many actors of each durable type start in a new version at once, so that its trial can detect failures.
 const STARTED_PER_TYPE: usize = 500;
+/// A slow state store delays the revert of a failing version by at most this long.
+const POISONED_WAIT: Duration = Duration::from_secs(2);
+
+/// Returns the failures that a new version has not caused.
+///
+/// The hosts remember only those of the current version since their agents started. A poisoned delivery or reminder may not have been
+/// retried in that time, so the saved states are consulted too.
+async fn known_failures(convention: ConventionHandle, workflows: Workflows, deployment: String) -> Vec<FailureMark> {
+    let (answers, poisoned) = tokio::join!(
+        ask_hosts(&convention, HostOrder::Failures(deployment), ROLLOUTS_LEVEL),
+        timeout(POISONED_WAIT, workflows.poisoned_actors())
+    );
+    let remembered = answers.iter().flat_map(|answer| Vec::<FailureMark>::deserialize(answer).unwrap_or_default());
+    remembered.chain(poisoned.iter().flatten().map(|actor| Failure::mark_of_panic(actor))).collect()
+}
 
 /// Splits the names of a retiring version into those that move, and those that become dormant if they are quiet.
 fn split_for_rollout(controller: &Controller, named: &[Serial]) -> (Vec<Serial>, Vec<Serial>) {
@@ -104,18 +121,12 @@ impl Controller {
             }
             RolloutAction::Check(id) => self.begin_review(name.to_owned(), id),
             RolloutAction::AskForFailures => {
-                let (convention, name) = (self.parts.convention.clone(), name.to_owned());
-                let order = HostOrder::Failures(name.clone());
-                self.begin(
-                    async move { ask_hosts(&convention, order, ROLLOUTS_LEVEL).await },
-                    move |controller, answers| {
-                        let marks = answers
-                            .iter()
-                            .flat_map(|answer| Vec::<FailureMark>::deserialize(answer).unwrap_or_default());
-                        controller.deployments.handle(&name, RolloutEvent::OthersFailures(marks.collect()));
-                        controller.reconcile_deployments();
-                    },
-                );
+                let name = name.to_owned();
+                let known = known_failures(self.parts.convention.clone(), self.parts.workflows.clone(), name.clone());
+                self.begin(known, move |controller, marks| {
+                    controller.deployments.handle(&name, RolloutEvent::OthersFailures(marks));
+                    controller.reconcile_deployments();
+                });
             }
         }
     }
