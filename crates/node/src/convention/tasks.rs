@@ -185,29 +185,35 @@ async fn hand_vote_over(shared: &ConventionCore) -> bool {
     let has_moved = timeout(HAND_VOTE_OVER, handed_over).await.is_ok();
     if !has_moved {
         tracing::error!(
-            "no other host took over this host's vote. If the name directory refuses requests from now on, start the \
-             voters that are down, or restore a backup"
+            "no host has confirmed that it has taken over this host's vote. Run `odeon doctor` on another host, and keep \
+             this data directory until the cluster has a leader"
         );
     }
     has_moved
 }
 
-/// Returns whether the others still count on this agent's vote. The local log may never receive the removal, so this asks the leader, which
-/// accepts connections from all voters. `last` remembers the leader, because an agent forgets it when it no longer receives the log.
+/// Returns whether the others still count on this agent's vote. The local log may never receive the removal or learn of a new leader, so
+/// this asks the other voters. `last` remembers the leader, because an agent forgets it when it no longer receives the log.
 async fn has_vote(shared: &ConventionCore, last: &mut Option<NodeId>) -> bool {
     let voters = shared.leadership.voters();
     // A voter that has the new voter set refuses this agent, possibly before it has acknowledged that entry.
-    let is_known =
-        || shared.leadership.voters_are_settled() || voters.iter().any(|voter| shared.peers.is_refused_by(*voter));
-    if !voters.contains(&shared.me) && is_known() {
+    let refusals = voters.iter().filter(|voter| shared.peers.is_refused_by(**voter)).count();
+    let is_removed = !voters.contains(&shared.me) && (shared.leadership.voters_are_settled() || refusals > 0);
+    if is_removed || refusals > voters.len() / 2 {
         return false;
     }
     *last = shared.leadership.leader().or(*last);
-    let Some(leader) = last.filter(|leader| *leader != shared.me) else { return true };
-    match shared.peers.ask_connected(leader, &Request::WhoLeads, RETRY).await {
-        Ok(ConventionReply::Leader(says)) => says.leader != Some(leader) || says.voters.contains(&shared.me),
-        _ => !shared.peers.is_refused_by(leader),
+    let others: BTreeSet<NodeId> = voters.into_iter().chain(*last).filter(|other| *other != shared.me).collect();
+    for other in others {
+        let is_replaced = match shared.peers.ask_connected(other, &Request::WhoLeads, RETRY).await {
+            Ok(ConventionReply::Leader(says)) => says.leader == Some(other) && !says.voters.contains(&shared.me),
+            _ => *last == Some(other) && shared.peers.is_refused_by(other),
+        };
+        if is_replaced {
+            return false;
+        }
     }
+    true
 }
 
 /// Returns the other voters, longest log first, because a voter with a longer log wins the election.
