@@ -1,4 +1,6 @@
-"""Deliveries and deletions finish in cycles."""
+"""Deliveries and deletions finish in cycles, and actors continue at their limits."""
+
+import asyncio
 
 import pytest
 
@@ -64,3 +66,52 @@ async def test_deletions_in_a_ring_finish_or_are_cancelled(system, size):
     await system.advance("20s")
     assert await system.named(Depot, "end").ask(Stocktake()) == (size, 0)
     assert [await system.named(Depot, key).ask(Stocktake()) for key in range(size)] == [(0, 0)] * size
+
+
+class Store(odeon.Message[None]):
+    size: int
+    seconds: float = 0
+
+
+class Size(odeon.Message[int]): ...
+
+
+class Silo(odeon.Actor, name="progress.silo", durable="always"):
+    grain: str = ""
+
+    async def store(self, store: Store):
+        await asyncio.sleep(store.seconds)
+        self.grain += "x" * store.size
+
+    @odeon.reads
+    def size(self, _: Size):
+        return len(self.grain)
+
+
+async def test_a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_large(system):
+    silo = system.named(Silo, "a")
+    for size in (1, 2):
+        await silo.ask(Store(1))
+        with pytest.raises(odeon.Error, match="the limit is"):
+            await silo.ask(Store(2 << 20))
+        assert await silo.ask(Size()) == size
+
+
+async def test_an_overloaded_actor_refuses_asks_as_not_run_and_answers_others(system):
+    refusals, has_recovered = [], asyncio.Event()
+
+    async def ask():
+        try:
+            await system.named(Silo, "a").ask(Store(1, 0.05), timeout=0.8)
+        except odeon.Error as error:
+            if "overloaded" in str(error):
+                refusals.append(error.may_have_run)
+        else:
+            if refusals:
+                has_recovered.set()
+
+    async with asyncio.timeout(30), asyncio.TaskGroup() as asks:
+        while not has_recovered.is_set():
+            asks.create_task(ask())
+            await asyncio.sleep(0.01)
+    assert not any(refusals)

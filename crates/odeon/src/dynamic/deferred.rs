@@ -70,7 +70,7 @@ impl DeferredReply {
     fn hold(&self, reply_to: ReplyTo<Value>, awaits_commit: bool) -> ReplyTo<Value> {
         let Some(saves) = &self.actor.head().saves else { return reply_to };
         if self.actor.running_turn().is_none() {
-            saves.may_change();
+            saves.may_change_unasked();
             cell::signal(self.actor.any_cell(), SAVE_DUE);
         }
         if !awaits_commit {

@@ -40,7 +40,7 @@ impl TaskChanges {
     pub(super) fn note_step(self: &Arc<Self>, cell: &Arc<dyn AnyCell>) {
         let head = cell.head();
         let Some(saves) = &head.saves else { return };
-        saves.may_change();
+        saves.may_change_unasked();
         if !self.is_alarm_set.swap(true, Ordering::SeqCst) {
             let (changes, delay) = (self.clone(), CHECK_DELAY.min(saves.policy.within / WITHIN_SHARE));
             let check = alarm(cell, move |cell| {

@@ -554,12 +554,15 @@ fn make(
     declaration: &LocalDeclaration,
 ) -> Result<Arc<dyn AnyCell>> {
     let identity = HeldName { name: name.clone(), epoch: epoch.fetch_add(1, Ordering::Relaxed) + 1 };
+    // A durable actor must not restart itself if that would free its name (SV-9).
+    let frees_name = declaration.kind.durable().is_some() && declaration.policy.on_stop == super::OnStop::Free;
+    let policy = frees_name.then(|| Box::new(declaration.policy.clone()));
     let birth = Birth {
         serial: system.next_serial()?,
         parent: declaration.parent,
         identity: Some(Box::new(identity)),
         recorded: true,
-        extra: Some(Box::new(Extra::default())),
+        extra: Some(Box::new(Extra { policy, ..Extra::default() })),
     };
     declaration.make(system, birth)
 }

@@ -206,6 +206,18 @@ async fn a_state_that_is_too_large_is_not_saved_and_says_so() {
 }
 
 #[tokio::test]
+async fn a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_large() {
+    let system = System::local();
+    let careful = system.named::<Careful>("a");
+    for round in 1..=3 {
+        assert_eq!(careful.ask(Add(1)).await.unwrap(), round);
+        assert_eq!(careful.ask(Grow(2 << 20)).await.unwrap_err().reason(), Reason::TooBig);
+        assert_eq!(careful.ask(Get).await.unwrap(), (round, round + 1));
+    }
+    system.stop().await;
+}
+
+#[tokio::test]
 async fn who_has_no_name_has_no_place_for_a_state() {
     let system = System::local();
     let counter = system.create::<Counter>(()).await.unwrap();

@@ -130,6 +130,15 @@ async fn a_transaction_with_too_many_deliveries_is_undone_and_a_smaller_one_succ
 }
 
 #[tokio::test]
+async fn a_large_reminder_can_be_replaced_and_has_room_for_its_deliveries() {
+    let system = TestSystem::new();
+    for _ in 0..2 {
+        schedule(&system, 0, Ship(load(1..2, 550_000), 2, false)).await;
+    }
+    assert_eq!(stocktake(&system, 1).await, (2, 0));
+}
+
+#[tokio::test]
 async fn a_stopping_system_refuses_a_new_actor_with_a_temporary_error() {
     let system = System::local();
     system.stop().await;

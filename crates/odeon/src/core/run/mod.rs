@@ -481,7 +481,7 @@ impl RunningCell<'_> {
                 }
                 if let Some(saves) = &self.head.saves {
                     // Nothing of it is kept yet, or `started` has changed it.
-                    saves.may_change();
+                    saves.may_change_unasked();
                     self.start_workflow(saves);
                     saves.look_for_idleness(self.task);
                     self.save_if_due();

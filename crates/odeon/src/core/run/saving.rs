@@ -11,6 +11,7 @@ use crate::{
     error::Error,
     supervision::{Returned, ReturnedBody},
 };
+use odeon_protocol::{ExitCause, control::OnStop};
 use std::sync::atomic::Ordering;
 
 impl RunningCell<'_> {
@@ -61,19 +62,21 @@ impl RunningCell<'_> {
             self.body().looks |= WAITS_FOR_SAVES;
         }
         self.capture_if_slow(saves, envelope.table().awaits);
-        if !envelope.table().reads {
-            saves.may_change();
+        match envelope.table() {
+            table if table.reads => {}
+            table if table.is_ask => saves.may_change(),
+            _ => saves.may_change_unasked(),
         }
         None
     }
 
     pub(super) fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
         self.capture_if_slow(saves, awaits);
-        saves.may_change();
+        saves.may_change_unasked();
     }
 
     /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
-    fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
+    pub(super) fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
         if awaits || self.head.kind.options.blocking {
             // SAFETY: C-1; nothing is parked.
             saves.capture(self.task, || unsafe { self.task.state() });
@@ -126,6 +129,39 @@ impl RunningCell<'_> {
         if saves.holds_messages(self.head) {
             return Some(self.suspend());
         }
+        if saves.may_revert()
+            && let Some(next) = self.revert_for_read()
+        {
+            return Some(next);
+        }
         if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }
+    }
+
+    /// Ends this instance if its next message only reads. That message starts the next instance from the last save (SV-9).
+    fn revert_for_read(&mut self) -> Option<NextStep> {
+        let reads = match self.peek() {
+            Ok(next) => next.is_some_and(|next| next.table().reads && next.table().is_ask && !next.table().is_builtin),
+            Err(turn) => return Some(NextStep::Stop(turn)),
+        };
+        if !reads || !self.may_restart_unnoticed() {
+            return None;
+        }
+        tracing::warn!(actor = %self.head.label(), "an actor that cannot be saved restarts from its last save, without the messages that have failed");
+        self.head.system.unsaved.forget(self.head);
+        Some(self.give_up_grant(ExitCause::Stopped))
+    }
+
+    /// Returns whether the next instance would miss nothing but the unsaved changes, and no parent would take the restart for an exit.
+    fn may_restart_unnoticed(&self) -> bool {
+        let is_alone = self.head.extra.lock().as_ref().is_none_or(|extra| {
+            let frees_name = extra.policy.as_ref().is_some_and(|policy| policy.on_stop == OnStop::Free);
+            extra.has_nothing() && extra.remote_parent.is_none() && !frees_name
+        });
+        let is_for_this_instance = |entry: &mut MailboxEntry| {
+            matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_) | MailboxEntry::Stop)
+        };
+        is_alone
+            && self.head.system.registry.get(self.head.parent).is_none()
+            && !self.body().batch.iter_mut().chain(self.head.inbox.lock().queue.iter_mut()).any(is_for_this_instance)
     }
 }

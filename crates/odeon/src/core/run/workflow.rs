@@ -89,7 +89,8 @@ impl RunningCell<'_> {
             self.body().looks |= SAVE_DUE | WAITS_FOR_SAVES;
             return NextStep::Go;
         };
-        self.before_hook(saves, envelope.table().awaits);
+        self.capture_if_slow(saves, envelope.table().awaits);
+        saves.may_change();
         Workflow::open(self.task, saves).begin(job);
         self.handle_made(envelope)
     }
@@ -113,7 +114,7 @@ impl RunningCell<'_> {
                 // SAFETY: C-1; nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
-                saves.may_change();
+                saves.may_change_unasked();
                 let envelope = Workflow::open(self.task, saves).begin_reminder(version, before.ok());
                 envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
             }

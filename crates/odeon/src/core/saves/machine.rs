@@ -87,7 +87,10 @@ pub(super) struct SaveMachine {
     number: u64,
     /// The hash of the state that was loaded or last sent. `None` after a failure, which leaves the stored state unknown.
     stored_hash: Option<u64>,
-    is_timer_set: bool,
+    /// Whether the timer for the policy's `within` is set.
+    has_lazy_timer: bool,
+    /// Whether the timer of a failed or postponed save is set. Such a save must not wait for `within`, because replies may depend on it.
+    has_retry_timer: bool,
     /// Replies that need at most this version fail with this error, unless the save in flight covers them.
     written_off: Option<(Version, Error)>,
 }
@@ -102,7 +105,8 @@ impl SaveMachine {
             urgent: Version::default(),
             number: 0,
             stored_hash: None,
-            is_timer_set: false,
+            has_lazy_timer: false,
+            has_retry_timer: false,
             written_off: None,
         }
     }
@@ -129,7 +133,7 @@ impl SaveMachine {
     }
 
     /// Returns the action that is needed now. It returns [`Step::Save`] until the save begins or is postponed.
-    pub(super) const fn next_step(&mut self) -> Step {
+    pub(super) fn next_step(&mut self) -> Step {
         match self.phase {
             Phase::Dirty { is_due: true } | Phase::Failed { is_due: true } => Step::Save,
             Phase::Dirty { is_due: false } => self.set_timer(self.policy.within),
@@ -141,13 +145,13 @@ impl SaveMachine {
     }
 
     /// Delays a save that is due.
-    pub(super) const fn postpone(&mut self) -> Step {
+    pub(super) fn postpone(&mut self) -> Step {
         self.set_due(false);
         self.set_timer(CONGESTION_DELAY)
     }
 
-    pub(super) const fn timer_expired(&mut self) {
-        self.is_timer_set = false;
+    pub(super) fn timer_expired(&mut self, delay: Duration) {
+        *self.timer(delay) = false;
         self.set_due(true);
     }
 
@@ -247,6 +251,11 @@ impl SaveMachine {
         matches!(self.phase, Phase::Clean)
     }
 
+    /// Returns whether the replies of all uncommitted changes have failed, and no save is in flight.
+    pub(super) const fn is_written_off(&self) -> bool {
+        matches!(self.phase, Phase::Unsavable)
+    }
+
     /// Returns whether the store refused a save and has not accepted one since.
     pub(super) const fn is_refused(&self) -> bool {
         matches!(self.phase, Phase::Failed { .. } | Phase::Saving { is_retry: true, .. })
@@ -288,8 +297,16 @@ impl SaveMachine {
         }
     }
 
-    /// An actor has at most one timer.
-    const fn set_timer(&mut self, delay: Duration) -> Step {
-        if mem::replace(&mut self.is_timer_set, true) { Step::Nothing } else { Step::SetTimer(delay) }
+    fn timer(&mut self, delay: Duration) -> &mut bool {
+        if delay == self.policy.within { &mut self.has_lazy_timer } else { &mut self.has_retry_timer }
+    }
+
+    /// An actor has at most one timer of each kind.
+    fn set_timer(&mut self, delay: Duration) -> Step {
+        if self.has_retry_timer || mem::replace(self.timer(delay), true) {
+            Step::Nothing
+        } else {
+            Step::SetTimer(delay)
+        }
     }
 }

@@ -16,6 +16,8 @@
 //! - **SV-7.** If a transaction's changes are undone, the replies that its handler has sent, deferred or forwarded fail. See `fate`.
 //! - **SV-8.** Between the check of a planned stop and that stop, SV-3 holds for every durable actor. So a final save that fails
 //!   loses no acknowledged change.
+//! - **SV-9.** Under `durable = "always"`, an actor that cannot be saved returns to its last save in order to answer a read. It does so only
+//!   if asks and deliveries have made all changes since then, because their senders have been notified of the failure.
 
 mod alarm;
 mod capture;
@@ -106,6 +108,8 @@ struct SavesState {
     changes: u64,
     /// The version when the last handler or hook ended.
     finished: Version,
+    /// The latest version that must not be given up for a read (SV-9).
+    kept: Version,
     /// The actor has stopped taking messages and must be woken when it may continue.
     is_held: bool,
     capture: Option<Box<Capture>>,
@@ -166,6 +170,7 @@ impl ActorSaves {
             owed: OwedQueue::new(),
             changes: 0,
             finished: Version::default(),
+            kept: Version::default(),
             is_held: false,
             capture: None,
             budget: CaptureBudget::default(),
@@ -232,6 +237,23 @@ impl ActorSaves {
         self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
+    /// Does the same as [`Self::may_change`] for code other than the handler of an ask or a delivery (SV-9).
+    pub(crate) fn may_change_unasked(&self) {
+        self.may_change();
+        if self.policy.always {
+            let mut state = self.lock();
+            state.kept = state.machine.version();
+        }
+    }
+
+    /// Returns whether the actor cannot be saved, and may return to its last save (SV-9).
+    pub(crate) fn may_revert(&self) -> bool {
+        self.policy.always && !self.policy.has_unsaved_fields && {
+            let state = self.lock();
+            state.machine.is_written_off() && state.machine.is_committed(state.kept)
+        }
+    }
+
     /// Saves the changes so far at once, also under a lazy policy. The runner then has to call [`Self::save_if_due`].
     pub(crate) fn urge(&self) {
         self.lock().machine.urge();
@@ -282,7 +304,7 @@ impl ActorSaves {
     ) {
         let (version, _) = self.versions();
         if point == SavePoint::MidHandler {
-            self.may_change();
+            self.may_change_unasked();
         }
         self.save_version(cell, version, written, waiter);
     }
@@ -521,9 +543,9 @@ impl ActorSaves {
 }
 
 fn set_timer(cell: &Arc<dyn AnyCell>, delay: Duration) {
-    alarm::call_after(cell, delay, |cell| {
+    alarm::call_after(cell, delay, move |cell| {
         if let Some(saves) = &cell.head().saves {
-            saves.lock().machine.timer_expired();
+            saves.lock().machine.timer_expired(delay);
             saves.resume(cell);
         }
     });

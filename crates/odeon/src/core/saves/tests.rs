@@ -43,7 +43,7 @@ fn sv1_changes_share_one_timer_and_are_saved_when_it_expires() {
     assert_eq!(machine.next_step(), Step::SetTimer(WITHIN));
     machine.change();
     assert_eq!(machine.next_step(), Step::Nothing);
-    machine.timer_expired();
+    machine.timer_expired(WITHIN);
     assert_eq!(machine.next_step(), Step::Save);
     let save = machine.begin(machine.version(), 1).unwrap();
     machine.answered(save, Ok(()));
@@ -79,10 +79,24 @@ fn sv1_an_unchanged_state_is_not_sent_again_unless_a_save_failed() {
 fn sv1_a_postponed_save_is_due_again_after_the_timer() {
     let mut machine = machine(true);
     machine.change();
-    assert!(matches!(machine.postpone(), Step::SetTimer(_)));
+    let Step::SetTimer(delay) = machine.postpone() else { panic!("no timer is set") };
     assert_eq!(machine.next_step(), Step::Nothing);
-    machine.timer_expired();
+    machine.timer_expired(delay);
     assert_eq!(machine.next_step(), Step::Save);
+}
+
+#[test]
+fn sv1_an_urgent_save_that_is_postponed_or_refused_does_not_wait_for_the_lazy_timer() {
+    let mut machine = machine(false);
+    machine.change();
+    assert_eq!(machine.next_step(), Step::SetTimer(WITHIN));
+    machine.urge();
+    let Step::SetTimer(delay) = machine.postpone() else { panic!("no timer is set") };
+    machine.timer_expired(delay);
+    assert_eq!(machine.next_step(), Step::Save);
+    let save = machine.begin(machine.version(), 1).unwrap();
+    machine.answered(save, Err(&error(Reason::NoQuorum)));
+    assert_eq!(machine.next_step(), Step::SetTimer(RETRY));
 }
 
 #[test]
@@ -114,7 +128,7 @@ fn sv3_replies_wait_through_a_failed_save_for_the_retry() {
     machine.answered(save, Err(&error(Reason::NoQuorum)));
     assert_eq!(sent(&mut owed, &machine), []);
     assert_eq!(machine.next_step(), Step::SetTimer(RETRY));
-    machine.timer_expired();
+    machine.timer_expired(RETRY);
     let retry = machine.begin(machine.version(), 1).unwrap();
     assert!(machine.is_refused(), "the actor takes no messages during the retry");
     machine.change();
@@ -243,7 +257,7 @@ proptest! {
                         machine.answered(save, Ok(()));
                     }
                 }
-                6 => machine.timer_expired(),
+                6 => [WITHIN, RETRY].into_iter().for_each(|delay| machine.timer_expired(delay)),
                 _ => {}
             }
             for (revealed, error) in owed.take_batch(&machine) {

@@ -3,11 +3,11 @@
 //! They are collected while the handler runs, so that a transaction can discard them, and so that `start` can make them before the record
 //! is loaded.
 
-use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState};
+use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState, steps::Job};
 use crate::core::{cell::Head, saves::ActorSaves};
 use odeon_cluster::workflow::{self, Delivery, SentMessage, StoredMessage, UnixMillis, reminders};
-use odeon_protocol::Address;
-use std::{mem, sync::Arc, time::Duration};
+use odeon_protocol::{Address, limits::OUTBOX_BYTES};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 /// The due index wakes an actor this long after its outbox last made progress. A running actor has finished by then.
 pub(super) const RESUME_DELAY: Duration = Duration::from_secs(3);
@@ -86,11 +86,27 @@ impl WorkflowState {
     }
 
     /// Returns roughly the size of the reminders and the outbox after the staged changes, or `None` if these add nothing.
+    ///
+    /// The deliveries of a reminder's handler have additional room, because otherwise no reminder of a full actor could finish.
     pub(super) fn size_with_staged(&self) -> Option<usize> {
-        let added = Some(self.staged.iter().map(Change::size).sum::<usize>()).filter(|added| *added > 0)?;
-        let reminders = self.record.reminders.iter();
-        let reminders = reminders.map(|(key, of)| key.len() + of.message.name.len() + of.message.value.bytes.0.len());
-        Some(added + self.outbox.size() + reminders.map(|size| size + REMINDER_BYTES).sum::<usize>())
+        let (mut reminders, mut deliveries, mut replaced) = (0, 0, BTreeSet::new());
+        for change in &self.staged {
+            match change {
+                Change::Remind { key, .. } | Change::Cancel(key) => {
+                    reminders += change.size();
+                    replaced.insert(key);
+                }
+                Change::Deliver { .. } | Change::Delete => deliveries += change.size(),
+            }
+        }
+        if reminders + deliveries == 0 {
+            return None;
+        }
+        for (key, kept) in self.record.reminders.iter().filter(|(key, _)| !replaced.contains(key)) {
+            reminders += REMINDER_BYTES + key.len() + kept.message.name.len() + kept.message.value.bytes.0.len();
+        }
+        let room = if matches!(self.job, Some(Job::Reminder { .. })) { OUTBOX_BYTES } else { 0 };
+        Some(reminders + (deliveries + self.outbox.size()).saturating_sub(room))
     }
 
     fn keep_shape(&mut self, SentMessage { message, shape }: SentMessage) -> StoredMessage {
