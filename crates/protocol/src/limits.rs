@@ -41,7 +41,8 @@ pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a saved state, including its reminders, outbox, receipts and idempotency keys.
 pub const SAVE_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(
-    STATE_BYTES_MAX + WORKFLOW_BYTES_MAX + RECEIPTS_BYTES_MAX + 3 * IDEMPOTENCY_BYTES_MAX < SAVE_BYTES_MAX,
+    STATE_BYTES_MAX + WORKFLOW_BYTES_MAX + OUTBOX_BYTES + RECEIPTS_BYTES_MAX + 3 * IDEMPOTENCY_BYTES_MAX
+        < SAVE_BYTES_MAX,
     "the bookkeeping must never make a state too large"
 );
 /// The maximum total size of the states that wait in one agent to be saved.
@@ -184,6 +185,8 @@ pub const HTTP_CONNECTIONS_MAX: usize = 1024;
 pub const HTTP_HEAD_WAIT: Duration = Duration::from_secs(15);
 /// The timeout for receiving the body of an HTTP request.
 pub const HTTP_BODY_WAIT: Duration = Duration::from_secs(60);
+/// An HTTP connection is closed if its client has read nothing of a pending response for this long.
+pub const HTTP_UNREAD_FOR: Duration = Duration::from_secs(60);
 /// The total size of the large HTTP requests that one agent handles at once. Further ones are refused.
 pub const HTTP_BODIES_BYTES: usize = 4 * BODY_BYTES_MAX;
 /// The maximum size of an HTTP request that creates an actor. It has to fit into a request to another agent.
@@ -207,7 +210,7 @@ pub const TROUPE_KEPT_FOR: Duration = Duration::from_secs(60);
 pub const TROUPE_MEMBERS_MAX: usize = 4096;
 /// The maximum number of hosts per cluster.
 pub const HOSTS_MAX: usize = 4096;
-/// The maximum number of valid join tokens per cluster.
+/// The maximum number of join tokens per cluster. A token counts until it expires or is revoked.
 pub const TOKENS_MAX: usize = 4096;
 /// The maximum number of global names in the name directory. Archived actors do not count.
 pub const NAMES_MAX: usize = 1 << 20;
@@ -321,7 +324,7 @@ pub const STATE_WARNING_BYTES_MAX: usize = 512;
 pub const OUTBOX_DELIVERIES: usize = 512;
 /// See [`OUTBOX_DELIVERIES`].
 pub const OUTBOX_BYTES: usize = 128 << 10;
-/// The maximum number of deliveries that one actor has in flight.
+/// The maximum number of deliveries that one actor has in flight. At most half of them are retries after a timeout.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
 /// The maximum size of one actor's receipts. Further deliveries wait at their senders.
 pub const RECEIPTS_BYTES_MAX: usize = 1 << 20;

@@ -20,7 +20,8 @@ pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMil
 fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
     let mut open = record.outbox.iter().filter_map(|(id, delivery)| Some((id, delivery, delivery.message.as_ref()?)));
     let (id, delivery @ Delivery { error, .. }, message) = open.next()?;
-    let unknown = "no outcome is saved. One of the two is busy, or the sender's `returned` hook fails";
+    let unknown =
+        "no outcome is saved. One of the two is busy, their worker crashes, or the sender's `returned` hook fails";
     let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
     let (message, to, others) = (&message.name, delivery.receiver(), and_more(open.count()));
     let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");
@@ -72,7 +73,7 @@ fn remedy(name: &str, command: &str, item: &str, can_run: bool) -> String {
     let separator = if item.trim_start_matches('\'').starts_with('-') { " --" } else { "" };
     let next = match can_run {
         true => format!("See `odeon inspect {actor}`, or give up with `odeon {command} {actor}{separator} {item}`"),
-        false => format!("Read `odeon logs --actor {actor}`, and deploy a version that starts"),
+        false => format!("Check that a host can run it, and read `odeon logs --actor {actor}` if it fails to start"),
     };
     format!("It is retried without a time limit. {next}")
 }

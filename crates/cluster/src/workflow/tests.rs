@@ -219,6 +219,21 @@ fn a_receiver_that_fails_is_retried_with_backoff_and_delays_no_other() {
 }
 
 #[test]
+fn receivers_that_time_out_do_not_occupy_the_window_forever() {
+    let mut sender = Sender::default();
+    (0..2 * DELIVERIES_IN_FLIGHT_MAX).for_each(|number| sender.deliver(&format!("stuck/{number}")));
+    sender.deliver("up");
+    sender.commit();
+    let rounds = (0..20).filter(|_| {
+        let attempts = sender.poll();
+        sender.now = sender.now + Duration::from_secs(30);
+        attempts.iter().for_each(|attempt| sender.answer(attempt, &failure(Reason::Deadline, true)));
+        attempts.iter().any(|attempt| attempt.to == Address::named("up", true))
+    });
+    assert!(rounds.count() >= 3, "the last receiver has not had its turns");
+}
+
+#[test]
 fn a_delivery_to_a_missing_actor_is_returned_once_no_attempt_can_arrive() {
     for is_in_doubt in [false, true] {
         let mut sender = Sender::default();

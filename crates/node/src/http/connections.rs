@@ -7,7 +7,8 @@ use super::pipeline::RequestPipeline;
 use crate::{doctor::open_files, task::boxed};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use odeon_protocol::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_WAIT};
+use odeon_protocol::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_WAIT, HTTP_UNREAD_FOR};
+use rustix::net::sockopt::set_tcp_user_timeout;
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -63,6 +64,8 @@ pub(super) async fn serve(listener: TcpListener, pipeline: Arc<RequestPipeline>,
 async fn one(stream: TcpStream, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
     // A failure only increases latency.
     let _ = stream.set_nodelay(true);
+    // Otherwise a client that stops reading would keep its place permanently.
+    let _ = set_tcp_user_timeout(&stream, HTTP_UNREAD_FOR.as_millis() as u32);
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(HTTP_HEAD_WAIT);
     let service = service_fn(move |request| {

@@ -1,7 +1,10 @@
 //! The pending asks that this process has sent to other processes.
 
-use crate::core::{reply::AnySlot, spin::SpinLock};
-use odeon_protocol::{fast_hash::CountingHash, limits::ASKS_MAX};
+use crate::core::{clock, reply::AnySlot, spin::SpinLock};
+use odeon_protocol::{
+    fast_hash::CountingHash,
+    limits::{ASKS_MAX, COMES_BACK_FOR},
+};
 use std::{
     collections::HashMap,
     sync::{
@@ -11,6 +14,7 @@ use std::{
 };
 
 const SHARDS: u64 = 16;
+const SHARD_ASKS_MAX: usize = ASKS_MAX / SHARDS as usize;
 /// The first correlation id of this table. Lower ids belong to reply handles that were sent inside messages.
 const FIRST: u64 = 1 << 63;
 
@@ -52,7 +56,7 @@ impl PendingAsks {
     /// Stores an ask until its reply arrives. Returns `false` if the limit of pending asks is reached.
     pub(crate) fn insert(&self, correlation: u64, pending: PendingAsk) -> bool {
         let mut asks = self.shard(correlation).lock();
-        if asks.len() >= ASKS_MAX / SHARDS as usize {
+        if asks.len() >= SHARD_ASKS_MAX {
             return false;
         }
         asks.insert(correlation, pending);
@@ -71,6 +75,17 @@ impl PendingAsks {
             slots.extend(shard.0.lock().values().map(|pending| pending.slot.clone()));
         }
         slots
+    }
+
+    /// Makes room in the full shards by removing the asks that timed out long ago.
+    ///
+    /// A deferred ask gets no reply at all if its process is lost after the timeout, because the agent has forgotten the ask by then.
+    pub(crate) fn take_abandoned(&self, now: u64) -> Vec<PendingAsk> {
+        let (mut taken, cutoff) = (Vec::new(), now.saturating_sub(clock::nanos(COMES_BACK_FOR)));
+        for mut asks in self.shards.iter().map(|shard| shard.0.lock()).filter(|asks| asks.len() >= SHARD_ASKS_MAX) {
+            taken.extend(asks.extract_if(|_, ask| ask.slot.facts().deadline < cutoff).map(|(_, ask)| ask));
+        }
+        taken
     }
 
     /// Removes and returns the asks that match the predicate.
@@ -94,8 +109,8 @@ mod tests {
     use std::task::Waker;
 
     #[test]
-    fn a_full_shard_accepts_asks_again_after_a_reply_or_a_loss() {
-        let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: "test.Count" };
+    fn a_full_shard_accepts_asks_again_after_a_reply_or_long_after_their_timeouts() {
+        let facts = AskFacts { asker: Direct::NONE, deadline: 1, chain: None, message: "test.Count" };
         let slot: Arc<dyn AnySlot> = LocalSlot::<u32>::new(facts, false, Waker::noop().clone());
         let (asks, limit) = (PendingAsks::default(), ASKS_MAX as u64 / SHARDS);
         // All these ids belong to the first shard.
@@ -104,7 +119,10 @@ mod tests {
         assert!((0..limit).all(insert) && !insert(limit));
         assert!(asks.take(id(0)).is_some());
         assert!(insert(limit) && !insert(limit + 1));
-        assert_eq!(asks.take_where(|ask| ask.flow == 1).len() as u64, limit);
+        assert_eq!(
+            [1, 2].map(|late| asks.take_abandoned(late + clock::nanos(COMES_BACK_FOR)).len() as u64),
+            [0, limit]
+        );
         assert!(insert(limit + 1));
     }
 }

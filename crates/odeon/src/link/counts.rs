@@ -7,7 +7,8 @@
 //! - **LC-1.** Every change is reported to the agent within about two checks. Unchanged counts are not reported again.
 //! - **LC-2.** The reporting task does not run while nothing changes.
 
-use super::Link;
+use super::{Link, flow::SentEnd};
+use crate::core::clock;
 use odeon_protocol::{Counts, control::ToAgent};
 use std::{
     sync::{
@@ -76,6 +77,9 @@ impl Link {
         loop {
             self.counting.change.notified().await;
             sleep(pause).await;
+            for ask in self.asks.take_abandoned(clock::coarse()) {
+                self.settle(ask.flow, (ask.sequence, 1), SentEnd::Unsettled);
+            }
             let began = Instant::now();
             self.counting.has_changed.store(false, Ordering::Relaxed);
             let counts = self.counts();

@@ -9,11 +9,16 @@
 //!   been sent back. This keeps new messages from overtaking them.
 
 use super::flow::{CurrentRoute, FlowRoute};
+use crate::core::clock;
 use odeon_protocol::{Address, Direct, Serial, simulated::RandomState};
-use std::{collections::HashMap, sync::Arc, task::Waker};
+use std::{collections::HashMap, sync::Arc, task::Waker, time::Duration};
 
 /// The number of remote names that are cached. Beyond this limit they are evicted and have to be resolved again.
 const REMEMBERED: usize = 1 << 17;
+/// The names of local actors that have ended are dropped after at least this many further names.
+const ENDED_KEPT: usize = 2048;
+/// They are also kept for this long, because their epochs fence the messages of an old instance until its host is declared dead.
+const ENDED_KEPT_FOR: Duration = Duration::from_secs(60);
 /// The number of recent locations that are stored for each name.
 const RECENT: usize = 4;
 
@@ -55,6 +60,12 @@ pub(crate) struct NameCache {
     /// The size at which remote names are evicted. It is always [`REMEMBERED`] more than the last eviction kept, because a process may
     /// hold any number of names itself and must not scan them all for each new name.
     forgets_at: usize,
+    /// The size at which the names of ended actors are dropped next.
+    sweeps_at: usize,
+    /// The earliest time for that.
+    sweeps_after: u64,
+    /// The version when that was last done.
+    swept: u64,
     version: u64,
     /// The version of the last eviction. Nothing is known about earlier changes of the evicted names.
     forgotten: u64,
@@ -62,7 +73,15 @@ pub(crate) struct NameCache {
 
 impl Default for NameCache {
     fn default() -> Self {
-        Self { names: HashMap::default(), forgets_at: REMEMBERED, version: 0, forgotten: 0 }
+        Self {
+            names: HashMap::default(),
+            forgets_at: REMEMBERED,
+            sweeps_at: ENDED_KEPT,
+            sweeps_after: 0,
+            swept: 0,
+            version: 0,
+            forgotten: 0,
+        }
     }
 }
 
@@ -98,12 +117,33 @@ impl NameCache {
         Some(Address::Named { name: name.clone(), starts: false, hint, epoch: entry.epoch })
     }
 
+    /// Drops the names that have had no location since the previous sweep, and were never elsewhere. Otherwise a process whose actors
+    /// come and go would grow until the eviction.
+    fn drop_ended(&mut self) {
+        let (before, mut unlocated) = (self.names.len(), 0);
+        self.names.retain(|_, entry| {
+            let has_ended = entry.place == CachedPlace::Unknown && entry.recent[0].is_none();
+            unlocated += usize::from(has_ended);
+            !has_ended || entry.since > self.swept
+        });
+        if self.names.len() < before {
+            // A newer version would make the open flows to all unknown names wait, as if those names had moved.
+            self.forgotten = self.forgotten.max(self.swept);
+        }
+        self.sweeps_at = self.names.len() + ENDED_KEPT.max(before - unlocated);
+        (self.sweeps_after, self.swept) = (clock::coarse() + clock::nanos(ENDED_KEPT_FOR), self.version);
+    }
+
     fn set(&mut self, name: &Arc<str>, place: CachedPlace, epoch: u64) -> Vec<Waker> {
+        if self.names.len() >= self.sweeps_at && clock::coarse() >= self.sweeps_after && !self.names.contains_key(name)
+        {
+            self.drop_ended();
+        }
         if self.names.len() >= self.forgets_at && !self.names.contains_key(name) {
             self.names.retain(|_, entry| {
                 matches!(entry.place, CachedPlace::Here(_) | CachedPlace::Ending) || !entry.waiting.is_empty()
             });
-            self.forgets_at = self.names.len() + REMEMBERED;
+            (self.forgets_at, self.sweeps_at) = (self.names.len() + REMEMBERED, self.names.len() + ENDED_KEPT);
             self.version += 1;
             self.forgotten = self.version;
         }
@@ -299,6 +339,20 @@ mod tests {
         assert!(names.names.len() < 10);
         assert!(matches!(names.look_up("here"), Lookup::Here(_)));
         assert!(names.has_forgotten_places("1"));
+    }
+
+    #[test]
+    fn the_names_of_ended_actors_are_dropped_and_remote_locations_are_kept() {
+        let mut names = NameCache::default();
+        drop(names.resolved(&"remote".into(), place(1), 1));
+        for number in 1..5 * ENDED_KEPT as u64 {
+            let name = number.to_string().into();
+            names.sweeps_after = 0;
+            drop((names.begin(&name, Serial(number), number), names.ended(&name, number)));
+            let recent = number.saturating_sub(ENDED_KEPT as u64 - 1);
+            assert!(names.names.len() <= 2 * ENDED_KEPT + 1 && names.epoch(&recent.to_string()) == recent);
+        }
+        assert_eq!(route(&names, "remote"), FlowRoute::Place(place(1), 1));
     }
 
     #[test]

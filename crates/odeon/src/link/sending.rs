@@ -350,6 +350,8 @@ impl Link {
                 let (flow, sequence) = (way.numbers.flow, way.numbers.sequence);
                 let pending = PendingAsk { slot, flow, sequence };
                 if !self.asks.insert(header.correlation, pending) {
+                    // The task that reports the counts also removes abandoned asks.
+                    self.counting.changed();
                     let text = "this process has reached its limit of asks in flight".to_owned();
                     return Err(Error::new(Reason::Full, text).into());
                 }

@@ -171,6 +171,9 @@ impl Link {
             self.declare(entry.tell);
         }
         let mut known = self.shapes.known.write();
+        if known.len() >= SHAPES_MAX {
+            known.retain(|_, shape| !matches!(shape, KnownShape::Missing { until } if *until <= clock::coarse()));
+        }
         match known.get(&header.fingerprint) {
             _ if !self.shapes.are_exchanged() => self.shapes.readable.insert(key),
             Some(KnownShape::Known(_)) => self.shapes.readable.insert(key),

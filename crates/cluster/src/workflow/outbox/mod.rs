@@ -123,6 +123,7 @@ impl Outbox {
             progress.stage == Stage::InFlight && delivery.message.is_some()
         };
         let mut in_flight = entries.filter(is_sent).count();
+        let retries = self.next_after_timeouts(now);
         for ((id, delivery), progress) in record.outbox.iter().zip(self.progress.values_mut()) {
             let lane = lanes.entry(&delivery.to).or_default();
             let is_due = progress.stage == Stage::Ready && progress.needs <= committed && progress.not_before <= now;
@@ -141,7 +142,8 @@ impl Outbox {
             // After a failure behind another delivery, it waits until that one is answered or is sent again.
             let may_follow = lane.has_receipts && (!progress.has_followed || lane.is_previous_new);
             let is_next = !lane.is_blocked && (lane.previous.is_none() || may_follow);
-            lane.is_previous_new = is_due && is_next && in_flight < DELIVERIES_IN_FLIGHT_MAX;
+            let has_turn = !progress.has_timed_out || progress.is_recalled || retries.contains(id);
+            lane.is_previous_new = is_due && is_next && has_turn && in_flight < DELIVERIES_IN_FLIGHT_MAX;
             if lane.is_previous_new {
                 (progress.stage, in_flight) = (Stage::InFlight, in_flight + 1);
                 let shape = record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
@@ -157,6 +159,21 @@ impl Outbox {
             }
         }
         attempts
+    }
+
+    /// Returns the deliveries that may be sent again after a timeout. They take turns in half of the window, because they would
+    /// otherwise occupy all of it. Each is the first one for its receiver, because only those back off.
+    fn next_after_timeouts(&self, now: Time) -> Vec<DeliveryId> {
+        let (mut places, mut due) = (DELIVERIES_IN_FLIGHT_MAX / 2, Vec::new());
+        for (id, progress) in self.progress.iter().filter(|(_, progress)| progress.has_timed_out) {
+            match progress.stage {
+                Stage::InFlight => places = places.saturating_sub(1),
+                Stage::Ready if progress.not_before <= now => due.push((progress.not_before, *id)),
+                Stage::Ready | Stage::Rejected { .. } => {}
+            }
+        }
+        due.sort_unstable();
+        due.into_iter().take(places).map(|(_, id)| id).collect()
     }
 
     /// Returns when the next retry is due.

@@ -24,6 +24,8 @@ pub(super) struct Progress {
     pub(super) form: Form,
     /// Whether the receiver refused the last attempt because it is full or is being deleted.
     pub(super) is_refused: bool,
+    /// Whether the last attempt has occupied its place until its timeout.
+    pub(super) has_timed_out: bool,
     /// Whether an operator wants the delivery back.
     pub(super) is_recalled: bool,
 }
@@ -98,6 +100,7 @@ impl Progress {
             _ => RETRY_DELAY_MAX,
         };
         self.not_before = now + backoff(RETRY_DELAY, delivery.failures, longest);
+        self.has_timed_out = *reason == Reason::Deadline && delivery.message.is_some();
         self.is_refused = matches!(reason, Reason::Full | Reason::ActorStopped);
         (delivery.failures, delivery.error) =
             (delivery.failures.saturating_add(1), Some(WorkflowRecord::shorten(text)));

@@ -95,9 +95,9 @@ impl Waiting {
 }
 
 impl Watchers {
-    /// Removes the watches that were cancelled or have expired. The list is scanned only when it is about to grow.
+    /// Removes the watches that were cancelled or have expired. The list is scanned only when it is full or about to grow.
     fn take_ended(&mut self) -> Vec<Waiting> {
-        if self.0.len() < self.0.capacity() {
+        if self.0.len() < self.0.capacity().min(WATCHERS_MAX) {
             return Vec::new();
         }
         let ended = self.0.extract_if(.., |waiting| !waiting.is_pending()).collect();
@@ -187,4 +187,20 @@ pub(crate) fn notify(head: &Head, Watchers(mut watchers): Watchers, cause: &Exit
         }
         watchers.into_iter().for_each(|remote| remote.notify(&cause));
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::Address;
+    use tokio::sync::oneshot;
+
+    #[test]
+    fn a_full_list_has_room_again_after_its_watches_have_ended() {
+        let notice = Notice::for_program(Address::Direct(Direct::NONE), oneshot::channel().0);
+        let mut watchers = Watchers((0..WATCHERS_MAX).map(|_| Waiting::Local(notice.clone())).collect());
+        assert!(watchers.take_ended().is_empty());
+        notice.terminate(ExitCause::Stopped);
+        assert_eq!(watchers.take_ended().len(), WATCHERS_MAX);
+    }
 }
