@@ -135,6 +135,18 @@ fn an_operator_finds_a_stuck_delivery_in_the_overview_and_returns_it() {
     dashboard.assert_no_console_errors();
 }
 
+#[test]
+#[ignore = "needs chromium and chromium-driver"]
+fn the_overview_names_every_staged_incident() {
+    for stage in [crate::progress::incidents::stage_stuck_work, crate::progress::incidents::stage_losses] {
+        let browser = Browser::start();
+        stage(Box::new(move |address, cause| {
+            browser.open(&format!("http://{address}/ui/#/"));
+            browser.wait_until(cause, || browser.text("#health").to_lowercase().contains(&cause.to_lowercase()));
+        }));
+    }
+}
+
 fn find_an_actor_and_send_it_a_message(dashboard: &Dashboard, agent: &Agent) {
     let browser = &dashboard.browser;
     browser.click("#nav a[href='#/actors']");

@@ -7,23 +7,27 @@ use crate::{
 };
 use std::{fs, time::Instant};
 
+/// Waits until the overview at an HTTP address shows a text.
+type OverviewCheck = Box<dyn Fn(&str, &str)>;
+
 /// Three hosts with their HTTP addresses.
 struct Cluster {
+    overview: OverviewCheck,
     convention: Convention,
     addresses: Vec<String>,
 }
 
 impl Cluster {
-    fn start() -> Self {
+    fn start(overview: OverviewCheck) -> Self {
         let addresses = Vec::from_iter((0..3).map(|_| free_address("127.0.0.1")));
         let mut convention = Convention::one(&["--http", &addresses[0]]);
         let token = convention.token("voter");
         addresses[1..].iter().for_each(|address| convention.spawn(&token, &["--http", address]).ready());
         deploy(&convention.agents[0]);
-        Self { convention, addresses }
+        Self { overview, convention, addresses }
     }
 
-    /// Waits for problems, each given by its kind, its subject and a part of its cause.
+    /// Waits at most 30 s for problems, each given by its kind, its subject and a part of its cause.
     #[track_caller]
     fn until_reported(&self, expected: &[(&str, &str, &str)]) {
         let (h1, began) = (&self.convention.agents[0], Instant::now());
@@ -44,6 +48,7 @@ impl Cluster {
             assert!(metrics.contains(&format!("odeon_problems{{kind=\"{kind}\"")), "no metric has {kind}");
             assert!(status.contains(cause), "{cause} is not in {status}");
             assert!(doctor.lines().any(|line| line.starts_with("LOOK") && line.contains(cause)), "{cause}: {doctor}");
+            (self.overview)(&self.addresses[0], cause);
         }
     }
 
@@ -68,7 +73,11 @@ fn stuck_id(agent: &Agent, key: &str) -> String {
 
 #[test]
 fn stuck_work_is_reported_until_an_operator_resolves_it() {
-    let cluster = Cluster::start();
+    stage_stuck_work(Box::new(|_, _| {}));
+}
+
+pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
+    let cluster = Cluster::start(overview);
     let h1 = &cluster.convention.agents[0];
     let flaw = h1.data.join("flaw");
     fs::write(&flaw, "").unwrap();
@@ -127,7 +136,11 @@ fn stuck_work_is_reported_until_an_operator_resolves_it() {
 
 #[test]
 fn a_crashing_worker_a_lost_host_and_a_lost_quorum_are_reported() {
-    let mut cluster = Cluster::start();
+    stage_losses(Box::new(|_, _| {}));
+}
+
+pub(crate) fn stage_losses(overview: OverviewCheck) {
+    let mut cluster = Cluster::start(overview);
     read(&cluster.convention.agents[0], &hub("a"), "Tally");
     let resources = &cluster.convention.agents[0].json(&["status"])["resources"]["h3"];
     assert!(["memory_free_bytes", "disk_free_bytes"].iter().all(|field| resources[field].is_u64()), "{resources}");

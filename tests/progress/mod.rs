@@ -1,6 +1,7 @@
 //! Accepted work finishes or is reported. `.ci/long progress` runs the tests in `rates` and `slow_disks`.
 
-mod incidents;
+pub(crate) mod incidents;
+mod operations;
 mod rates;
 mod slow_disks;
 
@@ -66,6 +67,17 @@ fn a_delivery_to_an_invalid_key_is_returned_as_not_run() {
         fan(h1, "sender", &json!({ "count": 2, "route": [receiver] }));
     }
     until_tally(h1, "sender", "returned", vec![false; 8]);
+}
+
+#[test]
+fn a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_large() {
+    let convention = start();
+    for (agent, round) in convention.agents.iter().zip(1..) {
+        agent.ask("probe.saver/a", "Pad", r#"{"bytes": 1}"#);
+        assert!(agent.odeon(&["ask", "probe.saver/a", "Pad", r#"{"bytes": 2000000}"#]).err.contains("the limit is"));
+        assert_eq!(agent.ask("probe.saver/a", "Tally", "")["arrived"], round);
+    }
+    assert!(!convention.agents[0].odeon(&["events"]).out.contains("lost"));
 }
 
 #[test]

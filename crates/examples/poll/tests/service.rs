@@ -65,6 +65,30 @@ async fn post(service: &Service, body: &str) -> (u16, serde_json::Value) {
 }
 
 #[tokio::test]
+async fn a_request_in_progress_at_sigterm_is_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = dir.path().join("a.sqlite");
+    let service = Service::start(&archive, &[]).await;
+    let (address, body) =
+        (service.urls[0].replace("http://", ""), r#"{"question": "q", "answer": "a", "respondent": {}}"#);
+    let head = format!(
+        "POST /response HTTP/1.1\r\nhost: poll\r\nexpect: 100-continue\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    let (mut stream, mut response) = (TcpStream::connect(&address).await.unwrap(), String::new());
+    stream.write_all(head.as_bytes()).await.unwrap();
+    // The interim response shows that the handler is waiting for the body.
+    stream.read_u8().await.unwrap();
+    tokio::join!(service.stop(), async {
+        until("the server has begun to stop", async || TcpStream::connect(&address).await.is_err()).await;
+        stream.write_all(body.as_bytes()).await.unwrap();
+        stream.read_to_string(&mut response).await.unwrap();
+    });
+    assert!(response.contains("201 Created"), "{response}");
+    assert_eq!(rows(&archive), [("q".to_owned(), 1, 1)]);
+}
+
+#[tokio::test]
 async fn what_is_wrong_is_told() {
     let dir = tempfile::tempdir().unwrap();
     let service = Service::start(&dir.path().join("a.sqlite"), &[]).await;
