@@ -65,6 +65,10 @@ fn every_planned_stop_refuses_and_names_the_actor_until_it_can_be_saved() {
     assert_refused(&h1.odeon(&["stop", address.as_str().expect("a direct address")]));
     says(&run(h1, "deploy --env V=3 --dry-run --discard-unsaved"), true, ACTOR);
     says(&run(h1, "doctor"), false, ACTOR);
+    for copy in [format!("backup {}", h1.data.with_extension("backup").display()), "state export -".to_owned()] {
+        let ran = run(h1, &copy);
+        assert!(ran.code == 0 && ran.err.contains("lacks recent changes") && ran.err.contains(ACTOR), "{ran:?}");
+    }
     // Another actor of the same type is not affected.
     h1.ask("probe.saved/small", "Look", "");
     for host in ["h2", "h1"] {
@@ -118,6 +122,8 @@ fn an_abort_and_the_stop_of_an_agent_proceed_and_report_the_loss() {
     h1.ready();
     says(&run(h1, "events"), true, ACTOR);
     says(&run(h1, "--json events"), true, "changes_lost");
+    says(&run(h1, "--json status"), true, "changes_lost");
+    says(&run(h1, "doctor"), false, ACTOR);
     let (_command, lines) = h1.follow(&["deploy", "app", &probe(), "--env", "V=2", "--trial", "5m"]);
     assert!(lines.iter().any(|line| line.contains("monitoring version 2")));
     overfill(h1);

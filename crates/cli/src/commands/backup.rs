@@ -9,7 +9,7 @@ use crate::{
     output,
 };
 use odeon_node::recovery::{self, RestoreError, RestoreRequest, Restored, RestoredStates};
-use odeon_protocol::api::BackupReport;
+use odeon_protocol::api::{BackupReport, ProblemKind, Status};
 use odeon_protocol::operator::OperatorCommand;
 use serde_json::json;
 use std::{
@@ -55,6 +55,9 @@ pub(crate) async fn backup(
             "warning: the backup was taken without a quorum of the replicas, so it may lack saves. {NOT_EXACTLY_ONCE}"
         ));
     }
+    if done.states.is_some() {
+        warn_of_unsaved(client, "backup").await;
+    }
     if !done.missing_builds.is_empty() {
         let builds = done.missing_builds.join(", ");
         output::note(format!(
@@ -62,6 +65,18 @@ pub(crate) async fn backup(
         ));
     }
     Ok(())
+}
+
+/// Names the actors whose latest changes are not in a backup or an export.
+pub(super) async fn warn_of_unsaved(client: &AgentClient, copy: &str) {
+    // The file is complete, so a failure of this request does not fail the command.
+    let Ok(status) = client.get::<Status>(OperatorCommand::Status).await else { return };
+    for problem in status.problems.iter().filter(|problem| problem.kind == ProblemKind::UnsavedStates) {
+        output::note(format!(
+            "warning: the {copy} lacks recent changes, because {}",
+            output::printable(&problem.cause)
+        ));
+    }
 }
 
 /// Creates a data directory from a backup.

@@ -5,7 +5,7 @@
 //! idempotency keys has `"format":3` instead, so that a release that would drop them refuses the file. With `--no-count`, there is no
 //! count, and every line has `"counted":false`.
 
-use super::{doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, state};
+use super::{backup::warn_of_unsaved, doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, state};
 use crate::{
     client::AgentClient,
     failure::{CommandFailure, CommandOutcome},
@@ -117,6 +117,7 @@ async fn write_states(
             many(delivering, "actor")
         );
     }
+    warn_of_unsaved(client, "export").await;
     Ok(count)
 }
 

@@ -3,13 +3,15 @@
 use super::{many, quoted};
 use crate::slow_disks::HUNG;
 use odeon_protocol::{
-    api::{HostResources, Problem, ProblemKind, Severity, StuckHandler},
+    api::{Event, HostResources, Problem, ProblemKind, Severity, StuckHandler},
     state::UnsavedStates,
     warnings::StateWarning,
     workflow::UnixMillis,
 };
 use std::time::Duration;
 
+/// A loss of changes is a problem for this long. Afterwards it is only an event.
+pub const LOSS_REPORTED_FOR: Duration = Duration::from_secs(3600);
 /// A voter whose writes take this long is reported.
 const SLOW_WRITE: Duration = Duration::from_millis(150);
 /// A disk is reported if it has less than this much free space, and also less than a tenth.
@@ -38,6 +40,14 @@ pub fn unsaved(host: &str, of: &UnsavedStates, now: UnixMillis) -> Problem {
     let remedy = "Remove the cause before the worker stops, because the changes exist only in memory";
     Problem::new(ProblemKind::UnsavedStates, format!("{type_name} on {host}"), cause, remedy)
         .since(now.saturating_sub(seconds.saturating_mul(1000)))
+}
+
+/// Describes an event `changes_lost`.
+#[must_use]
+pub fn lost_changes(Event { time, host, subject, detail, .. }: &Event) -> Problem {
+    let remedy = "Check the states, and repeat the lost requests. This entry disappears an hour after the loss";
+    let cause = format!("{host} has recorded a loss in {subject}: {detail}");
+    Problem::new(ProblemKind::ChangesLost, format!("{subject} on {host}"), cause, remedy).since(*time)
 }
 
 /// Describes a handler that does not finish.

@@ -7,7 +7,7 @@ use crate::{
     reserve,
 };
 use odeon_cluster::problems::{self, FirstSeen, host, store};
-use odeon_protocol::api::{Problem, ProblemKind, Severity, Status};
+use odeon_protocol::api::{EventKind, Problem, ProblemKind, Severity, Status};
 
 /// The ages of the problems, in groups that are observed at different times.
 #[derive(Default)]
@@ -32,6 +32,8 @@ impl Controller {
         }
         found.extend(self.refused_build(|_, _| true).map(|why| host::refused_build(name, &why)));
         found.extend(self.unsaved().iter().map(|of| host::unsaved(name, of, now)));
+        let losses = self.parts.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
+        found.extend(losses.iter().map(host::lost_changes));
         found.extend(self.parts.schemas.records().problems(unix_now()).iter().map(|text| host::schema_change(text)));
         found.extend(host::of_disk(name, &resources, self.parts.convention.write_latency()));
         found.extend(self.parts.metrics.activity.lock().problems(name, now));

@@ -6,7 +6,10 @@ use super::{
     journal::{self, Journal},
     unix_millis,
 };
-use odeon_protocol::api::{Event, EventKind, RecentQuery};
+use odeon_protocol::{
+    api::{Event, EventKind, RecentQuery},
+    limits::PROBLEMS_PER_KIND_MAX,
+};
 use parking_lot::Mutex;
 use std::{
     fs::{self, OpenOptions},
@@ -15,6 +18,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
     thread,
+    time::Duration,
 };
 use tracing::warn;
 
@@ -114,6 +118,13 @@ impl EventLog {
         kept.push(event.clone());
         // If the disk hangs, the event is kept in memory only.
         self.unwritten.iter().for_each(|unwritten| drop(unwritten.try_send(event.clone())));
+    }
+
+    /// Returns the recent events of one kind, the newest first.
+    pub(crate) fn recent(&self, kind: EventKind, within: Duration) -> Vec<Event> {
+        let (from, mut kept) = (unix_millis().saturating_sub(within.as_millis() as u64), self.kept.lock());
+        let recent = kept.group(kind).iter().rev().take_while(|event| event.time >= from);
+        recent.filter(|event| event.kind == kind).take(PROBLEMS_PER_KIND_MAX).cloned().collect()
     }
 
     pub(crate) fn select(&self, query: &RecentQuery) -> Vec<Event> {

@@ -50,6 +50,8 @@ pub enum ProblemKind {
     BuildRefused,
     /// The saves of some actors fail.
     UnsavedStates,
+    /// Actors have recently stopped with changes that could not be saved.
+    ChangesLost,
     /// A host does not respond.
     HostDown,
     /// A host is up, but has not reported its problems.

@@ -112,6 +112,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::StoreUnavailable => "states",
         ProblemKind::WorkerFailing | ProblemKind::BuildRefused => "worker",
         ProblemKind::UnsavedStates => "unsaved states",
+        ProblemKind::ChangesLost => "lost changes",
         ProblemKind::HostDown => "host",
         ProblemKind::HostSilent => "udp",
         ProblemKind::MissingLink => "links",
