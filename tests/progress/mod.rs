@@ -1,5 +1,6 @@
 //! Accepted work finishes or is reported. `.ci/long progress` runs the tests in `rates` and `slow_disks`.
 
+mod crashes;
 pub(crate) mod incidents;
 mod operations;
 mod rates;

@@ -20,8 +20,7 @@ pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMil
 fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
     let mut open = record.outbox.iter().filter_map(|(id, delivery)| Some((id, delivery, delivery.message.as_ref()?)));
     let (id, delivery @ Delivery { error, .. }, message) = open.next()?;
-    let unknown =
-        "no outcome is saved. One of the two is busy, their worker crashes, or the sender's `returned` hook fails";
+    let unknown = "no outcome is saved yet. One of the two is busy or restarts";
     let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
     let (message, to, others) = (&message.name, delivery.receiver(), and_more(open.count()));
     let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");

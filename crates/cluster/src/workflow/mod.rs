@@ -5,6 +5,7 @@
 //! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
 //! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
 //! | [`reminders`] | schedules, retries and expiry |
+//! | [`crashes`] | backoff for work that crashes its process |
 //! | [`replies`] | idempotency keys and their retention |
 //! | [`wakes`] | how often a dormant actor with overdue work is woken |
 //! | [`clock`] | which time a host uses if its own clock is wrong |
@@ -32,8 +33,10 @@
 //!   the delivery of a blocked sender while the actor is blocked too, because the two may be waiting for each other.
 //! - **WF-7.** An actor with an overfull outbox still takes the deliveries of senders that are at least as full. Every cycle has such a
 //!   pair, so it cannot deadlock. Senders outside the cycle are less full, and have to wait.
+//! - **WF-8.** Late work that may have crashed its process commits a note before each attempt, so that the next instance backs off.
 
 pub mod clock;
+pub mod crashes;
 pub mod outbox;
 pub mod receipts;
 pub mod reminders;

@@ -103,6 +103,9 @@ impl Receipts {
             if let Some(last) = keys.pop().and_then(|key| record.receipts.get_mut(&key)) {
                 last.expires_at = Some(expires_at);
             }
+            if !keys.is_empty() {
+                record.merged_until = expires_at;
+            }
             keys.iter().for_each(|key| self.remove(record, key));
         }
     }
@@ -116,6 +119,9 @@ impl Receipts {
         let before = record.receipts.len();
         if self.next_expiry.is_some_and(|at| at <= now) {
             record.receipts.retain(|_, receipt| receipt.expires_at.is_none_or(|at| at > now));
+            if record.merged_until <= now {
+                record.merged_until = 0;
+            }
             *self = Self::load(record);
             self.next_expiry = self.next_expiry.map(|at| at.max(now + SCAN_INTERVAL_MILLIS));
         }

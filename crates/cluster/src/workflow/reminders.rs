@@ -4,7 +4,7 @@ use super::{Expiry, LATEST, Reminder, StoredMessage, UnixMillis, WorkflowRecord,
 use std::{sync::Arc, time::Duration};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// An actor expires up to this fraction of its `expire` late. In return, only one message in that time causes a save.
 const EXPIRY_SLACK_SHARE: u32 = 100;
 

@@ -56,6 +56,7 @@ impl Sender {
     }
 
     fn poll(&mut self) -> Vec<Attempt> {
+        self.outbox.announce(&mut self.record, self.version + 1, (self.now, self.now.as_nanos() / 1_000_000));
         self.outbox.poll(&self.record, &"s".into(), self.committed, self.now)
     }
 
@@ -216,6 +217,74 @@ fn a_receiver_that_fails_is_retried_with_backoff_and_delays_no_other() {
     ["down", "up"].into_iter().for_each(|to| sender.deliver(to));
     sender.commit();
     assert_eq!(Vec::from_iter(sender.poll().into_iter().map(|attempt| attempt.to)), [Address::named("up", true)]);
+}
+
+/// Sends 30 deliveries for ten minutes. The handler of the tenth crashes the receiver's process, which loses the other attempts in flight.
+/// Returns the seconds at which it has crashed.
+fn crashes_of_the_tenth(sender: &mut Sender, receiver: &mut Receiver, ends_sender: bool) -> Vec<u64> {
+    (0..30).for_each(|_| sender.deliver("r"));
+    sender.commit();
+    let is_poison =
+        |attempt: &Attempt| matches!(&attempt.request, WorkflowRequest::Deliver { id, .. } if id.number == 10);
+    let crashes = (0..6000).filter(|_| {
+        sender.now = sender.now + Duration::from_millis(100);
+        // The second round of attempts follows the first answers before they are committed.
+        let has_crashed = (0..2).any(|_| {
+            let attempts = sender.poll();
+            let has_poison = attempts.iter().any(is_poison);
+            for attempt in &attempts {
+                let outcome =
+                    if has_poison { failure(Reason::WorkerLost, true) } else { receiver.take(&attempt.request) };
+                sender.answer(attempt, &outcome);
+            }
+            has_poison
+        });
+        if has_crashed && ends_sender {
+            sender.restart()
+        } else {
+            sender.commit()
+        }
+        has_crashed
+    });
+    crashes.map(|step| step / 10).collect()
+}
+
+#[test]
+fn a_delivery_that_crashes_its_process_is_found_slowed_down_and_can_be_returned() {
+    for ends_sender in [false, true] {
+        let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+        let crashes = crashes_of_the_tenth(&mut sender, &mut receiver, ends_sender);
+        let later = Vec::from_iter(crashes.iter().filter(|second| **second > 120));
+        assert!(later.len() >= 7 && later.windows(2).all(|pair| pair[1] - pair[0] >= 30), "{crashes:?}");
+        let blamed = sender.record.outbox.iter().filter(|(_, delivery)| delivery.error.is_some());
+        let [(&id, poison)] = Vec::from_iter(blamed)[..] else { panic!("{:?}", sender.record) };
+        assert!(id.number == 10 && poison.error.as_ref().unwrap().contains("crashing"), "{id}: {poison:?}");
+
+        sender.outbox.recall(&sender.record, id, false).unwrap();
+        for _ in 0..100 {
+            sender.poll().iter().for_each(|attempt| sender.answer(attempt, &receiver.take(&attempt.request)));
+            sender.outbox.take_returned(&mut sender.record, sender.version + 1);
+            sender.commit();
+        }
+        assert_eq!(receiver.effects, Vec::from_iter((1..=30).filter(|number| *number != 10)));
+        assert!(sender.record.outbox.is_empty());
+    }
+}
+
+#[test]
+fn a_late_delivery_whose_attempts_have_outcomes_is_not_blamed_after_restarts() {
+    let mut sender = Sender::default();
+    sender.deliver("r");
+    for _ in 0..10 {
+        sender.commit();
+        sender.now = sender.now + Duration::from_secs(60);
+        sender.restart();
+        assert_eq!(sender.poll(), []);
+        sender.commit();
+        let [attempt] = &sender.poll()[..] else { panic!("one attempt") };
+        sender.answer(attempt, &failure(Reason::NoSuchType, false));
+    }
+    assert!(sender.record.outbox.values().all(|it| it.unfinished_attempts == 0 && it.error.as_deref() == Some("no")));
 }
 
 #[test]

@@ -17,7 +17,7 @@ struct Fan {
     route: Vec<String>,
     #[serde(default)]
     bytes: usize,
-    /// The last hub panics while this file exists.
+    /// The last hub panics while this file exists. If the file contains `abort`, the hub ends its process instead.
     #[serde(default)]
     poison: String,
     /// Whether the sender deletes itself.
@@ -43,12 +43,17 @@ struct Plan {
     /// The hub fails to start while this file exists.
     #[serde(default)]
     blocker: String,
+    /// The same as for a load.
+    #[serde(default)]
+    poison: String,
 }
 
 /// Takes a while.
 #[message]
 struct Toil {
     millis: u64,
+    #[serde(default)]
+    poison: String,
 }
 
 /// Sets the size of the state.
@@ -81,7 +86,16 @@ fn pass_on(mut load: Load, ctx: &mut Context<Hub>) {
     ctx.deliver(&next, load);
 }
 
-async fn toil(Toil { millis }: Toil) {
+fn fail_if_poisoned(file: &str) {
+    let Some(poison) = Some(file).filter(|file| !file.is_empty()).and_then(|file| std::fs::read(file).ok()) else {
+        return;
+    };
+    assert!(poison == b"abort", "the load is poisoned");
+    std::process::exit(134);
+}
+
+async fn toil(Toil { millis, poison }: Toil) {
+    fail_if_poisoned(&poison);
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
@@ -104,7 +118,7 @@ impl Hub {
         if !load.route.is_empty() {
             return pass_on(load, ctx);
         }
-        assert!(load.poison.is_empty() || !Path::new(&load.poison).exists(), "the load is poisoned");
+        fail_if_poisoned(&load.poison);
         self.tallies.arrived += 1;
     }
 
@@ -112,9 +126,9 @@ impl Hub {
         self.tallies.returned.push(back.may_have_run());
     }
 
-    fn plan(&mut self, Plan { at, millis, blocker }: Plan, ctx: &mut Context<Self>) {
+    fn plan(&mut self, Plan { at, millis, blocker, poison }: Plan, ctx: &mut Context<Self>) {
         self.blocker = blocker;
-        ctx.remind_at("toil", UNIX_EPOCH + Duration::from_millis(at), Toil { millis });
+        ctx.remind_at("toil", UNIX_EPOCH + Duration::from_millis(at), Toil { millis, poison });
     }
 
     async fn toil(&mut self, work: Toil) {

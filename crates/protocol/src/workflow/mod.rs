@@ -3,12 +3,12 @@
 //! | module | contents |
 //! |---|---|
 //! | `record` | the data that is saved with an actor's state |
-//! | `ages`, `size` | the times in that data, and its size limits |
+//! | `additions`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
 //!
 //! `odeon_cluster::workflow` has the rules.
 
-mod ages;
+mod additions;
 mod record;
 mod request;
 mod size;

@@ -9,7 +9,7 @@
 //! the record, as postcard
 //! ```
 
-use super::{UnixMillis, ages};
+use super::{UnixMillis, additions};
 use crate::{
     Address, Reason,
     shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
@@ -58,6 +58,9 @@ pub struct WorkflowRecord {
     /// When the deletion began, or 0 if there is none or the time is unknown.
     #[serde(skip)]
     pub deleting_since: UnixMillis,
+    /// Until this time, some receipt also stands for earlier deliveries. It is 0 if none does.
+    #[serde(skip)]
+    pub merged_until: UnixMillis,
 }
 
 /// A serialized message or reply.
@@ -91,7 +94,7 @@ pub struct Reminder {
     pub period: u64,
     /// How often its handler has failed in a row.
     pub failures: u32,
-    /// The time of the next attempt after a failure, or 0.
+    /// The time of the next attempt after a failure, or 0. It is 1 during a late attempt.
     pub retry_at: UnixMillis,
     /// The last failure.
     pub error: Option<String>,
@@ -152,13 +155,25 @@ pub struct Delivery {
     /// When it was made, or 0 if that is unknown.
     #[serde(skip)]
     pub made_at: UnixMillis,
+    /// How many attempts were announced and have had no outcome, for example because their handler has crashed its process.
+    #[serde(skip)]
+    pub unfinished_attempts: u8,
 }
 
 impl Delivery {
     /// Creates a delivery that has not been attempted.
     #[must_use]
     pub const fn new(to: Address, is_to_durable: bool, message: StoredMessage, made_at: UnixMillis) -> Self {
-        Self { to, is_to_durable, message: Some(message), is_in_doubt: false, failures: 0, error: None, made_at }
+        Self {
+            to,
+            is_to_durable,
+            message: Some(message),
+            is_in_doubt: false,
+            failures: 0,
+            error: None,
+            made_at,
+            unfinished_attempts: 0,
+        }
     }
 
     /// Returns the global name or the address of the receiver.
@@ -275,7 +290,7 @@ impl WorkflowRecord {
         if self.is_empty() {
             return;
         }
-        ages::store(self);
+        additions::store(self);
         let mut value = Vec::with_capacity(256);
         value.extend(self.due().unwrap_or(NEVER).to_le_bytes());
         value.push(VERSION);
@@ -292,7 +307,9 @@ impl WorkflowRecord {
         let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
         let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
         match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
-            [VERSION, record @ ..] => crate::control::decode(record).map(ages::restore).map(Some).map_err(|_| damaged),
+            [VERSION, record @ ..] => {
+                crate::control::decode(record).map(additions::restore).map(Some).map_err(|_| damaged)
+            }
             [later, ..] => Err(SavedStateError::Format(*later)),
             [] => Err(damaged),
         }
@@ -342,6 +359,7 @@ mod tests {
             shapes: [1, 2, 3].map(|fingerprint| (fingerprint, vec![2].into())).into(),
             epoch_offset: 9,
             deleting_since: 0,
+            merged_until: 0,
         }
     }
 
@@ -385,11 +403,13 @@ mod tests {
     }
 
     #[test]
-    fn the_ages_are_stored_within_version_1() {
-        let mut record = WorkflowRecord { deleting_since: 77, ..full() };
+    fn the_additions_are_stored_within_version_1() {
+        let mut record = WorkflowRecord { deleting_since: 77, merged_until: 88, ..full() };
         let first = record.outbox.values().next().unwrap().clone();
-        for (number, made_at) in [(2, 1 << 41), (3, 5), (4, 0)] {
-            record.outbox.insert(DeliveryId { epoch: 2, number }, Delivery { made_at, ..first.clone() });
+        for (number, made_at, unfinished_attempts) in [(2, 1 << 41, 0), (3, 5, 7), (4, 0, 0)] {
+            record
+                .outbox
+                .insert(DeliveryId { epoch: 2, number }, Delivery { made_at, unfinished_attempts, ..first.clone() });
         }
         let state = saved(record.clone());
         assert_eq!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8], 1);

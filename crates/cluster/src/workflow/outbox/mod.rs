@@ -6,6 +6,7 @@
 mod operator;
 mod pressure;
 mod progress;
+mod suspects;
 
 pub use operator::{InterventionError, RecallStatus, returned_by_operator};
 pub use pressure::Pressure;
@@ -23,6 +24,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
+use suspects::Suspicion;
 
 /// A delivery that is refused this often in a row has waited for more than two seconds.
 const BLOCKED_FAILURES: u32 = 9;
@@ -87,6 +89,7 @@ impl Outbox {
             outbox.bytes += delivery.message.as_ref().map_or(0, size_of_message);
             outbox.progress.insert(*id, Progress { in_doubt_since: Some(now), ..Progress::default() });
         }
+        outbox.suspect_loaded(record, now);
         outbox
     }
 
@@ -143,7 +146,8 @@ impl Outbox {
             let may_follow = lane.has_receipts && (!progress.has_followed || lane.is_previous_new);
             let is_next = !lane.is_blocked && (lane.previous.is_none() || may_follow);
             let has_turn = !progress.has_timed_out || progress.is_recalled || retries.contains(id);
-            lane.is_previous_new = is_due && is_next && has_turn && in_flight < DELIVERIES_IN_FLIGHT_MAX;
+            let has_room = has_turn && in_flight < DELIVERIES_IN_FLIGHT_MAX;
+            lane.is_previous_new = is_due && is_next && has_room && !progress.awaits_announcement();
             if lane.is_previous_new {
                 (progress.stage, in_flight) = (Stage::InFlight, in_flight + 1);
                 let shape = record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
@@ -152,8 +156,10 @@ impl Outbox {
                 attempts.push(Attempt { to: delivery.to.clone(), ids: vec![*id], request });
             }
             match progress.stage {
-                Stage::InFlight if delivery.failures == 0 => lane.previous = Some(*id),
-                // A delivery that has failed is retried alone.
+                Stage::InFlight if delivery.failures == 0 && progress.suspicion != Suspicion::Announced => {
+                    lane.previous = Some(*id)
+                }
+                // A delivery that has failed is retried alone, and so is a late suspect.
                 Stage::Ready | Stage::InFlight => lane.is_blocked = true,
                 Stage::Rejected { .. } => {}
             }
@@ -213,6 +219,9 @@ impl Outbox {
                 }
                 Err(failure) => {
                     progress.fail(delivery, failure, now);
+                    if delivery.message.is_some() && progress.stage == Stage::Ready {
+                        progress.suspect(*id, delivery, failure, now);
+                    }
                     self.was_refused |= progress.is_refused;
                 }
                 Ok(_) => {
@@ -244,7 +253,7 @@ impl Outbox {
     fn finish(&mut self, record: &mut WorkflowRecord, id: DeliveryId, has_receipt: bool, version: u64) {
         let Some(delivery) = record.outbox.get_mut(&id) else { return };
         self.bytes -= delivery.message.take().as_ref().map_or(0, size_of_message);
-        (delivery.failures, delivery.error) = (0, None);
+        (delivery.failures, delivery.error, delivery.unfinished_attempts) = (0, None, 0);
         if has_receipt {
             let needs = if planted::is(Fault::ReleaseBeforeSave) { 0 } else { version };
             self.progress.insert(id, Progress { needs, ..Progress::default() });

@@ -1,5 +1,6 @@
 //! The attempts of one delivery, and what follows from their failures.
 
+use super::suspects::Suspicion;
 use crate::workflow::{Delivery, Rejection, WorkflowRecord, backoff};
 use odeon_protocol::{Failure, Reason, Time, address::check_name, limits::DELIVERY_LINGERS, rollout::KEY_REJECTED};
 use std::time::Duration;
@@ -28,6 +29,7 @@ pub(super) struct Progress {
     pub(super) has_timed_out: bool,
     /// Whether an operator wants the delivery back.
     pub(super) is_recalled: bool,
+    pub(super) suspicion: Suspicion,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -215,7 +215,8 @@ impl WorkflowSlot {
     pub(crate) fn has_work(&self) -> bool {
         self.is_present() && {
             let state = self.lock();
-            let is_awaited = !state.releases.is_empty() || !state.pending_keys.is_empty();
+            let is_awaited =
+                !state.releases.is_empty() || !state.pending_keys.is_empty() || self.has_waiting_reminder();
             is_awaited || state.housekeeping.is_some() || !state.record.outbox.is_empty() || state.record.is_deleting
         }
     }

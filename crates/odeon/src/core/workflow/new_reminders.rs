@@ -1,4 +1,4 @@
-//! Keeps a reminder from firing before the save that sets it is committed (WD-3).
+//! Keeps a reminder from firing before the save that sets it is committed (WD-3), or that announces its late attempt (WF-8).
 //!
 //! The actor takes no messages meanwhile, because messages that set the reminder again could otherwise postpone it for ever. It does so only
 //! briefly, so that a slow or failing store does not stop the actor.
@@ -15,7 +15,7 @@ const HOLD: Duration = Duration::from_secs(1);
 /// Alarms may ring a little early.
 const ALARM_SLACK: Duration = Duration::from_millis(20);
 
-/// The reminders that this instance has set, and that have not fired yet.
+/// The reminders that this instance has set or announced, and that have not fired yet.
 #[derive(Default)]
 pub(super) struct NewReminders {
     /// The first version that contains each.

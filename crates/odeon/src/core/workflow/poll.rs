@@ -96,7 +96,11 @@ impl Workflow<'_> {
         let waker = Waker::from(Arc::new(Signal(Arc::downgrade(self.cell))));
         let (mut cx, name) = (Context::from_waker(&waker), self.name());
         self.take_answers(0, &mut cx);
-        let (now, state) = (self.monotonic(), &mut *self.state);
+        let (now, next_version, state) = (self.monotonic(), self.saves.versions().0 + 1, &mut *self.state);
+        if state.outbox.announce(&mut state.record, next_version, (now, self.head.system.clock.now())) {
+            self.note_housekeeping(true);
+        }
+        let state = &mut *self.state;
         let known = state.attempts.len();
         for Attempt { to, ids, request } in state.outbox.poll(&state.record, &name, committed, now) {
             let ask = Ask::new(RawRef::bound(&self.head.system, to), Builtin(request), AskPath::to_any());

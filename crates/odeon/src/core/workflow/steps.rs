@@ -10,7 +10,9 @@ use crate::{
     error::{Error, Result},
     supervision::{Returned, ReturnedBody},
 };
-use odeon_cluster::workflow::{DeliveryId, Rejection, Reminder, WorkflowRecord, outbox::ReturnedDelivery, reminders};
+use odeon_cluster::workflow::{
+    DeliveryId, Rejection, Reminder, WorkflowRecord, crashes, outbox::ReturnedDelivery, reminders,
+};
 use odeon_protocol::Reason;
 use std::{mem, sync::Arc};
 
@@ -53,6 +55,11 @@ impl Workflow<'_> {
     pub(crate) fn start(&mut self) {
         let now = self.head.system.clock.now();
         reminders::apply_expiry(&mut self.state.record, self.saves.policy.expire, now);
+        let name = self.name();
+        if crashes::fail_unfinished_reminders(&mut self.state.record, &name, now) {
+            tracing::warn!(actor = %name, "an actor has ended during a reminder, which will be retried after a delay");
+            self.note_housekeeping(true);
+        }
         self.end_step(None);
     }
 
@@ -109,6 +116,10 @@ impl Workflow<'_> {
             return None;
         }
         if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
+            if let Some(key) = crashes::announce_reminder(&mut self.state.record, now) {
+                self.saves.may_change();
+                self.state.new_reminders.add(key, self.saves.versions().0);
+            }
             return (!self.reminder_must_wait()).then_some(DueWork::Reminder);
         }
         tracing::debug!(actor = %self.head.label(), "deleting an actor that has expired");

@@ -1,0 +1,56 @@
+//! Stores the parts of a record that release 0.1.2 does not have, such as the times at which its deliveries began.
+//!
+//! They are an entry of [`WorkflowRecord::shapes`] that no value refers to. A worker of release 0.1.2 therefore reads the record, and
+//! drops the entry with its next save, so it never describes another outbox. Fields may be appended.
+
+use super::{DeliveryId, UnixMillis, WorkflowRecord};
+use crate::{
+    control::encode,
+    level::{added, decode_known},
+};
+use serde::{Deserialize, Serialize};
+
+const FINGERPRINT: u64 = u64::MAX;
+
+#[derive(Serialize, Deserialize)]
+struct Additions {
+    deleting_since: UnixMillis,
+    /// For each delivery, the milliseconds since the previous one.
+    deliveries: Vec<i64>,
+    #[serde(deserialize_with = "added")]
+    merged_until: UnixMillis,
+    /// The counts that are not 0.
+    #[serde(deserialize_with = "added")]
+    unfinished_attempts: Vec<(DeliveryId, u8)>,
+}
+
+/// Adds the entry, unless it would be empty.
+pub(super) fn store(record: &mut WorkflowRecord) {
+    let WorkflowRecord { deleting_since, merged_until, ref outbox, .. } = *record;
+    let (times, mut previous) = (outbox.values().map(|delivery| delivery.made_at), 0);
+    let counts = outbox.iter().map(|(id, delivery)| (*id, delivery.unfinished_attempts));
+    let unfinished_attempts = Vec::from_iter(counts.filter(|(_, count)| *count > 0));
+    if (deleting_since, merged_until) == (0, 0) && unfinished_attempts.is_empty() && times.clone().all(|time| time == 0)
+    {
+        return;
+    }
+    let deliveries = times.map(|time| time.wrapping_sub(std::mem::replace(&mut previous, time)).cast_signed());
+    let additions = Additions { deleting_since, deliveries: deliveries.collect(), merged_until, unfinished_attempts };
+    record.shapes.insert(FINGERPRINT, encode(&additions).into());
+}
+
+/// Moves the values from the entry to their fields.
+pub(super) fn restore(mut record: WorkflowRecord) -> WorkflowRecord {
+    let entry = record.shapes.remove(&FINGERPRINT);
+    let Some(additions) = entry.and_then(|bytes| decode_known::<Additions>(&bytes.0).ok()) else { return record };
+    let mut time: UnixMillis = 0;
+    for (delivery, difference) in record.outbox.values_mut().zip(additions.deliveries) {
+        time = time.wrapping_add_signed(difference);
+        delivery.made_at = time;
+    }
+    for (id, count) in additions.unfinished_attempts {
+        record.outbox.entry(id).and_modify(|delivery| delivery.unfinished_attempts = count);
+    }
+    (record.deleting_since, record.merged_until) = (additions.deleting_since, additions.merged_until);
+    record
+}
