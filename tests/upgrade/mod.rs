@@ -143,7 +143,36 @@ fn from_0_1_2_with_rust_and_python_deployments() {
     let python = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../python"));
     deploy_workflows(&upgrade.convention.agents[0], &executable("probe"), python);
     upgrade.work_continues();
+    upgrade.convention.agents[0].json(&["rollback", "probe"]);
+    upgrade.work_continues();
     upgrade.finish();
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_2_a_rollback_is_refused_while_a_state_needs_the_additional_room() {
+    let convention = Convention::one(&[]);
+    let h1 = &convention.agents[0];
+    for probe in [previous(RELEASE_0_1_2, "probe"), executable("probe")] {
+        h1.json(&["deploy", "probe", text(&probe), "--no-way-back"]);
+    }
+    // The stored replies take the state beyond 1 MiB, although its fields are smaller.
+    h1.ask(&counter("large"), "Fill", r#"{"bytes": 1048300}"#);
+    for key in 0..4 {
+        h1.json(&[
+            "ask",
+            &counter("large"),
+            "Raise",
+            r#"{"by": 1}"#,
+            "--idempotency-key",
+            &key.to_string().repeat(200),
+        ]);
+    }
+    let refused = h1.odeon(&["rollback", "probe"]);
+    assert!(refused.code != 0 && refused.err.contains("Odeon 0.1.2") && refused.err.contains("/large"), "{refused:?}");
+    h1.ask(&counter("large"), "Fill", r#"{"bytes": 0}"#);
+    h1.json(&["rollback", "probe"]);
+    assert_eq!(value(h1, "large"), 4);
 }
 
 #[test]

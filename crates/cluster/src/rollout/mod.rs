@@ -10,8 +10,10 @@
 //! | `health` | which failures count against a new version |
 //! | `schema`, `plan`, `scan`, `layout`, `removed`, `renames`, `waiting` | what the new version will do to messages and to the stored states |
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
+//! | `downgrade` | the stored states that a worker of an earlier release cannot handle |
 
 mod details;
+mod downgrade;
 #[cfg(feature = "agent")]
 mod duty;
 #[cfg(feature = "agent")]

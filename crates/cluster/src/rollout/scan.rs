@@ -5,6 +5,7 @@
 
 use super::{
     details::DetailScan,
+    downgrade::Downgrade,
     layout::Layout,
     plan::{Direction, Plan, Question},
     renames::RenameRule,
@@ -15,6 +16,7 @@ use odeon_protocol::{
     deployment::{SampleKind, ShapeSample},
     rollout::Severity,
     shape::{SavedField, read_fields, split_args},
+    workflow::UnixMillis,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +61,7 @@ pub struct StateScan<'a> {
     args_types: BTreeSet<&'a str>,
     removed_messages: RemovedMessages<'a>,
     details: DetailScan<'a>,
+    downgrade: Option<Downgrade<'a>>,
     layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
     findings: BTreeMap<(Severity, String, String), Affected>,
     questions: Vec<Question>,
@@ -86,6 +89,7 @@ impl<'a> StateScan<'a> {
             args_types,
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
             details: DetailScan::new(old, new, is_mixed),
+            downgrade: None,
             layouts: BTreeMap::new(),
             findings: BTreeMap::new(),
             questions: Vec::new(),
@@ -98,10 +102,19 @@ impl<'a> StateScan<'a> {
         Self { rule, ..self }
     }
 
+    /// Also checks the states against the limits of an earlier release, if the new version was built with one.
+    #[must_use]
+    pub fn with_downgrade(self, now: UnixMillis) -> Self {
+        Self { downgrade: Downgrade::new(self.old, self.new, now), ..self }
+    }
+
     /// Returns whether the stored states have to be read.
     #[must_use]
     pub fn needs_states(&self) -> bool {
-        !self.state_types.is_empty() || !self.removed_messages.is_empty() || self.details.needs_states()
+        !self.state_types.is_empty()
+            || !self.removed_messages.is_empty()
+            || self.details.needs_states()
+            || self.downgrade.is_some()
     }
 
     /// Checks one stored state.
@@ -117,6 +130,9 @@ impl<'a> StateScan<'a> {
         }
         for (message, text) in self.removed_messages.check(type_name, state) {
             self.add((Severity::DataLoss, format!("the message {message}"), text), name.to_owned());
+        }
+        if let Some(text) = self.downgrade.as_ref().and_then(|downgrade| downgrade.check(type_name, state)) {
+            self.add((Severity::DataLoss, format!("the state of {type_name}"), text.to_owned()), name.to_owned());
         }
     }
 

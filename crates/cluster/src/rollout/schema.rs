@@ -18,6 +18,8 @@ pub struct WorkerSchema {
     pub(super) types: BTreeMap<String, TypeSchema>,
     /// A worker of an earlier release describes only its shapes. It knows no aliases, and only it knows its defaults and upgrades.
     pub(super) is_legacy: bool,
+    /// Such a worker sends no details.
+    pub(super) is_before_0_1_3: bool,
     pub(super) is_python: bool,
     pub(super) samples: Vec<ShapeSample>,
 }
@@ -48,13 +50,14 @@ impl WorkerSchema {
     pub fn new(mut samples: Vec<ShapeSample>, infos: &[TypeInfo]) -> Self {
         let described = samples.pop_if(|sample| &*sample.type_name == DESCRIPTIONS);
         let details = samples.pop_if(|sample| &*sample.type_name == DETAILS);
+        let is_before_0_1_3 = details.is_none();
         let details = details.and_then(|sample| decode(&sample.bytes.0).ok()).unwrap_or_default();
         match described.and_then(|sample| decode::<Vec<TypeDescription>>(&sample.bytes.0).ok()) {
-            Some(types) => Self { samples, ..Self::described(types) }.with_details(details),
+            Some(types) => Self { samples, is_before_0_1_3, ..Self::described(types) }.with_details(details),
             None => {
                 let types =
                     infos.iter().map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples))).collect();
-                Self { types, is_legacy: true, is_python: false, samples }
+                Self { types, is_legacy: true, is_before_0_1_3, is_python: false, samples }
             }
         }
     }

@@ -3,6 +3,7 @@
 use super::report::HostPlan;
 use crate::{
     convention::ConventionHandle,
+    observe::unix_millis,
     router::RouterHandle,
     states::StateKeeper,
     stops::{self, WorkerCheck},
@@ -142,7 +143,7 @@ impl Review {
             let knows_states =
                 stopped.is_empty() || stopped.iter().any(|(_, hosts)| hosts.contains(&self.convention.me()));
             let scan = StateScan::new(old.as_ref().filter(|_| knows_states), &new, !stopped.is_empty());
-            let scanned = self.scan(&directory, scan.under(rule)).await;
+            let scanned = self.scan(&directory, scan.under(rule).with_downgrade(unix_millis())).await;
             self.state.lock().progress = None;
             scanned?.finish(&mut plan);
         }

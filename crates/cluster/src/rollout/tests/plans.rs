@@ -4,9 +4,10 @@ use crate::rollout::{Plan, RenameRule, StateScan, WorkerSchema};
 use odeon_protocol::{
     Address,
     deployment::{DescribedShape, MessageDescription, StateDescription, TypeDescription},
+    limits::STATE_BYTES_MAX,
     rollout::{RolloutTerms, Severity},
     shape::{Plain, SavedField, Shape, ShapeField, StateSchema, append_field, begin_state},
-    workflow::{Delivery, DeliveryId, StoredMessage, StoredValue, WorkflowRecord},
+    workflow::{Delivery, DeliveryId, Receipt, StoredMessage, StoredValue, WorkflowRecord},
 };
 
 /// Parses `name:type name>alias:type`. A type is a number, `?type`, `{name:type,…}` or `A|B`.
@@ -262,9 +263,7 @@ fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
         StoredMessage { name: "m1".into(), type_id: 1, value: StoredValue { fingerprint: 1, bytes: vec![].into() } };
     let (mut reminding, mut delivering) = (WorkflowRecord::default(), WorkflowRecord::default());
     crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
-    let (to, message) = (Address::named("t/b", true), Some(message));
-    let delivery =
-        Delivery { to, is_to_durable: true, message, is_in_doubt: false, failures: 0, error: None, made_at: 0 };
+    let delivery = Delivery::new(Address::named("t/b", true), true, message, 0);
     delivering.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
     let plan = |record: &WorkflowRecord, type_name, new_id| {
         let (old, new) = (with_message(1, "", Plain::Unit), with_message(new_id, "", Plain::Unit));
@@ -280,6 +279,27 @@ fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
     assert_worst(&plan(&delivering, "other", 2), Severity::DataLoss, &["deliveries", "some/key"]);
     for harmless in [plan(&reminding, "other", 2), plan(&delivering, "t", 1), plan(&WorkflowRecord::default(), "t", 2)]
     {
+        assert_eq!(harmless.items().next(), None);
+    }
+}
+
+#[test]
+fn a_return_to_an_earlier_release_is_refused_while_a_state_needs_the_current_one() {
+    let receipts = [(("t/sender".into(), DeliveryId { epoch: 1, number: 9 }), Receipt::default())].into();
+    let merged = WorkflowRecord { receipts, merged_until: 1000, ..WorkflowRecord::default() };
+    let plan = |releases: [bool; 2], bytes, now| {
+        let [old, new] = releases.map(|is_before_0_1_3| WorkerSchema { is_before_0_1_3, ..with_state("a") });
+        let (mut plan, mut scan) = (Plan::default(), StateScan::new(Some(&old), &new, false).with_downgrade(now));
+        assert_eq!(scan.needs_states(), releases == [false, true]);
+        let mut state = saved(Shape::Struct(fields("a", ' ')), &[vec![0; bytes]]);
+        merged.clone().append_to(&mut state);
+        scan.check_state("t/key", "t", &state);
+        scan.finish(&mut plan);
+        plan
+    };
+    assert_worst(&plan([false, true], 1, 999), Severity::DataLoss, &["twice", "two minutes", "t/key"]);
+    assert_worst(&plan([false, true], STATE_BYTES_MAX - 40, 1000), Severity::DataLoss, &["1 MiB", "t/key"]);
+    for harmless in [plan([false, true], 1, 1000), plan([false, false], 1, 999), plan([true, true], 1, 999)] {
         assert_eq!(harmless.items().next(), None);
     }
 }
