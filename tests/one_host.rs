@@ -139,7 +139,7 @@ fn a_reply_that_is_too_big_fails_its_ask_and_nothing_else() {
     let host = &convention.agents[0];
     host.odeon(&["create", "probe.echo", "--name", "e"]);
     let before = host.ask("e", "Echo", r#"{"text": "x"}"#);
-    let refused = host.odeon(&["ask", "e", "Blob", r#"{"bytes": 100000000}"#, "--timeout", "20s"]);
+    let refused = host.odeon(&["ask", "e", "Blob", r#"{"bytes": 67200000}"#, "--timeout", "20s"]);
     assert_eq!(refused.code, 1, "{refused:?}");
     assert!(
         refused.err.contains("but the limit is") && refused.err.contains("The handler may have run"),
