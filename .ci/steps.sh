@@ -152,7 +152,9 @@ prepare_python() {
   [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
   "$tools/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt
   build_extension
-  ln -sf ../../target/debug/libodeon_python.so python/odeon/_native.abi3.so
+  # Every deployment compresses the extension, and two thirds of it are symbols.
+  rm -f python/odeon/_native.abi3.so
+  strip -o python/odeon/_native.abi3.so target/debug/libodeon_python.so
   step_optimized
   export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
 }
