@@ -43,6 +43,22 @@ fn a_delivery_that_crashes_its_worker_is_named_and_can_be_returned() {
 }
 
 #[test]
+fn a_delivery_from_another_host_lets_the_worker_recover_between_its_crashes() {
+    let convention = start();
+    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    for (key, host) in [("sender", "h1"), ("victim", "h3"), ("bystander", "h3")] {
+        h1.json(&["create", "probe.hub", "--name", &hub(key), "--on", host]);
+    }
+    fs::write(&flaw, "abort").unwrap();
+    fan(h1, "sender", &json!({ "count": 3, "route": [hub("victim")], "poison": flaw }));
+    let is_blamed = |row: &Value| row["error"].to_string().contains("3 attempts have ended");
+    wait_within(Duration::from_secs(60), "the third attempt", || is_blamed(&h1.json(&["deliveries"])[0]).then_some(()));
+    // The next attempt is at least 10 s away, and the worker's backoff has been reset.
+    assert_eq!(h1.ask(&hub("bystander"), "Tally", "")["arrived"], 0);
+    assert!(convention.agents[2].json(&["workers"])[0]["restarts"].as_u64() <= Some(5));
+}
+
+#[test]
 fn a_reminder_that_crashes_its_worker_is_named_and_runs_after_a_fix() {
     let begin = |h1: &Agent, flaw: &str| {
         h1.ask(&hub("planner"), "Plan", &json!({ "at": unix_millis() + 1000, "poison": flaw }).to_string());

@@ -254,6 +254,7 @@ fn a_delivery_that_crashes_its_process_is_found_slowed_down_and_can_be_returned(
     for ends_sender in [false, true] {
         let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
         let crashes = crashes_of_the_tenth(&mut sender, &mut receiver, ends_sender);
+        assert!(ends_sender || crashes.iter().filter(|second| **second < 5).count() <= 3, "{crashes:?}");
         let later = Vec::from_iter(crashes.iter().filter(|second| **second > 120));
         assert!(later.len() >= 7 && later.windows(2).all(|pair| pair[1] - pair[0] >= 30), "{crashes:?}");
         let blamed = sender.record.outbox.iter().filter(|(_, delivery)| delivery.error.is_some());

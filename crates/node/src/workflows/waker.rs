@@ -134,7 +134,9 @@ impl<'a> Wakes<'a> {
         }
         let workflows = self.workflows.clone();
         self.tasks.spawn(boxed(async move {
-            let error = wake(&workflows, &name).await.err().map(|failure| WorkflowRecord::shorten(&failure.text));
+            // A crash is reported as a failing worker, and the actor's saved state has the better explanation.
+            let failure = wake(&workflows, &name).await.err().filter(|failure| failure.reason != Reason::WorkerLost);
+            let error = failure.map(|failure| WorkflowRecord::shorten(&failure.text));
             if workflows.watchlist.lock().woken(&name, error.clone(), workflows.now()) {
                 tracing::warn!(actor = %name, error, "cannot wake an actor whose reminder or delivery is due; retrying");
             }

@@ -156,10 +156,10 @@ impl Outbox {
                 attempts.push(Attempt { to: delivery.to.clone(), ids: vec![*id], request });
             }
             match progress.stage {
-                Stage::InFlight if delivery.failures == 0 && progress.suspicion != Suspicion::Announced => {
+                Stage::InFlight if delivery.failures == 0 && progress.suspicion == Suspicion::None => {
                     lane.previous = Some(*id)
                 }
-                // A delivery that has failed is retried alone, and so is a late suspect.
+                // A delivery that has failed is retried alone, and so is a suspect.
                 Stage::Ready | Stage::InFlight => lane.is_blocked = true,
                 Stage::Rejected { .. } => {}
             }

@@ -1,7 +1,7 @@
 //! Finds the delivery whose handler crashes a process, and slows down its attempts (WF-8).
 //!
-//! A delivery is a *suspect* if a process may have ended while it was in flight. A late suspect is sent alone, and only after the count of
-//! its unfinished attempts has been raised and committed, because the crash may end the sender too.
+//! A delivery is a *suspect* if a process may have ended while it was in flight. A suspect is sent alone, and backs off if that
+//! happens again. Once it is late, each attempt is counted and committed in advance, because the crash may end the sender too.
 
 use super::{
     Outbox,
@@ -21,7 +21,7 @@ const DELAY_MAX: Duration = Duration::from_secs(60);
 pub(super) enum Suspicion {
     #[default]
     None,
-    /// It is sent as usual until it is late.
+    /// Until it is late, its attempts are counted only after they have failed.
     Early,
     /// It is not sent until its attempt is announced.
     Late,
@@ -80,6 +80,10 @@ impl Progress {
     pub(super) fn suspect(&mut self, id: DeliveryId, delivery: &mut Delivery, failure: &Failure, now: Time) {
         let is_lost = failure.may_have_run && matches!(failure.reason, Reason::WorkerLost | Reason::HostLost);
         if is_lost && self.form != Form::Recall {
+            // Waiting until it is late would let the backoff of the worker's restarts outgrow this one, so every restart would meet an attempt.
+            if self.suspicion == Suspicion::Early && !self.has_followed {
+                delivery.unfinished_attempts = delivery.unfinished_attempts.saturating_add(1);
+            }
             // An operator's recall that waits for this attempt is sent at once.
             if !self.is_recalled {
                 self.not_before = self.not_before.max(now + delay(id, delivery));
@@ -107,8 +111,8 @@ fn delay(id: DeliveryId, delivery: &Delivery) -> Duration {
 fn explain(delivery: &mut Delivery) {
     if let attempts @ 2.. = delivery.unfinished_attempts {
         delivery.error = Some(format!(
-            "{attempts} attempts have ended without an outcome, so its handler may be crashing the receiver's worker, or the \
-             sender's `returned` hook fails"
+            "{attempts} attempts have ended without an outcome, so its handler may be crashing the receiver's worker. If the \
+             sender's log shows that its `returned` hook fails instead, deploy a fix for that hook"
         ));
     }
 }
