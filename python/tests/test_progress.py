@@ -76,12 +76,18 @@ class Store(odeon.Message[None]):
 class Size(odeon.Message[int]): ...
 
 
+class StoreLater(odeon.Message[None]): ...
+
+
 class Silo(odeon.Actor, name="progress.silo", durable="always"):
     grain: str = ""
 
     async def store(self, store: Store):
         await asyncio.sleep(store.seconds)
         self.grain += "x" * store.size
+
+    def store_later(self, _: StoreLater, ctx: odeon.Context):
+        ctx.remind("store", "3s", Store(10))
 
     @odeon.reads
     def size(self, _: Size):
@@ -95,6 +101,17 @@ async def test_a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_t
         with pytest.raises(odeon.Error, match="the limit is"):
             await silo.ask(Store(2 << 20))
         assert await silo.ask(Size()) == size
+
+
+async def test_a_reminder_that_has_fired_in_a_state_that_is_too_large_fires_again_after_a_read(system):
+    silo = system.named(Silo, "a")
+    await silo.ask(StoreLater())
+    with pytest.raises(odeon.Error, match="the limit is"):
+        await silo.ask(Store(2 << 20))
+    await system.advance("4s")
+    assert await silo.ask(Size()) in (0, 10)
+    await system.advance("1s")
+    assert await silo.ask(Size()) == 10
 
 
 async def test_an_overloaded_actor_refuses_asks_as_not_run_and_answers_others(system):

@@ -114,7 +114,12 @@ impl RunningCell<'_> {
                 // SAFETY: C-1; nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
-                saves.may_change_unasked();
+                // It runs again after a return to the last save (SV-9). That must not loop if the reminder itself is the cause.
+                if saves.may_revert() {
+                    saves.may_change()
+                } else {
+                    saves.may_change_unasked()
+                }
                 let envelope = Workflow::open(self.task, saves).begin_reminder(version, before.ok());
                 envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
             }

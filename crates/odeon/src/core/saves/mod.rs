@@ -17,7 +17,8 @@
 //! - **SV-8.** Between the check of a planned stop and that stop, SV-3 holds for every durable actor. So a final save that fails
 //!   loses no acknowledged change.
 //! - **SV-9.** Under `durable = "always"`, an actor that cannot be saved returns to its last save in order to answer a read. It does so only
-//!   if asks and deliveries have made all changes since then, because their senders have been notified of the failure.
+//!   if asks and deliveries have made all changes since then, because their senders have been notified of the failure. Reminders
+//!   that have fired after that failure do not count, because they fire again.
 
 mod alarm;
 mod capture;

@@ -116,7 +116,10 @@ impl Workflow<'_> {
             return None;
         }
         if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
-            if let Some(key) = crashes::announce_reminder(&mut self.state.record, now) {
+            // The reminder of an actor that cannot be saved may be meant to shrink its state.
+            if !self.saves.is_unsavable()
+                && let Some(key) = crashes::announce_reminder(&mut self.state.record, now)
+            {
                 self.saves.may_change();
                 self.state.new_reminders.add(key, self.saves.versions().0);
             }
