@@ -196,3 +196,12 @@ fn a_slow_handler_does_not_hide_earlier_changes_from_the_check() {
         h1.ask(ACTOR, "Fill", r#"{"bytes": 0}"#);
     }
 }
+
+#[test]
+fn the_loss_of_an_agent_that_stays_down_is_a_problem_on_the_other_hosts() {
+    let mut convention = deployed(3);
+    overfill(&convention.agents[2]);
+    assert!(convention.agents[2].stop());
+    let status = run(&convention.agents[1], "status");
+    assert!(status.out.contains("stopped on h3 and lost the changes") && status.out.contains(ACTOR), "{status:?}");
+}

@@ -471,6 +471,7 @@ async fn finish(
 ) -> Result<(), AgentEnd> {
     let begun = convention::now();
     let how = controller.run().await;
+    crate::observe::losses::hand_over(&how.event_log, &convention).await;
     states.stop().await;
     if let Some(reply) = how.leaves {
         let pinned = convention.directory(|directory| directory.pinned_to(convention.name()));

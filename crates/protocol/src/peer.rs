@@ -234,6 +234,9 @@ pub enum HostOrder {
     },
     /// Answer a part of an operator's question, which is given as JSON. It needs [`QUERIES_LEVEL`](crate::level::QUERIES_LEVEL).
     Query(String),
+    /// Record these events `changes_lost`, each with its subject and its detail, because their host is stopping. It needs
+    /// [`PULSES_LEVEL`](crate::level::PULSES_LEVEL).
+    RecordLosses(Vec<(String, String)>),
 }
 
 /// A name to be started on the asked host.

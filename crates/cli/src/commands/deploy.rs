@@ -112,7 +112,7 @@ async fn roll_out(
     };
     say(match (how.dry_run, aborted) {
         (true, true) => format!("{name}: this was a dry run, so the rollout continues"),
-        (true, false) => format!("{name}: version {version} starts and is compatible; nothing was changed"),
+        (true, false) => format!("{name}: version {version} starts and passes the checks; nothing was changed"),
         (false, _) if version == 0 => format!("{name}: no version is deployed"),
         (false, _) => format!("{name}: version {version} is running"),
     });

@@ -37,17 +37,17 @@ pub fn refused_build(host: &str, why: &str) -> Problem {
 pub fn unsaved(host: &str, of: &UnsavedStates, now: UnixMillis) -> Problem {
     let UnsavedStates { type_name, count, seconds, why, .. } = of;
     let cause = format!("{} of type {type_name} on {host} cannot be saved: {why}", many(*count as usize, "actor"));
-    let remedy = "Remove the cause before the worker stops, because the changes exist only in memory";
+    let remedy = "Remove the cause before the worker stops, because the changes exist only in memory. To give them up, run `odeon \
+                  stop NAME --discard-unsaved`";
     Problem::new(ProblemKind::UnsavedStates, format!("{type_name} on {host}"), cause, remedy)
         .since(now.saturating_sub(seconds.saturating_mul(1000)))
 }
 
 /// Describes an event `changes_lost`.
 #[must_use]
-pub fn lost_changes(Event { time, host, subject, detail, .. }: &Event) -> Problem {
-    let remedy = "Check the states, and repeat the lost requests. This entry disappears an hour after the loss";
-    let cause = format!("{host} has recorded a loss in {subject}: {detail}");
-    Problem::new(ProblemKind::ChangesLost, format!("{subject} on {host}"), cause, remedy).since(*time)
+pub fn lost_changes(Event { time, subject, detail, .. }: &Event) -> Problem {
+    let remedy = "See `odeon events`, and repeat the lost requests. This entry disappears an hour after the loss";
+    Problem::new(ProblemKind::ChangesLost, subject, format!("{subject}: {detail}"), remedy).since(*time)
 }
 
 /// Describes a handler that does not finish.

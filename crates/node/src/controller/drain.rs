@@ -3,6 +3,7 @@
 use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish, refusal};
 use crate::{
     convention::{ConventionHandle, now},
+    observe::losses,
     states::{KnownName, StateKeeper},
     stops,
 };
@@ -46,6 +47,10 @@ impl Controller {
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
             HostOrder::Query(query) => return self.answer_query(&query, reply),
+            HostOrder::RecordLosses(losses) => {
+                losses::record(&self.parts.event_log, losses);
+                return reply(Ok(Value::Null));
+            }
             HostOrder::DrainReport => {}
             HostOrder::Drain { within_ms } => {
                 info!("draining this host");

@@ -105,6 +105,7 @@ pub(crate) struct Finish {
     pub(crate) ended: Result<(), AgentEnd>,
     /// If the host is leaving its cluster, the reply to the `leave` command.
     pub(crate) leaves: Option<AdminReply>,
+    pub(crate) event_log: crate::observe::events::EventLog,
 }
 
 /// Called once with the result of a creation.
@@ -355,7 +356,7 @@ impl Controller {
             Some(_) if self.leaving.is_none() => Err(AgentEnd::NotMember),
             _ => Ok(()),
         };
-        Finish { ended, leaves: self.leaving }
+        Finish { ended, leaves: self.leaving, event_log: self.parts.event_log.clone() }
     }
 
     /// As [`Controller::create`], for the HTTP interface.

@@ -129,7 +129,8 @@ impl Controller {
     pub(super) fn report_lost_changes(&self, lost: &[UnsavedStates]) {
         for UnsavedStates { type_name, count, why, .. } in lost {
             let actors = if *count == 1 { "an actor has".to_owned() } else { format!("{count} actors have") };
-            let detail = format!("{actors} stopped and lost the changes since the last save: {why}");
+            let host = &self.parts.config.name;
+            let detail = format!("{actors} stopped on {host} and lost the changes since the last save: {why}");
             tracing::error!(r#type = type_name, "{detail}");
             self.parts.event_log.record_once(event(EventKind::ChangesLost, type_name, detail));
         }

@@ -20,6 +20,7 @@ pub(crate) mod host;
 mod inspect;
 mod journal;
 pub(crate) mod letters;
+pub(crate) mod losses;
 mod names;
 pub(crate) mod prometheus;
 pub(crate) mod resources;

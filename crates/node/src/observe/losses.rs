@@ -1,0 +1,44 @@
+//! Passes the losses of a stopping agent to another host, because status and events come only from the hosts that are up.
+
+use super::events::{EventLog, event};
+use crate::{controller::send_order, convention::ConventionHandle};
+use odeon_cluster::Liveness;
+use odeon_protocol::{
+    api::EventKind,
+    level::PULSES_LEVEL,
+    limits::{PROBLEMS_PER_KIND_MAX, STOP_GRACE},
+    peer::HostOrder,
+};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// An agent's stop takes less than this.
+const RECENT: Duration = STOP_GRACE.saturating_mul(4);
+const HOSTS_TRIED: usize = 3;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Sends the recent events `changes_lost` to the first other host that takes them.
+pub(crate) async fn hand_over(log: &EventLog, convention: &ConventionHandle) {
+    let recent = log.recent(EventKind::ChangesLost, RECENT).into_iter().rev();
+    let losses = Vec::from_iter(recent.map(|event| (event.subject, event.detail)));
+    if losses.is_empty() {
+        return;
+    }
+    let has_level =
+        |node| convention.directory(|all| all.member(node).is_some_and(|member| member.level >= PULSES_LEVEL));
+    let mut hosts = convention.hosts();
+    hosts.retain(|host| host.node != convention.me() && host.liveness == Liveness::Up && has_level(host.node));
+    for host in hosts.iter().take(HOSTS_TRIED) {
+        let sent = send_order(convention, host.node, HostOrder::RecordLosses(losses.clone()));
+        if let Ok(Ok(_)) = timeout(ANSWER_TIMEOUT, sent).await {
+            return;
+        }
+    }
+}
+
+/// Records the losses of another host.
+pub(crate) fn record(log: &EventLog, losses: Vec<(String, String)>) {
+    for (subject, detail) in losses.into_iter().take(PROBLEMS_PER_KIND_MAX) {
+        log.record_once(event(EventKind::ChangesLost, subject, detail));
+    }
+}
