@@ -115,7 +115,8 @@ class Context(Access):
 
     def _log_failure(self, task: asyncio.Task[Any]) -> None:
         if not task.cancelled() and (error := task.exception()):
-            logging.getLogger("odeon").error("%s: a task failed", self._raw.label(), exc_info=error)
+            actor = self._raw.label()
+            logging.getLogger("odeon").error("%s: a task failed", actor, exc_info=error, extra={"actor": actor})
 
     def forward(self, to: Ref[Any], message: Message[Any]) -> Forwarded:
         """Sends a message when the handler returns. Its reply becomes the reply to the current message."""

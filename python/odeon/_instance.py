@@ -77,7 +77,8 @@ class Instance:
             completion.not_found()
             return
         name = "__init__" if method == definition.construct else method.__name__
-        _log.error("%s: %s.%s failed", self._context.label(), definition.cls.__name__, name, exc_info=error)
+        actor = self._context.label()
+        _log.error("%s: %s.%s failed", actor, definition.cls.__name__, name, exc_info=error, extra={"actor": actor})
         completion.fail(f"{type(error).__name__}: {error}".removesuffix(": "), definition.options.crashes)
 
     def field_name(self, field: int) -> str:

@@ -141,7 +141,9 @@ class _AgentFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         prefix = next((prefix for level, prefix in self._PREFIXES if record.levelno >= level), "<7>")
-        return "\n".join(prefix + line for line in super().format(record).split("\n"))
+        # `odeon logs --actor` selects single lines, so each line of a traceback needs the field.
+        field = f" actor={actor}" if (actor := getattr(record, "actor", None)) else ""
+        return "\n".join(prefix + line + field for line in super().format(record).split("\n"))
 
 
 def _configure_output(is_under_agent: bool) -> None:

@@ -33,6 +33,12 @@ def test_the_command_line_reaches_python_and_shows_both_languages(cluster):
     assert {"py.counter", "probe.counter"} <= set(cluster.run("types").stdout.split())
 
 
+def test_the_log_of_an_actor_has_its_tracebacks(cluster):
+    assert cluster.run("ask", "py.counter/faulty", "Divide", '{"by": 0}').returncode == 1
+    until(lambda: "ZeroDivisionError" in cluster.run("logs", "--actor", "py.counter/faulty").stdout)
+    assert "ZeroDivisionError" not in cluster.run("logs", "--actor", "py.counter/other").stdout
+
+
 def test_python_and_rust_call_each_other(cluster):
     assert cluster.system.named(Counter, "both").blocking.ask(ThroughRust(5)).value == 5
     assert cluster.odeon("ask", "py.counter/both", "ThroughRust")["value"] == 7

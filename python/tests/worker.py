@@ -40,6 +40,10 @@ class ThroughRust(odeon.Message[Count]):
     by: int = 2
 
 
+class Divide(odeon.Message[None]):
+    by: int
+
+
 class Greet(odeon.Message[None]):
     to: odeon.Ref
 
@@ -61,6 +65,9 @@ class Counter(odeon.Actor, name="py.counter", durable=True):
 
     def add(self, add: Add):
         self.value += add.by
+
+    def divide(self, divide: Divide):
+        self.value //= divide.by
 
     def get(self, _: Get):
         return Count(os.getpid(), self.value)
