@@ -2,7 +2,7 @@
 //! not the monotonic clock that leases use.
 
 use crate::{
-    harness::{Agent, Convention, executable, wait_for},
+    harness::{Agent, Convention, copy_of_data, executable, free_address, wait_for},
     workflows,
 };
 use std::{
@@ -96,4 +96,17 @@ fn a_host_whose_clock_has_jumped_fires_no_reminder_early() {
     wait_for("the near reminder", || (workflows::read(ahead, "probe.alarm/b", "Rings")["rings"] == 1).then_some(()));
     assert!(workflows::read(ahead, "probe.alarm/b", "Rings")["late_ms"].as_u64() < Some(60_000));
     assert_eq!(workflows::read(ahead, "probe.alarm/a", "Rings")["rings"], 0);
+}
+
+#[test]
+#[ignore = "needs faketime: .ci/run clocks"]
+fn an_idempotency_key_of_format_3_is_honoured_within_its_day() {
+    const KEY_USED_AT_SECONDS: u64 = 1_798_586_092;
+    let (data, probe) = (copy_of_data("3"), format!("{} workflows v1", executable("probe").display()));
+    let offset = (KEY_USED_AT_SECONDS + 3600).cast_signed() - (workflows::unix_millis() / 1000).cast_signed();
+    let (program, quic) = (at(&format!("{offset:+}"), data.path()), free_address("127.0.9.3"));
+    let mut agent = Agent::spawn_of(&program, "h1", &quic, &data.path().join("h1"), &["--worker", &probe]);
+    agent.ready();
+    let repeated = agent.json(&["ask", "probe.careful/keyed", "Raise", r#"{"by": 7}"#, "--idempotency-key", "once"]);
+    assert_eq!((repeated, crate::store::value(&agent, "keyed")), (7.into(), 8.into()));
 }

@@ -5,6 +5,11 @@ use crate::{
     harness::{Following, Ran, copy_of_data, free_address},
     workflows::read,
 };
+use odeon_protocol::{
+    shape::begin_state,
+    state::unhex,
+    workflow::{WORKFLOW_FIELD, WorkflowRecord, append_serialized},
+};
 use std::{fs, net::TcpStream, process::Command};
 
 const YEAR_2100: u64 = 4_102_444_800_000;
@@ -14,14 +19,30 @@ pub(crate) fn start(data: &Path, args: &[&str]) -> Agent {
     format_2::start(data, &[&["--worker", &flows, "--worker", &sleepers], args].concat())
 }
 
+fn saved_record(agent: &Agent, name: &str) -> WorkflowRecord {
+    let export = agent.odeon(&["state", "export", "-"]).out;
+    let line =
+        export.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()).find(|line| line["name"] == name);
+    let record = line.and_then(|line| unhex(line["shapes"][WORKFLOW_FIELD].as_str()?)).expect("it has a record");
+    let mut state = Vec::new();
+    begin_state(&mut state);
+    append_serialized(&mut state, &record);
+    WorkflowRecord::of_state(&state).ok().flatten().expect("the record is readable")
+}
+
 /// `last` is the value of the counter that was raised again just before the agent was killed.
 #[track_caller]
 pub(crate) fn assert_complete(agent: &Agent, last: i64) {
     assert_eq!(["1", "deleted", "last"].map(|key| value(agent, key)), [10, 0, last]);
     assert_eq!(read(agent, "probe.sleeper/archived", "Peek")["count"], 2);
 
-    let repeated = agent.odeon(&["ask", &counter("keyed"), "Raise", r#"{"by": 7}"#, "--idempotency-key", "once"]);
-    assert_eq!((repeated.json(), value(agent, "keyed")), (json!(7), 8));
+    // The key has expired by now, so a test in `clocks` repeats its ask on the day on which it was used.
+    assert_eq!(agent.ask(&counter("keyed"), "Raise", r#"{"by": 0}"#), 8);
+    let [reply] = &Vec::from(saved_record(agent, &counter("keyed")).replies)[..] else { panic!("one stored reply") };
+    assert_eq!(
+        (&*reply.key, reply.outcome.clone().and_then(Result::ok).map(|it| it.bytes)),
+        ("once", Some(b"7".to_vec().into()))
+    );
 
     let reminders = wait_for("the overdue reminder to fire", || {
         Some(agent.json(&["reminders"])).filter(|list| list.as_array().map(Vec::len) == Some(1))

@@ -30,7 +30,7 @@ stop() {
 
 # Takes the arguments of `start`, and leaves the agent running.
 fill() {
-  # An idempotency key expires after a day, so this worker's clock is far ahead.
+  # The agent corrects this worker's clock, so the idempotency key has the real time and has expired a day later.
   start "$@" --worker "env LD_PRELOAD=$(faketime -m now printenv LD_PRELOAD) FAKETIME=+70y FAKETIME_DONT_FAKE_MONOTONIC=1 probe workflows v1"
   odeon ask probe.careful/keyed Raise '{"by": 7}' --idempotency-key once
   odeon ask probe.careful/keyed Raise '{"by": 1}'
