@@ -149,20 +149,21 @@ def standalone(host, change):
     return outcome
 
 
+@pytest.mark.parametrize("rows", [list(CHANGES)[:8], list(CHANGES)[8:]], ids=["first_rows", "last_rows"])
 @pytest.mark.parametrize("language", ["rust", "python"])
 @pytest.mark.parametrize(
     ("arrive", "column"),
     [(deploy, "in_deploy"), (rollback, "in_rollback"), (worker, "at_start"), (standalone, "at_start")],
 )
-def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, column, language):
-    def outcome(change):
+def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, column, language, rows):
+    def outcome(name):
         with tempfile.TemporaryDirectory() as folder:
-            return arrive(Host(folder, language), change)
+            return arrive(Host(folder, language), CHANGES[name])
 
     # The cells mostly wait for their processes.
     with ThreadPoolExecutor(4) as pool:
-        found = dict(zip(CHANGES, pool.map(outcome, CHANGES.values()), strict=True))
-    assert found == {name: getattr(change, column) for name, change in CHANGES.items()}
+        found = dict(zip(rows, pool.map(outcome, rows), strict=True))
+    assert found == {name: getattr(CHANGES[name], column) for name in rows}
 
 
 def test_a_standalone_program_reports_a_renamed_type_and_fails_if_its_final_save_fails(tmp_path):

@@ -86,8 +86,8 @@ class Silo(odeon.Actor, name="progress.silo", durable="always"):
         await asyncio.sleep(store.seconds)
         self.grain += "x" * store.size
 
-    def store_later(self, _: StoreLater, ctx: odeon.Context):
-        ctx.remind("store", "3s", Store(10))
+    def store_later(self, _: StoreLater):
+        self.ctx.remind("store", "3s", Store(10))
 
     @odeon.reads
     def size(self, _: Size):
