@@ -80,7 +80,7 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     let cluster = Cluster::start(overview);
     let h1 = &cluster.convention.agents[0];
     let flaw = h1.data.join("flaw");
-    fs::write(&flaw, "").unwrap();
+    fs::write(&flaw, "").expect("the directory exists");
     cluster.until_healthy();
     h1.ask(&hub("blocked"), "Plan", &json!({ "at": unix_millis() + 3000, "blocker": flaw }).to_string());
     h1.json(&["stop", &hub("blocked")]);
@@ -128,7 +128,7 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     ["large", "unsaved"]
         .into_iter()
         .for_each(|key| drop(h1.ask(&format!("probe.saver/{key}"), "Pad", r#"{"bytes": 1}"#)));
-    fs::remove_file(flaw).unwrap();
+    fs::remove_file(flaw).expect("the file exists");
     until_tally(h1, "blocked", "toiled", 1);
     until_tally(h1, "victim", "arrived", 1);
     cluster.until_healthy();
