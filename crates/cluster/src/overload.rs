@@ -7,6 +7,9 @@
 //!
 //! - The mailbox has more work than can finish before the deadline of its newest asks.
 //! - The ask has less time left than its handler usually takes, plus a margin for the commit and the way back.
+//!
+//! That estimate is pessimistic if newer asks have more time left, and otherwise optimistic. In a burst, all asks have the same deadline,
+//! so a refusal gives no other ask a better chance.
 
 use odeon_protocol::Time;
 use std::{collections::BTreeMap, time::Duration};
@@ -99,7 +102,11 @@ impl Shedder {
             (overall.mean + overall.deviation).saturating_mul(u32::try_from(front.behind).unwrap_or(u32::MAX));
         let is_overloaded = front.behind > 0 && backlog + own.mean + commit > front.newest_remaining;
         let margin = (front.newest_remaining / MARGIN_SHARE).min(MARGIN_MAX);
-        let refuses = is_overloaded && front.remaining < own.mean + 2 * own.deviation + commit + margin;
+        let takes = match front.newest_remaining > front.remaining + margin {
+            true => own.mean + 2 * own.deviation,
+            false => own.mean.saturating_sub(2 * own.deviation).min(own.mean / 2),
+        };
+        let refuses = is_overloaded && front.remaining < takes + commit + margin;
         if refuses {
             self.last_missed = now;
         }
@@ -117,8 +124,13 @@ mod tests {
     /// An ask's arrival, its handler's duration and its timeout, in milliseconds.
     type Ask = (u64, u64, u64);
 
-    /// Returns the work that succeeded in milliseconds, and the numbers of refusals and of timeouts.
-    fn run(asks: &[Ask], sheds: bool) -> (u64, u64, u64) {
+    /// Returns the type of a message from its handler's duration.
+    type Types = fn(u64) -> u64;
+    const OWN_TYPES: Types = |takes| takes;
+    const ONE_TYPE: Types = |_| 0;
+
+    /// Returns the work that succeeded in milliseconds, and the numbers of refusals and of timeouts. Without types, it does not shed.
+    fn run(asks: &[Ask], types: Option<Types>) -> (u64, u64, u64) {
         let (mut now, mut shedder, mut counts) = (0, None::<Shedder>, (0, 0, 0));
         let time = |millis| Time::ZERO + Duration::from_millis(millis);
         for (index, &(arrival, takes, timeout)) in asks.iter().enumerate() {
@@ -127,12 +139,13 @@ mod tests {
             let left = |(arrival, _, timeout): Ask| time(arrival + timeout).since(time(now));
             let behind = asks[index + 1..].partition_point(|ask| ask.0 <= now);
             let (remaining, newest_remaining) = (left(asks[index]), left(asks[index + behind]));
-            let front = Front { message: takes, remaining, behind, newest_remaining, commit: None };
+            let front =
+                Front { message: types.map_or(0, |of| of(takes)), remaining, behind, newest_remaining, commit: None };
             let is_refused = remaining.is_zero() || shedder.as_mut().is_some_and(|it| it.refuses(front, time(now)));
-            if remaining.is_zero() && sheds {
+            if remaining.is_zero() && types.is_some() {
                 shedder.get_or_insert_default().expired(time(now));
             } else if !is_refused {
-                shedder.iter_mut().for_each(|shedder| shedder.begin(takes, time(now)));
+                shedder.iter_mut().for_each(|shedder| shedder.begin(front.message, time(now)));
                 now += takes;
             }
             match is_refused {
@@ -150,9 +163,9 @@ mod tests {
             let mean = handlers.iter().sum::<u64>() / handlers.len() as u64;
             let asks = (0..).zip(handlers.iter().cycle()).map(|(n, takes)| (n * mean / factor, *takes, TIMEOUT));
             let asks = Vec::from_iter(asks.take_while(|ask| ask.0 < 60_000));
-            let (useful, refused, late) = run(&asks, true);
+            let (useful, refused, late) = run(&asks, Some(OWN_TYPES));
             assert!(useful > 57_000 && late * 20 < refused, "{handlers:?} at {factor}: {useful} {refused} {late}");
-            assert!(run(&asks, false).0 < 10_000, "{handlers:?} at {factor} needs no shedding");
+            assert!(run(&asks, None).0 < 10_000, "{handlers:?} at {factor} needs no shedding");
         }
     }
 
@@ -166,14 +179,18 @@ mod tests {
     }
 
     #[test]
-    fn bursts_below_the_capacity_lose_nothing_even_beside_impatient_callers() {
-        for handlers in [&[100; 18][..], &[1, 400, 1, 1, 400, 20, 20, 400, 1, 400, 1, 20]] {
+    fn bursts_below_the_capacity_lose_nothing_in_any_order_even_beside_impatient_callers() {
+        let places = (0_u32..1 << 12).filter(|slow| slow.count_ones() == 4);
+        let mixed = places.map(|slow| Vec::from_iter((0..12).map(|at| if slow >> at & 1 == 1 { 400 } else { 8 })));
+        for handlers in mixed.chain([vec![100; 18]]) {
             let burst = |n: u64| {
                 let asks = handlers.iter().map(move |takes| (n * 2500, *takes, TIMEOUT));
                 [(n * 2500, 100, TIMEOUT), (n * 2500, 100, 1)].into_iter().chain(asks)
             };
             let asks = Vec::from_iter((0..20).flat_map(burst));
-            assert_eq!(run(&asks, true), run(&asks, false));
+            for message in [OWN_TYPES, ONE_TYPE] {
+                assert_eq!(run(&asks, Some(message)), run(&asks, None), "{handlers:?}");
+            }
         }
     }
 }
