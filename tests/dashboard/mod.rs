@@ -141,6 +141,8 @@ fn the_overview_names_every_staged_incident() {
     for stage in [crate::progress::incidents::stage_stuck_work, crate::progress::incidents::stage_losses] {
         let browser = Browser::start();
         stage(Box::new(move |address, cause| {
+            // The overview has its own verdict about the state store.
+            let cause = if cause == "UNAVAILABLE" { "saved states are at risk" } else { cause };
             browser.open(&format!("http://{address}/ui/#/"));
             browser.wait_until(cause, || browser.text("#health").to_lowercase().contains(&cause.to_lowercase()));
         }));
