@@ -44,8 +44,12 @@ pub fn fail_unfinished_reminders(record: &mut WorkflowRecord, actor: &str, now: 
     for (key, reminder) in record.reminders.iter_mut().filter(|(_, reminder)| reminder.retry_at == ATTEMPT_BEGUN) {
         let Reminder { failures, retry_at, error, .. } = reminder;
         *failures = failures.saturating_add(1);
-        *retry_at = after(now, delay(*failures, reminders::RETRY_DELAY_MAX, actor.bytes().chain(key.bytes())));
-        *error = Some("the actor has ended during the attempt, so the handler may be crashing its worker".to_owned());
+        let seed = actor.bytes().chain(key.bytes());
+        // One interruption is usually a stop or an unrelated crash, and a delay would let later reminders overtake this one.
+        *retry_at = if *failures == 1 { 0 } else { after(now, delay(*failures - 1, reminders::RETRY_DELAY_MAX, seed)) };
+        *error = Some(
+            "the actor has ended during the attempt. If that recurs, the handler may be crashing its worker".to_owned(),
+        );
         has_any = true;
     }
     has_any
@@ -78,6 +82,8 @@ mod tests {
     #[test]
     fn a_reminder_that_always_crashes_backs_off() {
         let (mut record, mut now) = (due_at(0), after(0, LATE_AFTER));
+        assert!(announce_reminder(&mut record, now).is_some() && fail_unfinished_reminders(&mut record, "t/a", now));
+        assert_eq!(reminders::next(&record), Some(0), "it keeps its place after one interruption");
         for longest in [5, 10, 20, 40, 80, 160, 320, 600, 600] {
             assert!(
                 announce_reminder(&mut record, now).is_some() && fail_unfinished_reminders(&mut record, "t/a", now)
