@@ -155,7 +155,7 @@ pub struct Delivery {
     /// When it was made, or 0 if that is unknown.
     #[serde(skip)]
     pub made_at: UnixMillis,
-    /// How many attempts were announced and have had no outcome, for example because their handler has crashed its process.
+    /// How many attempts have had no outcome since it became a suspect, for example because their handler has crashed its process.
     #[serde(skip)]
     pub unfinished_attempts: u8,
 }
