@@ -38,6 +38,12 @@ pub fn announce_reminder(record: &mut WorkflowRecord, now: UnixMillis) -> Option
     })
 }
 
+/// Removes the notes when the actor stops between two messages, because their attempts have not begun.
+pub fn withdraw_reminders(record: &mut WorkflowRecord) {
+    let announced = record.reminders.values_mut().filter(|reminder| reminder.retry_at == ATTEMPT_BEGUN);
+    announced.for_each(|reminder| reminder.retry_at = 0);
+}
+
 /// Counts a failure for each reminder whose attempt an earlier instance has not finished. Returns whether there was any.
 pub fn fail_unfinished_reminders(record: &mut WorkflowRecord, actor: &str, now: UnixMillis) -> bool {
     let mut has_any = false;
@@ -45,7 +51,7 @@ pub fn fail_unfinished_reminders(record: &mut WorkflowRecord, actor: &str, now: 
         let Reminder { failures, retry_at, error, .. } = reminder;
         *failures = failures.saturating_add(1);
         let seed = actor.bytes().chain(key.bytes());
-        // One interruption is usually a stop or an unrelated crash, and a delay would let later reminders overtake this one.
+        // One interruption is usually an unrelated crash, and a delay would let later reminders overtake this one.
         *retry_at = if *failures == 1 { 0 } else { after(now, delay(*failures - 1, reminders::RETRY_DELAY_MAX, seed)) };
         *error = Some(
             "the actor has ended during the attempt. If that recurs, the handler may be crashing its worker".to_owned(),
@@ -77,6 +83,15 @@ mod tests {
         assert!(reminders::take_due(&mut record, late).is_some());
         assert!(!fail_unfinished_reminders(&mut record, "t/a", late));
         assert_eq!(record, due_at(3_600_100));
+    }
+
+    #[test]
+    fn a_stop_before_the_attempt_is_not_a_failure() {
+        let (mut record, now) = (due_at(0), after(0, LATE_AFTER));
+        assert!(announce_reminder(&mut record, now).is_some());
+        withdraw_reminders(&mut record);
+        assert!(!fail_unfinished_reminders(&mut record, "t/a", now));
+        assert_eq!(record, due_at(0));
     }
 
     #[test]

@@ -452,3 +452,18 @@ fn ids_keep_increasing_after_a_state_has_moved_to_a_cluster_with_lower_epochs() 
         assert!(ids.is_sorted_by(|earlier, later| earlier < later), "{ids:?}");
     }
 }
+
+#[test]
+fn stops_of_the_sender_neither_delay_nor_blame_a_late_delivery() {
+    let mut sender = Sender { now: Time::ZERO + Duration::from_secs(60), ..Sender::default() };
+    sender.deliver("slow");
+    for _ in 0..4 {
+        sender.outbox.withdraw(&mut sender.record);
+        sender.commit();
+        sender.restart();
+        assert_eq!(sender.poll(), [], "the attempt waits for the commit of its note");
+        sender.commit();
+        assert_eq!(sender.poll().len(), 1);
+    }
+    assert_eq!(sender.record.outbox.values().next().unwrap().error, None);
+}

@@ -68,6 +68,15 @@ impl Outbox {
         }
         has_changed
     }
+
+    /// Takes back the attempts that were counted in advance. Call it when the sender stops, because a stop is not a crash.
+    pub fn withdraw(&mut self, record: &mut WorkflowRecord) {
+        let entries = record.outbox.values_mut().zip(self.progress.values_mut());
+        for (delivery, progress) in entries.filter(|(_, progress)| progress.suspicion == Suspicion::Announced) {
+            delivery.unfinished_attempts = delivery.unfinished_attempts.saturating_sub(1);
+            progress.suspicion = Suspicion::Late;
+        }
+    }
 }
 
 impl Progress {

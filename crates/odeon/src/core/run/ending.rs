@@ -96,6 +96,7 @@ impl RunningCell<'_> {
         if let Some(saves) = &head.saves {
             // An actor that moves also waits for its tasks before the last save.
             self.before_hook(saves, head.kind.async_hooks.stopping || head.departs());
+            self.stop_workflow(saves);
         }
         // SAFETY: C-1; nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };

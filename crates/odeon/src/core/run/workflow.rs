@@ -22,6 +22,13 @@ impl RunningCell<'_> {
         saves.workflow.note_started();
     }
 
+    /// Prepares the workflow for the last save of an actor that stops.
+    pub(super) fn stop_workflow(&self, saves: &ActorSaves) {
+        if saves.workflow.is_present() {
+            Workflow::open(self.task, saves).stop();
+        }
+    }
+
     /// Applies what a handler or hook has done to the workflow. `failure` is the error that a tell's handler has returned.
     pub(super) fn end_workflow_step(&self, failure: Option<&str>) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return };

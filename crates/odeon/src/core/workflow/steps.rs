@@ -63,6 +63,13 @@ impl Workflow<'_> {
         self.end_step(None);
     }
 
+    /// Keeps the next instance from taking this stop for a crash (WF-8).
+    pub(crate) fn stop(&mut self) {
+        let state = &mut *self.state;
+        crashes::withdraw_reminders(&mut state.record);
+        state.outbox.withdraw(&mut state.record);
+    }
+
     /// Decides whether the handler of an ordinary message may run.
     pub(crate) fn admit_message(&mut self, envelope: &Envelope) -> Result {
         let room = if envelope.table().reads { self.check_not_deleting() } else { self.check_room() };
