@@ -4,7 +4,8 @@
 //!   completing.
 //! - **CL-2.** Each replica has at most one batch in flight, and later requests form the next batch. Saves go before loads, so that
 //!   waking many actors does not delay those that are running. Small saves go before large ones, which is safe because a replica keeps
-//!   the save with the highest id.
+//!   the save with the highest id. The size of a load is unknown, so the newest load goes before the oldest ones. An actor that wakes during
+//!   a backlog of large states therefore does not wait for all of them.
 //! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
@@ -37,6 +38,8 @@ const WANT_AGAIN: Duration = Duration::from_secs(1);
 /// The size of a request without its state, roughly.
 const REQUEST_BYTES: usize = 256;
 const LOADS_PER_BATCH_MIN: usize = 64;
+/// The number of loads that pass the queue in each batch (CL-2). More could fill a reply and starve the oldest load.
+const NEWEST_LOADS: usize = 1;
 const LARGE_SAVE_BYTES: usize = 64 << 10;
 
 /// What the client is told. `R` is whatever answers who asked.
@@ -448,6 +451,7 @@ impl<R> ClientTurn<'_, R> {
                 continue;
             }
             let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
+            way.loads.rotate_right(way.loads.len().min(NEWEST_LOADS));
             // A large save and a few loads go with every batch, so that a stream of small saves cannot starve them.
             let queues = [
                 (&mut way.saves, 0, true),

@@ -89,6 +89,18 @@ fn loads_that_do_not_fit_into_one_reply_all_complete_and_do_not_delay_saves() {
 }
 
 #[test]
+fn new_loads_pass_a_backlog_without_starving_it() {
+    let mut harness = Harness::default();
+    harness.handle((0..100).map(|_| load("backlog")).collect());
+    for _ in 0..10 {
+        harness.handle(vec![load("new")]);
+        [1, 2, 3].into_iter().for_each(|host| harness.answer(host, 2));
+    }
+    let count = |name| harness.replies.iter().filter(|(of, outcome)| *of == name && outcome.is_ok()).count();
+    assert!(count("new") >= 7 && count("backlog") >= 7, "{:?}", harness.replies);
+}
+
+#[test]
 fn small_saves_overtake_large_ones_without_starving_them() {
     let mut harness = Harness::default();
     let large = (0..20).map(|_| save_of_size("large", 900_000));
