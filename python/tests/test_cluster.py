@@ -39,6 +39,13 @@ def test_the_log_of_an_actor_has_its_tracebacks(cluster):
     assert "ZeroDivisionError" not in cluster.run("logs", "--actor", "py.counter/other").stdout
 
 
+def test_a_delivery_shows_the_exception_of_its_returned_hook(cluster):
+    cluster.odeon("ask", "py.payer/1", "Divide", '{"by": 0}')
+    errors = until(lambda: [row["error"] for row in cluster.odeon("deliveries") if "hook has failed" in str(row)])
+    assert "the refund is broken" in errors[0]
+    cluster.odeon("delete", "--force", "py.payer/1")
+
+
 def test_python_and_rust_call_each_other(cluster):
     assert cluster.system.named(Counter, "both").blocking.ask(ThroughRust(5)).value == 5
     assert cluster.odeon("ask", "py.counter/both", "ThroughRust")["value"] == 7

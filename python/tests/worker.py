@@ -106,10 +106,21 @@ async def write_times(path):
         await asyncio.sleep(0.02)
 
 
+class Payer(odeon.Actor, name="py.payer", durable=True):
+    refunds: int = 0
+
+    def divide(self, divide: Divide):
+        self.ctx.deliver(self.ctx.named(Counter, "payee"), divide)
+
+    def returned(self, back):
+        self.refunds += 1
+        raise ValueError("the refund is broken")
+
+
 class Member(odeon.Actor, name="py.member", troupe=odeon.Troupe(4, 4)):
     def get(self, _: Get):
         return Count(os.getpid(), 0)
 
 
 if __name__ == "__main__":
-    odeon.run(Counter, Member, processes=2)
+    odeon.run(Counter, Member, Payer, processes=2)

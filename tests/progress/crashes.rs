@@ -71,3 +71,21 @@ fn a_reminder_that_crashes_its_worker_is_named_and_runs_after_a_fix() {
     until_done(h1, &["ask", &hub("planner"), "Tally"]);
     until_tally(h1, "planner", "toiled", 1);
 }
+
+#[test]
+fn a_returned_hook_that_fails_is_named_and_takes_effect_once_after_a_fix() {
+    let convention = Convention::one(&[]);
+    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    deploy(h1);
+    fs::write(&flaw, "panic").unwrap();
+    // That receiver has no handler for a load, so it rejects the delivery.
+    fan(h1, "sender", &json!({ "count": 1, "route": ["probe.saver/1"], "hook_poison": flaw }));
+    let is_stuck = |problem: &Value| problem["kind"] == "stuck_delivery";
+    let problem = wait_within(Duration::from_secs(60), "the problem", || problems(h1).into_iter().find(is_stuck));
+    let (cause, remedy) = (problem["cause"].to_string(), problem["remedy"].to_string());
+    assert!(cause.contains("`returned` hook has failed") && cause.contains("is poisoned"), "{problem}");
+    assert!(remedy.contains("a fix for the hook") && !remedy.contains("deliveries return"), "{problem}");
+    fs::remove_file(&flaw).unwrap();
+    wait_within(Duration::from_secs(120), "the retry", || (h1.json(&["deliveries"]) == json!([])).then_some(()));
+    until_tally(h1, "sender", "returned", [false]);
+}

@@ -24,7 +24,12 @@ fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
     let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
     let (message, to, others) = (&message.name, delivery.receiver(), and_more(open.count()));
     let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");
-    let remedy = remedy(name, "deliveries return", &id.to_string(), wake_error.is_none());
+    let remedy = if delivery.has_hook_failed && wake_error.is_none() {
+        let actor = quoted(name);
+        format!("It is retried without a time limit. Read `odeon logs --actor {actor}`, and deploy a fix for the hook")
+    } else {
+        remedy(name, "deliveries return", &id.to_string(), wake_error.is_none())
+    };
     Some(Problem::new(ProblemKind::StuckDelivery, name, cause, remedy).since(record.since(delivery.made_at)))
 }
 

@@ -312,7 +312,7 @@ fn a_delivery_to_a_missing_actor_is_returned_once_no_attempt_can_arrive() {
         if is_in_doubt {
             sender.restart();
         }
-        while !sender.outbox.has_returned() {
+        while sender.outbox.next_returned().is_none() {
             sender.now = sender.outbox.next_retry(sender.now).unwrap_or(sender.now);
             let attempt = sender.poll().remove(0);
             sender.answer(&attempt, &failure(Reason::NoSuchActor, false));

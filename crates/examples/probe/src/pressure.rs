@@ -20,6 +20,9 @@ struct Fan {
     /// The last hub panics while this file exists. If the file contains `abort`, the hub ends its process instead.
     #[serde(default)]
     poison: String,
+    /// The same for the sender's `returned` hook.
+    #[serde(default)]
+    hook_poison: String,
     /// Whether the sender deletes itself.
     #[serde(default)]
     leaves: bool,
@@ -79,6 +82,7 @@ struct Tallies {
 struct Hub {
     tallies: Tallies,
     blocker: String,
+    hook_poison: String,
 }
 
 fn pass_on(mut load: Load, ctx: &mut Context<Hub>) {
@@ -105,7 +109,8 @@ impl Hub {
         if Path::new(&self.blocker).exists() { Err(Error::other("the hub is blocked")) } else { Ok(()) }
     }
 
-    fn fan(&mut self, Fan { count, route, bytes, poison, leaves }: Fan, ctx: &mut Context<Self>) {
+    fn fan(&mut self, Fan { count, route, bytes, poison, hook_poison, leaves }: Fan, ctx: &mut Context<Self>) {
+        self.hook_poison = hook_poison;
         for _ in 0..count {
             pass_on(Load { route: route.clone(), padding: "x".repeat(bytes), poison: poison.clone() }, ctx);
         }
@@ -124,6 +129,7 @@ impl Hub {
 
     fn returned(&mut self, back: Returned) {
         self.tallies.returned.push(back.may_have_run());
+        fail_if_poisoned(&self.hook_poison);
     }
 
     fn plan(&mut self, Plan { at, millis, blocker, poison }: Plan, ctx: &mut Context<Self>) {

@@ -22,6 +22,8 @@ struct Additions {
     /// The counts that are not 0.
     #[serde(deserialize_with = "added")]
     unfinished_attempts: Vec<(DeliveryId, u8)>,
+    #[serde(deserialize_with = "added")]
+    failed_hooks: Vec<DeliveryId>,
 }
 
 /// Adds the entry, unless it would be empty.
@@ -30,12 +32,14 @@ pub(super) fn store(record: &mut WorkflowRecord) {
     let (times, mut previous) = (outbox.values().map(|delivery| delivery.made_at), 0);
     let counts = outbox.iter().map(|(id, delivery)| (*id, delivery.unfinished_attempts));
     let unfinished_attempts = Vec::from_iter(counts.filter(|(_, count)| *count > 0));
-    if (deleting_since, merged_until) == (0, 0) && unfinished_attempts.is_empty() && times.clone().all(|time| time == 0)
-    {
+    let failed_hooks = Vec::from_iter(outbox.iter().filter(|(_, of)| of.has_hook_failed).map(|(id, _)| *id));
+    let has_failures = !unfinished_attempts.is_empty() || !failed_hooks.is_empty();
+    if (deleting_since, merged_until) == (0, 0) && !has_failures && times.clone().all(|time| time == 0) {
         return;
     }
     let deliveries = times.map(|time| time.wrapping_sub(std::mem::replace(&mut previous, time)).cast_signed());
-    let additions = Additions { deleting_since, deliveries: deliveries.collect(), merged_until, unfinished_attempts };
+    let additions =
+        Additions { deleting_since, deliveries: deliveries.collect(), merged_until, unfinished_attempts, failed_hooks };
     record.shapes.insert(FINGERPRINT, encode(&additions).into());
 }
 
@@ -50,6 +54,9 @@ pub(super) fn restore(mut record: WorkflowRecord) -> WorkflowRecord {
     }
     for (id, count) in additions.unfinished_attempts {
         record.outbox.entry(id).and_modify(|delivery| delivery.unfinished_attempts = count);
+    }
+    for id in additions.failed_hooks {
+        record.outbox.entry(id).and_modify(|delivery| delivery.has_hook_failed = true);
     }
     (record.deleting_since, record.merged_until) = (additions.deleting_since, additions.merged_until);
     record

@@ -158,6 +158,9 @@ pub struct Delivery {
     /// How many attempts have had no outcome since it became a suspect, for example because their handler has crashed its process.
     #[serde(skip)]
     pub unfinished_attempts: u8,
+    /// Whether `error` comes from the sender's `returned` hook, and not from an attempt.
+    #[serde(skip)]
+    pub has_hook_failed: bool,
 }
 
 impl Delivery {
@@ -173,6 +176,7 @@ impl Delivery {
             error: None,
             made_at,
             unfinished_attempts: 0,
+            has_hook_failed: false,
         }
     }
 
@@ -407,9 +411,8 @@ mod tests {
         let mut record = WorkflowRecord { deleting_since: 77, merged_until: 88, ..full() };
         let first = record.outbox.values().next().unwrap().clone();
         for (number, made_at, unfinished_attempts) in [(2, 1 << 41, 0), (3, 5, 7), (4, 0, 0)] {
-            record
-                .outbox
-                .insert(DeliveryId { epoch: 2, number }, Delivery { made_at, unfinished_attempts, ..first.clone() });
+            let delivery = Delivery { made_at, unfinished_attempts, has_hook_failed: number == 4, ..first.clone() };
+            record.outbox.insert(DeliveryId { epoch: 2, number }, delivery);
         }
         let state = saved(record.clone());
         assert_eq!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8], 1);

@@ -6,10 +6,12 @@
 mod operator;
 mod pressure;
 mod progress;
+mod returns;
 mod suspects;
 
 pub use operator::{InterventionError, RecallStatus, returned_by_operator};
 pub use pressure::Pressure;
+pub use returns::{ReturnedDelivery, fail_returned_hook};
 
 use super::{
     Delivery, DeliveryId, Rejection, SentMessage, StoredMessage, WorkflowRecord, WorkflowReply, WorkflowRequest,
@@ -50,19 +52,6 @@ pub struct Attempt {
     pub ids: Vec<DeliveryId>,
     /// The request.
     pub request: WorkflowRequest,
-}
-
-/// A delivery that goes to the sender's `returned` hook.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ReturnedDelivery {
-    /// Its id.
-    pub id: DeliveryId,
-    /// The receiver.
-    pub to: Address,
-    /// The message.
-    pub message: StoredMessage,
-    /// Why it is returned.
-    pub rejection: Rejection,
 }
 
 /// The deliveries to one receiver that [`Outbox::poll`] has passed so far.
@@ -232,28 +221,12 @@ impl Outbox {
         }
     }
 
-    /// Returns whether [`Self::take_returned`] would return a delivery.
-    #[must_use]
-    pub fn has_returned(&self) -> bool {
-        self.progress.values().any(|progress| matches!(progress.stage, Stage::Rejected { .. }))
-    }
-
-    /// Takes the next rejected delivery. The effect of the `returned` hook has to be part of the same `version`.
-    pub fn take_returned(&mut self, record: &mut WorkflowRecord, version: u64) -> Option<ReturnedDelivery> {
-        let (id, rejection, has_receipt) = self.progress.iter().find_map(|(id, progress)| match &progress.stage {
-            Stage::Rejected { rejection, has_receipt } => Some((*id, rejection.clone(), *has_receipt)),
-            Stage::Ready | Stage::InFlight => None,
-        })?;
-        let Delivery { to, message, .. } = record.outbox.get(&id)?.clone();
-        self.finish(record, id, has_receipt, version);
-        Some(ReturnedDelivery { id, to, message: message?, rejection })
-    }
-
     /// Drops the message, and also the entry unless the receiver has a receipt to release.
     fn finish(&mut self, record: &mut WorkflowRecord, id: DeliveryId, has_receipt: bool, version: u64) {
         let Some(delivery) = record.outbox.get_mut(&id) else { return };
         self.bytes -= delivery.message.take().as_ref().map_or(0, size_of_message);
         (delivery.failures, delivery.error, delivery.unfinished_attempts) = (0, None, 0);
+        delivery.has_hook_failed = false;
         if has_receipt {
             let needs = if planted::is(Fault::ReleaseBeforeSave) { 0 } else { version };
             self.progress.insert(id, Progress { needs, ..Progress::default() });

@@ -104,6 +104,7 @@ impl Progress {
         self.not_before = now + backoff(RETRY_DELAY, delivery.failures, longest);
         self.has_timed_out = *reason == Reason::Deadline && delivery.message.is_some();
         self.is_refused = matches!(reason, Reason::Full | Reason::ActorStopped);
+        delivery.has_hook_failed = false;
         (delivery.failures, delivery.error) =
             (delivery.failures.saturating_add(1), Some(WorkflowRecord::shorten(text)));
     }

@@ -116,12 +116,14 @@ fn delay(id: DeliveryId, delivery: &Delivery) -> Duration {
     }
 }
 
-/// Names the likely cause, unless there was only one unfinished attempt, which is usually an accident.
+/// Names the likely cause, unless it is known or there was only one unfinished attempt, which is usually an accident.
 fn explain(delivery: &mut Delivery) {
-    if let attempts @ 2.. = delivery.unfinished_attempts {
+    if let attempts @ 2.. = delivery.unfinished_attempts
+        && !delivery.has_hook_failed
+    {
         delivery.error = Some(format!(
-            "{attempts} attempts have ended without an outcome, so its handler may be crashing the receiver's worker. If the \
-             sender's log shows that its `returned` hook fails instead, deploy a fix for that hook"
+            "{attempts} attempts have ended without an outcome, so its handler, or the sender's `returned` hook, may be \
+             crashing a worker"
         ));
     }
 }

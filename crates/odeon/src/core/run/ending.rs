@@ -36,8 +36,8 @@ impl RunningCell<'_> {
                 self.give_consumed_back(table, Reason::Failed, &said);
             }
             self.settle(table);
-            self.note_workflow_panic(&said);
         }
+        self.abort_workflow_step(&said);
         match self.body().phase {
             CellPhase::Starting => self.not_started(Error::StartFailed(format!("{}: {said}", self.head.label()))),
             CellPhase::Stopping => self.finish(ExitCause::Panicked(text), None),

@@ -472,7 +472,10 @@ impl RunningCell<'_> {
                     self.save_if_due();
                     NextStep::Go
                 }
-                None => self.fault(ExitCause::Failed(text.0)),
+                None => {
+                    self.abort_workflow_step(&text.0);
+                    self.fault(ExitCause::Failed(text.0))
+                }
             },
             (CellPhase::Starting, StepEnd::Started) => {
                 self.body().phase = CellPhase::Live;

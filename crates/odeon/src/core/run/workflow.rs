@@ -109,9 +109,13 @@ impl RunningCell<'_> {
         let work = Workflow::open(self.task, saves).take_tick();
         match work {
             None => NextStep::Go,
-            Some(DueWork::Returned) => {
+            Some(DueWork::Returned { may_be_retry }) => {
+                let (version, _) = saves.versions();
+                // Only a retry pays for the copy of the state with which the hook's error is saved.
+                // SAFETY: C-1; nothing is parked.
+                let before = if may_be_retry { unsafe { self.task.state() }.ok() } else { None };
                 self.before_hook(saves, self.head.kind.async_hooks.returned);
-                let returned = Workflow::open(self.task, saves).begin_returned();
+                let returned = Workflow::open(self.task, saves).begin_returned(version, before);
                 let Some(returned) = returned else { return NextStep::Go };
                 // SAFETY: C-1; nothing is parked.
                 let step = unsafe { self.task.returned(returned, self.scratch, &mut Context::from_waker(self.waker)) };
@@ -133,10 +137,10 @@ impl RunningCell<'_> {
         }
     }
 
-    /// Saves that a reminder's handler has panicked, so that the next instance waits before it tries again.
+    /// Saves why a reminder's handler or a `returned` hook ends the actor, for the next instance and for operators.
     ///
     /// The save has the state and the version from before the handler, so it releases none of the handler's replies.
-    pub(super) fn note_workflow_panic(&self, error: &str) {
+    pub(super) fn abort_workflow_step(&self, error: &str) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_managed()) else { return };
         let state = Workflow::open(self.task, saves).abort_step(error);
         if let Some((version, state)) = state {

@@ -16,8 +16,9 @@
 //!
 //! Only the actor's runner changes a workflow. Replies, commits and timers on other threads only signal the runner.
 //!
-//! - **WD-1.** A *managed* message is a delivery, a reminder or a keyed ask. It is recorded as handled just before its handler begins. Until
-//!   the handler has ended, only the handler itself can cause a save. The record and the effect are therefore always in the same save.
+//! - **WD-1.** A *managed* message is a delivery, a returned delivery, a reminder or a keyed ask. It is recorded as handled just before its
+//!   handler begins. Until the handler has ended, only the handler itself can cause a save. The record and the effect are therefore always
+//!   in the same save.
 //! - **WD-2.** *Housekeeping* is a change of the record that no reply waits for, such as the removal of a receipt. It does not count as a
 //!   change of the actor, and is part of the next save. If none comes soon, one is made for it.
 //! - **WD-3.** A reminder fires only after the save that sets it is committed, because its handler may act outside the actor.
@@ -242,7 +243,7 @@ impl WorkflowSlot {
         }
         let (mut state, fields) = (self.lock(), bytes.len());
         state.apply_staged(head, saves);
-        if let Some(Job::Reminder { before, .. }) = &mut state.job {
+        if let Some(Job::Reminder { before, .. } | Job::Returned { before, .. }) = &mut state.job {
             // The handler has committed a part of its work, which a later panic must not undo.
             *before = None;
         }

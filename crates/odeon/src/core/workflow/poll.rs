@@ -189,7 +189,7 @@ impl Workflow<'_> {
     pub(super) fn schedule(&mut self) {
         let (time, due) = (&self.head.system.clock, self.next_due());
         let is_due = due.is_some_and(|due| due <= time.now());
-        if (is_due || self.state.outbox.has_returned()) && !self.saves.workflow.has(TICK_QUEUED) {
+        if (is_due || self.state.outbox.next_returned().is_some()) && !self.saves.workflow.has(TICK_QUEUED) {
             self.saves.workflow.set(TICK_QUEUED, true);
             // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
             _ = cell::push(self.cell, MailboxEntry::Tick(WORKFLOW_TICK), true);

@@ -11,10 +11,19 @@ use crate::{
     supervision::{Returned, ReturnedBody},
 };
 use odeon_cluster::workflow::{
-    DeliveryId, Rejection, Reminder, WorkflowRecord, crashes, outbox::ReturnedDelivery, reminders,
+    DeliveryId, Rejection, Reminder, WorkflowRecord, crashes,
+    outbox::{ReturnedDelivery, fail_returned_hook},
+    reminders,
 };
 use odeon_protocol::Reason;
 use std::{mem, sync::Arc};
+
+/// An actor's state before a handler or hook. If that ends the actor, its error is saved together with this state.
+pub(crate) struct Checkpoint {
+    version: u64,
+    fields: Vec<u8>,
+    record: WorkflowRecord,
+}
 
 /// A managed message.
 pub(crate) enum Job {
@@ -28,8 +37,12 @@ pub(crate) enum Job {
     Reminder {
         key: Arc<str>,
         reminder: Reminder,
-        /// The version, the fields and the record from before the handler.
-        before: Option<Box<(u64, Vec<u8>, WorkflowRecord)>>,
+        before: Option<Box<Checkpoint>>,
+    },
+    /// A delivery that is in the `returned` hook.
+    Returned {
+        id: DeliveryId,
+        before: Option<Box<Checkpoint>>,
     },
     Keyed {
         /// It moves to the pending keys when the handler begins.
@@ -46,7 +59,10 @@ impl Job {
 
 /// The work for which the workflow has queued a tick.
 pub(crate) enum DueWork {
-    Returned,
+    /// `may_be_retry` is set if an earlier instance may have run the hook for this delivery.
+    Returned {
+        may_be_retry: bool,
+    },
     Reminder,
 }
 
@@ -102,7 +118,7 @@ impl Workflow<'_> {
             Job::Keyed { pending, message_hash } => {
                 pending.take().into_iter().for_each(|pending| self.begin_keyed(pending, *message_hash));
             }
-            Job::Reminder { .. } => {}
+            Job::Reminder { .. } | Job::Returned { .. } => {}
         }
         self.manage(job);
     }
@@ -116,8 +132,8 @@ impl Workflow<'_> {
     pub(crate) fn take_tick(&mut self) -> Option<DueWork> {
         self.saves.workflow.set(TICK_QUEUED, false);
         let now = self.head.system.clock.now();
-        if self.state.outbox.has_returned() {
-            return Some(DueWork::Returned);
+        if let Some(id) = self.state.outbox.next_returned() {
+            return Some(DueWork::Returned { may_be_retry: self.state.record.outbox.get(&id)?.is_in_doubt });
         }
         if self.next_due().is_none_or(|due| due > now) {
             return None;
@@ -137,12 +153,14 @@ impl Workflow<'_> {
         None
     }
 
+    fn checkpoint(&self, version: u64, mut state: Vec<u8>) -> Box<Checkpoint> {
+        state.truncate(state.len() - self.state.size);
+        Box::new(Checkpoint { version, fields: state, record: self.state.record.clone() })
+    }
+
     /// Records the earliest reminder as handled, and returns its message. `before` is the actor's saved state at `version`.
     pub(crate) fn begin_reminder(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Envelope> {
-        let before = before.map(|mut state| {
-            state.truncate(state.len() - self.state.size);
-            Box::new((version, state, self.state.record.clone()))
-        });
+        let before = before.map(|state| self.checkpoint(version, state));
         let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
         self.state.new_reminders.remove(&key);
         let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
@@ -167,13 +185,16 @@ impl Workflow<'_> {
         reminders::fail(&mut self.state.record, key, reminder, error, self.head.system.clock.now());
     }
 
-    /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook.
-    pub(crate) fn begin_returned(&mut self) -> Option<Returned> {
+    /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook. The arguments are those of
+    /// [`Self::begin_reminder`].
+    pub(crate) fn begin_returned(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Returned> {
+        let before = before.map(|state| self.checkpoint(version, state));
         let ((version, _), state) = (self.saves.versions(), &mut *self.state);
         let ReturnedDelivery { id, to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
         state.returns.iter_mut().for_each(|pending| pending.is_returned |= pending.id == id);
         let shape = state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
-        self.saves.workflow.set(STRICT | AWAITS_COMMIT, true);
+        self.manage(Job::Returned { id, before });
+        self.saves.workflow.set(AWAITS_COMMIT, true);
         self.cancel_deletion("one of its deliveries was returned to it");
         self.note_use();
         // A handler's error is a normal part of a workflow. The other reasons are usually mistakes.
@@ -210,7 +231,7 @@ impl Workflow<'_> {
                 self.fail_reminder(key, reminder, error);
             }
             (Some(Job::Keyed { .. }), _) => self.finish_keyed(),
-            (Some(Job::Reminder { .. }) | None, _) => {}
+            (Some(Job::Reminder { .. } | Job::Returned { .. }) | None, _) => {}
         }
         self.state.apply_staged(self.head, self.saves);
         if self.saves.workflow.is_strict() {
@@ -221,21 +242,29 @@ impl Workflow<'_> {
         self.state.record.is_deleting
     }
 
-    /// Fails the managed message whose handler has panicked. Returns a version and its state to save, if the message is a reminder.
+    /// Fails the managed message whose handler or hook ends the actor. Returns a version and its state, if the error has to be saved.
     pub(crate) fn abort_step(&mut self, error: &str) -> Option<(u64, Vec<u8>)> {
         let askers = match self.state.job.take()? {
             Job::Reminder { key, reminder, before } => {
-                let (version, mut state, record) = *before?;
-                self.state.record = record;
-                self.fail_reminder(key, reminder, error);
-                self.state.record.append_to(&mut state);
-                return Some((version, state));
+                return Some(self.amend(*before?, |this| this.fail_reminder(key, reminder, error)));
+            }
+            Job::Returned { id, before } => {
+                return Some(self.amend(*before?, |this| fail_returned_hook(&mut this.state.record, id, error)));
             }
             Job::Delivery { asker, .. } => vec![asker],
             Job::Keyed { .. } => self.abort_keyed(),
         };
         askers.into_iter().for_each(|asker| asker.fail(Error::Handler(format!("{} {error}", self.head.label()))));
         None
+    }
+
+    /// Returns the version and the state of a checkpoint, after `change` has been applied to its record.
+    fn amend(&mut self, checkpoint: Checkpoint, change: impl FnOnce(&mut Self)) -> (u64, Vec<u8>) {
+        let Checkpoint { version, fields: mut state, record } = checkpoint;
+        self.state.record = record;
+        change(self);
+        self.state.record.append_to(&mut state);
+        (version, state)
     }
 
     pub(super) fn name(&self) -> Arc<str> {
