@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -186,3 +187,71 @@ odeon.run(Box, serve=serve)
     )
     assert (first.returncode, renamed.returncode) == (0, 0) and "stored actor box/a" in renamed.stderr, renamed
     assert too_large.returncode == 1 and "crate/a" in too_large.stderr.splitlines()[-1], too_large
+
+
+# The first version makes a delivery that has to wait, because its receiver cannot start.
+TRANSFER = """
+import asyncio, odeon, sys
+from typing import Annotated
+version = sys.argv[2]
+class Pay(odeon.Message[int]):
+    cents: int
+class Deposit(odeon.Message[None], name="bank.Credit" if version == "message" else "bank.Deposit"):
+    if version == "field":
+        amount: int = 0
+    elif version == "declared":
+        amount: Annotated[int, odeon.Was("cents")] = 0
+    else:
+        cents: int = 0
+class Vault(odeon.Actor, name="bank.vault", durable="always"):
+    total: int = 0
+    def started(self):
+        assert version != "first"
+    def deposit(self, deposit: Deposit):
+        self.total += deposit.amount
+    def pay(self, _: Pay):
+        return self.total
+class Account(odeon.Actor, name="probe.account", durable="always"):
+    paid: int = 0
+    def pay(self, pay: Pay):
+        vault = self.ctx.named(Vault, "v")
+        if not pay.cents:
+            return self.ctx.forward(vault, pay)
+        self.ctx.deliver(vault, Deposit(pay.cents))
+        return pay.cents
+async def serve(system):
+    while not (total := await system.named(Account, "ann").ask(Pay(int(sys.argv[3])))):
+        await asyncio.sleep(0.05)
+    print(total)
+odeon.run(Account, Vault, serve=serve if sys.argv[3:] else None)
+"""
+
+
+def transfer_in_worker(host, version, cents):
+    with host.agent(version) as is_ready:
+        return until(lambda: host.pay(cents)) if is_ready else host.odeon("health").stderr
+
+
+def transfer_in_first_deploy(host, version, cents):
+    if version == "first":
+        return transfer_in_worker(host, version, cents)
+    with host.agent():
+        done = host.deploy(version)
+        return done.stdout + done.stderr if done.returncode else until(host.pay)
+
+
+def transfer_standalone(host, version, cents):
+    done = run(*host.command, "account", version, str(cents), ODEON_DATA=host.data)
+    return balance_in(done) or done.stderr
+
+
+@pytest.mark.parametrize("transfer", [transfer_in_worker, transfer_in_first_deploy, transfer_standalone])
+def test_a_rename_is_refused_while_a_delivery_holds_the_message(transfer):
+    with tempfile.TemporaryDirectory() as folder:
+        host = Host(folder, "python")
+        Path(host.program).write_text(TRANSFER)
+        assert transfer(host, "first", 500) == 500
+        for version, advice in [("field", 'odeon.Was("cents")'), ("message", 'was="bank.Deposit"')]:
+            refusal = transfer(host, version, 0)
+            assert advice in refusal and "probe.account/ann" in refusal, refusal
+        assert transfer(host, "declared", 0) == 500

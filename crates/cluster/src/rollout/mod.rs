@@ -10,6 +10,7 @@
 //! | `health` | which failures count against a new version |
 //! | `schema`, `plan`, `scan`, `layout`, `removed`, `renames`, `waiting` | what the new version will do to messages and to the stored states |
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
+//! | `stored_messages` | the same for waiting reminders and deliveries, if no running version can be compared |
 //! | `downgrade` | the stored states that a worker of an earlier release cannot handle |
 
 mod details;
@@ -32,6 +33,7 @@ mod request;
 mod scan;
 mod schema;
 pub mod start;
+mod stored_messages;
 #[cfg(test)]
 #[cfg(feature = "agent")]
 mod tests;

@@ -10,13 +10,14 @@ use super::{
     plan::{Direction, Plan, Question},
     renames::RenameRule,
     schema::WorkerSchema,
+    stored_messages::{MessageLoss, MessageScan},
     waiting::RemovedMessages,
 };
 use odeon_protocol::{
     deployment::{SampleKind, ShapeSample},
     rollout::Severity,
     shape::{SavedField, read_fields, split_args},
-    workflow::UnixMillis,
+    workflow::{UnixMillis, WorkflowRecord},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +61,7 @@ pub struct StateScan<'a> {
     state_types: BTreeSet<&'a str>,
     args_types: BTreeSet<&'a str>,
     removed_messages: RemovedMessages<'a>,
+    stored_messages: Vec<MessageScan<'a>>,
     details: DetailScan<'a>,
     downgrade: Option<Downgrade<'a>>,
     layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
@@ -89,6 +91,7 @@ impl<'a> StateScan<'a> {
             args_types,
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
             details: DetailScan::new(old, new, is_mixed),
+            stored_messages: Vec::new(),
             downgrade: None,
             layouts: BTreeMap::new(),
             findings: BTreeMap::new(),
@@ -106,6 +109,15 @@ impl<'a> StateScan<'a> {
     #[must_use]
     pub fn with_downgrade(self, now: UnixMillis) -> Self {
         Self { downgrade: Downgrade::new(self.old, self.new, now), ..self }
+    }
+
+    /// Also checks the messages that wait for the durable types which the running version lacks, as in a first deploy.
+    #[must_use]
+    pub fn with_stored_messages(self) -> Self {
+        let is_added = |name: &&str| self.old.is_none_or(|old| !old.types.contains_key(*name));
+        let added = self.state_types.iter().copied().filter(is_added);
+        let stored_messages = added.map(|name| MessageScan::new(self.new, name, None)).collect();
+        Self { stored_messages, ..self }
     }
 
     /// Returns whether the stored states have to be read.
@@ -130,6 +142,15 @@ impl<'a> StateScan<'a> {
         }
         for (message, text) in self.removed_messages.check(type_name, state) {
             self.add((Severity::DataLoss, format!("the message {message}"), text), name.to_owned());
+        }
+        if !self.stored_messages.is_empty()
+            && let Ok(Some(record)) = WorkflowRecord::of_state(state)
+        {
+            let losses =
+                Vec::from_iter(self.stored_messages.iter_mut().flat_map(|scan| scan.check(type_name, &record)));
+            for MessageLoss { is_rename, subject, text } in losses {
+                self.add((if is_rename { Severity::DataLoss } else { Severity::Note }, subject, text), name.to_owned());
+            }
         }
         if let Some(text) = self.downgrade.as_ref().and_then(|downgrade| downgrade.check(type_name, state)) {
             self.add((Severity::DataLoss, format!("the state of {type_name}"), text.to_owned()), name.to_owned());

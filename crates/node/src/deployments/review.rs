@@ -143,7 +143,8 @@ impl Review {
             let knows_states =
                 stopped.is_empty() || stopped.iter().any(|(_, hosts)| hosts.contains(&self.convention.me()));
             let scan = StateScan::new(old.as_ref().filter(|_| knows_states), &new, !stopped.is_empty());
-            let scanned = self.scan(&directory, scan.under(rule).with_downgrade(unix_millis())).await;
+            let scanned =
+                self.scan(&directory, scan.under(rule).with_stored_messages().with_downgrade(unix_millis())).await;
             self.state.lock().progress = None;
             scanned?.finish(&mut plan);
         }

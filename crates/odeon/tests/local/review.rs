@@ -70,3 +70,49 @@ async fn a_name_that_another_type_has_saved_is_reviewed() {
     assert!(Wallet::pay_in(folder.path(), "vault", 1).await.unwrap_err().to_string().contains("`cents`"));
     assert_eq!(First::pay_in(folder.path(), "vault", 1).await.unwrap(), 501);
 }
+
+macro_rules! payee {
+    ($payee:ident, $message:ident { $field:ident }, $name:tt) => {
+        #[message(name = $name)]
+        struct $message {
+            $field: u64,
+        }
+
+        #[data]
+        #[derive(Default)]
+        struct $payee {
+            total: u64,
+        }
+
+        #[actor("review.payee", durable = "always")]
+        impl $payee {
+            fn pay(&mut self, pay: Pay, ctx: &mut Context<Self>) -> u64 {
+                ctx.remind("credit", Duration::from_secs(3600), $message { $field: pay.0 });
+                self.total
+            }
+
+            fn credit(&mut self, credit: $message) {
+                self.total += credit.$field;
+            }
+        }
+    };
+}
+
+payee!(Payee, Credit { cents }, "review.Credit");
+payee!(WithRenamedField, CreditAmount { amount }, "review.Credit");
+payee!(WithRenamedMessage, Booking { cents }, "review.Booking");
+
+#[tokio::test]
+async fn a_rename_is_refused_while_a_reminder_holds_the_message() {
+    let folder = tempfile::tempdir().unwrap();
+    let system = System::local().keep_states_in(&folder).unwrap();
+    system.named::<Payee>("ann").ask(Pay(500)).await.unwrap();
+    system.stop().await;
+    for (system, former) in [
+        (System::local().register::<WithRenamedField>(), "cents"),
+        (System::local().register::<WithRenamedMessage>(), "review.Credit"),
+    ] {
+        let error = system.keep_states_in(&folder).err().unwrap().to_string();
+        assert!(error.contains(&format!("was = {former:?}")) && error.contains("review.payee/ann"), "{error}");
+    }
+}

@@ -8,6 +8,8 @@
 //! - **ST-2.** A type whose schema is the recorded one is accepted without reading any state.
 //! - **ST-3.** The schema before the recorded one is never refused, so two builds can run side by side, and going back works.
 //! - **ST-4.** Without a record, a type that has already saved a state is never refused, so upgrading Odeon stops no program.
+//! - **ST-5.** These rules also cover the messages that wait for the type in reminders and deliveries. A message is a suspected rename
+//!   if it loses its handler and a new handler accepts all its fields. Without a record, they are only reported.
 //!
 //! | module | job |
 //! |---|---|

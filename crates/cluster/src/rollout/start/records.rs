@@ -4,6 +4,7 @@ use crate::rollout::{
     RenameRule,
     plan::first_route,
     schema::{TypeSchema, WorkerSchema},
+    stored_messages::{Handlers, handlers_of},
 };
 use odeon_protocol::{
     control::encode,
@@ -34,15 +35,16 @@ pub(super) struct SchemaRecord {
     /// The shapes of the state and of its `upgrade_from` types, in hexadecimal. There are none if the type is no longer durable.
     pub(super) shapes: Vec<String>,
     pub(super) purged: Vec<String>,
+    pub(super) handlers: Option<Handlers>,
     /// What the review has found, and when, in seconds since 1970.
     pub(super) problems: Vec<String>,
     pub(super) time: u64,
 }
 
-/// Identifies everything about a type that decides how it reads a stored state.
+/// Identifies everything about a type that decides how it reads a stored state or message.
 pub(super) fn digest_of(schema: &TypeSchema) -> u64 {
     let details = schema.details.get(&ValueRole::State).map(|details| &details.described);
-    fnv1a_from(fnv1a(""), &encode(&(&schema.described_state, details)))
+    fnv1a_from(fnv1a(""), &encode(&(&schema.described_state, details, handlers_of(schema))))
 }
 
 impl WorkerSchema {
@@ -62,6 +64,7 @@ impl SchemaRecord {
             digest: digest_of(schema),
             shapes: shapes.map(|fields| hex(&Shape::Struct(fields.clone()).to_bytes())).collect(),
             purged: schema.state.iter().flat_map(|state| state.purged.clone()).collect(),
+            handlers: Some(handlers_of(schema)),
             ..Self::default()
         }
     }

@@ -8,10 +8,12 @@ use crate::rollout::{
     renames::describe_rename,
     scan::{Affected, FINDINGS_MAX, LAYOUTS_MAX},
     schema::{TypeSchema, WorkerSchema},
+    stored_messages::{MessageLoss, MessageScan},
 };
 use odeon_protocol::{
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
+    workflow::WorkflowRecord,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -101,10 +103,21 @@ pub struct StartReview<'a>(BTreeMap<&'a str, TypeReview<'a>>);
 impl StartReview<'_> {
     /// Checks a state that the instance with this epoch has saved.
     pub fn check_state(&mut self, name: &str, type_name: &str, epoch: u64, state: &[u8]) {
+        self.check_messages(name, type_name, state);
         if let Some(review) = self.0.get_mut(type_name) {
             return review.check_state(name, epoch, state);
         }
         self.0.values_mut().for_each(|review| review.check_foreign(type_name, state));
+    }
+
+    /// Checks only the reminders and deliveries in a state.
+    pub fn check_messages(&mut self, name: &str, type_name: &str, state: &[u8]) {
+        let Ok(Some(record)) = WorkflowRecord::of_state(state) else { return };
+        for review in self.0.values_mut() {
+            for loss in review.messages.check(type_name, &record) {
+                review.note(loss.into(), name);
+            }
+        }
     }
 
     /// Decides about each type.
@@ -116,13 +129,22 @@ impl StartReview<'_> {
     }
 }
 
-/// A stored field that the build does not read, or may misread.
+/// A stored field or message that the build does not read, or may misread.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Loss {
     kind: LossKind,
     /// The state's own field, if that is what is dropped, and not a part of it.
     own_field: Option<String>,
+    /// The message, if the loss is not about the state.
+    subject: Option<String>,
     text: String,
+}
+
+impl From<MessageLoss> for Loss {
+    fn from(MessageLoss { is_rename, subject, text }: MessageLoss) -> Self {
+        let kind = if is_rename { LossKind::Renamed } else { LossKind::Dropped };
+        Self { kind, own_field: None, subject: Some(subject), text }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,6 +161,7 @@ struct TypeReview<'a> {
     changed: &'a ChangedType,
     schema: &'a TypeSchema,
     scan: StateScan<'a>,
+    messages: MessageScan<'a>,
     layouts: BTreeMap<Vec<SavedField>, Vec<Loss>>,
     losses: BTreeMap<Loss, Affected>,
     /// The epoch and the fields of the state whose actor has started last.
@@ -151,10 +174,12 @@ struct TypeReview<'a> {
 
 impl<'a> TypeReview<'a> {
     fn new(changed: &'a ChangedType) -> Self {
+        let handlers = changed.record.as_ref().and_then(|record| record.handlers.as_ref());
         Self {
             changed,
             schema: &changed.new.types[&changed.name],
             scan: StateScan::new(changed.old.as_ref(), &changed.new, false).under(RenameRule::Never),
+            messages: MessageScan::new(&changed.new, &changed.name, handlers),
             layouts: BTreeMap::new(),
             losses: BTreeMap::new(),
             newest: None,
@@ -175,14 +200,18 @@ impl<'a> TypeReview<'a> {
             self.has_written |= self.schema.state.as_ref().is_some_and(|schema| schema.has_written(&saved));
             self.layouts.insert(fields.clone(), self.losses_of(&saved));
         }
-        for loss in &self.layouts[&fields] {
-            self.losses.entry(loss.clone()).or_default().add(name);
-            if self.losses.len() > FINDINGS_MAX {
-                self.losses.pop_last();
-            }
+        for loss in self.layouts[&fields].clone() {
+            self.note(loss, name);
         }
         if self.newest.as_ref().is_none_or(|(newest, _)| *newest < epoch) {
             self.newest = Some((epoch, fields));
+        }
+    }
+
+    fn note(&mut self, loss: Loss, actor: &str) {
+        self.losses.entry(loss).or_default().add(actor);
+        if self.losses.len() > FINDINGS_MAX {
+            self.losses.pop_last();
         }
     }
 
@@ -205,7 +234,7 @@ impl<'a> TypeReview<'a> {
             let own_field = is_top_level(saved, field).then(|| field.clone());
             let rename = renames.iter().find(|rename| rename.from == *field);
             if let Some(rename) = rename.filter(|rename| rename.is_compatible) {
-                return Loss { kind: LossKind::Renamed, own_field, text: describe_rename(rename) };
+                return Loss { kind: LossKind::Renamed, own_field, subject: None, text: describe_rename(rename) };
             }
             let added = rename.map(|rename| format!(", and `{}` starts from its default", rename.to.join("` and `")));
             let fate = match own_field {
@@ -213,10 +242,10 @@ impl<'a> TypeReview<'a> {
                 None => "are lost as each actor starts. To keep those of the others, put the field back".to_owned(),
             };
             let text = format!("field `{field}` is removed{}. The old values {fate}", added.unwrap_or_default());
-            Loss { kind: LossKind::Dropped, own_field, text }
+            Loss { kind: LossKind::Dropped, own_field, subject: None, text }
         };
         let assumed = self.schema.state.as_ref().and_then(|schema| schema.assumed_conversion(saved));
-        let assumed = assumed.map(|text| Loss { kind: LossKind::Unconverted, own_field: None, text });
+        let assumed = assumed.map(|text| Loss { kind: LossKind::Unconverted, own_field: None, subject: None, text });
         changes.iter().filter(|change| change.kind == ChangeKind::Dropped).map(loss).chain(assumed).collect()
     }
 
@@ -227,10 +256,11 @@ impl<'a> TypeReview<'a> {
         !is_in_newest || name.contains('#')
     }
 
-    /// Adds the renames in the states that the running workers have yet to save.
+    /// Adds the renames in the states and messages that the running workers have yet to write.
     fn check_running(&mut self) {
         let recorded = self.changed.record.as_ref().and_then(SchemaRecord::state);
-        for loss in recorded.map(|recorded| self.losses_of(&recorded.own)).unwrap_or_default() {
+        let of_states = recorded.map(|recorded| self.losses_of(&recorded.own)).unwrap_or_default();
+        for loss in of_states.into_iter().chain(self.messages.renamed_fields().into_iter().map(Loss::from)) {
             if loss.kind == LossKind::Renamed && !self.losses.contains_key(&loss) {
                 self.losses.entry(loss).or_default().add("the actors of the workers that are running");
             }
@@ -249,12 +279,13 @@ impl<'a> TypeReview<'a> {
         let (mut problems, mut renames) = (Vec::new(), Vec::new());
         for (loss, affected) in &self.losses {
             let is_carried = old.is_none() && self.is_only_carried(loss);
+            let may_be_old = is_carried || has_run || record.is_none() && loss.subject.is_some();
+            let subject = loss.subject.clone().unwrap_or_else(|| format!("the state of {name}"));
+            let finding = format!("{subject}: {}", affected.describe(&loss.text));
             match loss.kind {
                 LossKind::Dropped if is_carried => {}
-                LossKind::Renamed if !(is_carried || has_run || terms.allow_data_loss) => {
-                    renames.push(affected.describe(&loss.text));
-                }
-                _ => problems.push(format!("the state of {name}: {}", affected.describe(&loss.text))),
+                LossKind::Renamed if !(may_be_old || terms.allow_data_loss) => renames.push(finding),
+                _ => problems.push(finding),
             }
         }
         for (former, _) in self.foreign.iter().filter(|(_, is_alike)| **is_alike && self.newest.is_none()) {
@@ -262,9 +293,7 @@ impl<'a> TypeReview<'a> {
         }
         if !renames.is_empty() {
             renames.truncate(PROBLEMS_MAX);
-            verdict
-                .refused
-                .insert(name.clone(), format!("the state of {name}: {}", new.translate(&renames.join(". Also, "))));
+            verdict.refused.insert(name.clone(), new.translate(&renames.join(". Also, ")));
             return;
         }
         let is_used = self.newest.is_some() || terms.running.contains(name);

@@ -2,3 +2,4 @@ mod evolution;
 mod plans;
 mod requests;
 mod starts;
+mod stored_messages;

@@ -24,6 +24,9 @@ use std::{
 
 const ALLOW_DATA_LOSS: &str = "ODEON_ALLOW_DATA_LOSS";
 
+/// The actors of the reviewed type, and the other actors, which may have deliveries for it.
+type ReviewedNames = (Vec<Arc<str>>, Vec<Arc<str>>);
+
 /// The result of each type's review. The lock is held during a review, so that no actor starts meanwhile.
 #[derive(Default)]
 pub(in crate::local) struct TypeReviews(Mutex<HashMap<&'static str, Result<(), Refusal>>>);
@@ -35,7 +38,7 @@ impl TypeReviews {
         let review_and_record = || {
             let path = folder.join(SchemaRecords::FILE);
             let mut records = read_records(&path);
-            let accepted = review(&folder, &records, kind, || states.names_of(kind.name))?;
+            let accepted = review(&folder, &records, kind, || states.names_by_type(kind.name))?;
             if records.merge(accepted)
                 && let Err(error) = write_records(&path, &records)
             {
@@ -57,7 +60,7 @@ impl TypeReviews {
         // A freely chosen name may be stored with no type or with another one. The type's review has not seen such a state.
         let is_unseen = states.contains(name) && !states.has_type(name, kind.name);
         let Some(folder) = states.folder().filter(|_| is_unseen) else { return Ok(()) };
-        review(&folder, &SchemaRecords::default(), kind, || vec![name.clone()]).map(drop)
+        review(&folder, &SchemaRecords::default(), kind, || (vec![name.clone()], Vec::new())).map(drop)
     }
 }
 
@@ -84,12 +87,11 @@ impl LocalStates {
         }
     }
 
-    fn names_of(&self, type_name: &str) -> Vec<Arc<str>> {
+    fn names_by_type(&self, type_name: &str) -> ReviewedNames {
         let mut names = self.names_from(Bound::Unbounded, usize::MAX);
-        names.retain(|name| self.has_type(name, type_name));
         names.sort_unstable();
         names.dedup();
-        names
+        names.into_iter().partition(|name| self.has_type(name, type_name))
     }
 }
 
@@ -98,12 +100,17 @@ fn review(
     folder: &Path,
     records: &SchemaRecords,
     kind: &'static ActorType,
-    names: impl FnOnce() -> Vec<Arc<str>>,
+    names: impl FnOnce() -> ReviewedNames,
 ) -> Result<SchemaRecords, Refusal> {
     let changed = ChangedTypes::new(records, &WorkerSchema::new(ActorType::describe_all(&[kind]), &[]));
-    let (mut review, names) = (changed.review(), if changed.is_empty() { Vec::new() } else { names() });
+    let mut review = changed.review();
+    let (own, others) = if changed.is_empty() { ReviewedNames::default() } else { names() };
     // A damaged file is reported when its actor starts.
-    for file in names.iter().filter_map(|name| StateFile::read(&path_of(folder, name)).ok()) {
+    let read = |name: &Arc<str>| StateFile::read(&path_of(folder, name)).ok();
+    for file in others.iter().filter_map(read) {
+        review.check_messages(&file.name, "", &file.state.0);
+    }
+    for file in own.iter().filter_map(read) {
         review.check_state(&file.name, kind.name, file.id.epoch, &file.state.0);
     }
     let is_true = |value: String| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase());
