@@ -41,7 +41,10 @@ impl Workflows {
             // Otherwise it would look like the error for a delivery that has already finished.
             Reason::ActorStopped => refusal(
                 Reason::Failed,
-                format!("{failure}. Its `returned` hook may have failed. See `odeon logs --actor {name}`"),
+                format!(
+                    "{failure}. If its `returned` hook has failed, the delivery was not returned and is still being retried. \
+                     See `odeon logs --actor {name}`"
+                ),
             ),
             reason => refusal(reason, failure.text),
         })

@@ -80,7 +80,8 @@ impl Workflows {
             let mut reminders = ReminderRow::all(name, record).into_iter();
             let has_own =
                 reminders.any(|row| workflow::after(row.due, WORK_STUCK) <= now && is_panic(row.failures, &row.error));
-            deliveries.map(|row| row.receiver).chain(has_own.then(|| name.to_owned())).collect()
+            let has_hook = record.outbox.values().any(|of| of.has_hook_failed && is_panic(of.failures, &of.error));
+            deliveries.map(|row| row.receiver).chain((has_own || has_hook).then(|| name.to_owned())).collect()
         };
         self.rows((None, None), UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
     }

@@ -121,6 +121,7 @@ fn explain(delivery: &mut Delivery) {
     if let attempts @ 2.. = delivery.unfinished_attempts
         && !delivery.has_hook_failed
     {
+        delivery.failures = delivery.failures.max(attempts.into());
         delivery.error = Some(format!(
             "{attempts} attempts have ended without an outcome, so its handler, or the sender's `returned` hook, may be \
              crashing a worker"
