@@ -38,6 +38,21 @@ fn dormant_actors_that_are_pinned_to_a_removed_host_are_named() {
     convention.agents[1..].iter_mut().for_each(assert_vote_has_moved);
 }
 
+#[test]
+fn creating_a_dormant_actor_again_unpins_it_and_loses_no_delivery() {
+    let convention = start();
+    let (h1, name) = (&convention.agents[0], hub("pinned"));
+    h1.json(&["create", "probe.hub", "--name", &name, "--on", "h3"]);
+    h1.ask(&name, "Toil", r#"{"millis": 0}"#);
+    h1.json(&["stop", &name]);
+    convention.agents[2].json(&["leave"]);
+    fan(h1, "sender", &json!({ "count": 2, "route": [name] }));
+    wait_for("the delivery to fail", || (h1.json(&["deliveries"])[0]["failures"].as_u64() > Some(0)).then_some(()));
+    h1.json(&["create", "probe.hub", "--name", &name]);
+    until_tally(h1, "pinned", "arrived", 2);
+    until_tally(h1, "pinned", "toiled", 1);
+}
+
 #[track_caller]
 fn assert_vote_has_moved(agent: &mut Agent) {
     let log = agent.ends().err;

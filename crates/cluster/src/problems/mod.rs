@@ -94,7 +94,8 @@ pub fn of_fork(name: &str) -> Problem {
 pub fn of_missing_host(name: &str, pinned: &PinnedNames) -> Problem {
     let cause = format!("no host is named {name}, so the actors that are pinned to it cannot run: {pinned}");
     let remedy = format!(
-        "Join a host with `--name {}`, unpin them by an export and an import, or run `odeon delete NAME`",
+        "Join a host with `--name {}`. Without that host, `odeon create TYPE --name NAME` unpins an actor that \
+         `odeon names` lists as dormant, and `odeon delete --force NAME` discards any of them",
         quoted(name)
     );
     Problem::new(ProblemKind::PinnedHostMissing, name, cause, remedy)
@@ -110,11 +111,14 @@ pub fn of_silent_host(name: &str) -> Problem {
 /// Sorts the problems of several hosts by urgency and age, and drops the repeats and the excess of each kind.
 #[must_use]
 pub fn combine(mut problems: Vec<Problem>) -> Vec<Problem> {
+    // Losses are events, so a subject can have several, and old ones must not hide a new one.
+    let is_loss = |problem: &Problem| problem.kind == ProblemKind::ChangesLost;
+    let order = |problem: &Problem| if is_loss(problem) { UnixMillis::MAX - problem.since } else { problem.since };
     // Of two reports about the same work, the longer one knows why the actor does not start.
-    problems.sort_by_key(|it| (it.severity, it.kind, it.since, std::cmp::Reverse(it.cause.len())));
+    problems.sort_by_key(|it| (it.severity, it.kind, order(it), std::cmp::Reverse(it.cause.len())));
     let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
     problems.retain(|problem| {
-        seen.insert((problem.kind, problem.subject.clone()))
+        seen.insert((problem.kind, if is_loss(problem) { problem.cause.clone() } else { problem.subject.clone() }))
             && *counts.entry(problem.kind).and_modify(|count| *count += 1).or_insert(1) <= PROBLEMS_PER_KIND_MAX
     });
     problems
@@ -146,6 +150,13 @@ mod tests {
             [since(false, 1), since(false, 2), since(true, 3), since(false, 4)],
             [Some(1), Some(1), None, Some(4)]
         );
+    }
+
+    #[test]
+    fn each_loss_of_a_type_is_listed_once_and_the_newest_first() {
+        let loss = |(cause, time): (&str, _)| Problem::new(ProblemKind::ChangesLost, "t", cause, "").since(time);
+        let all = combine([("t/a", 1), ("t/b", 2), ("t/a", 3)].map(loss).into());
+        assert_eq!(Vec::from_iter(all.iter().map(|it| (&*it.cause, it.since))), [("t/a", 3), ("t/b", 2)]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) struct UnsavedActors {
     /// The actors whose saves fail, each with the time of its first failure.
     failing: Mutex<BTreeMap<Serial, (u64, UnsavedStates)>>,
-    /// Those that have ended like that since the last report, by type.
+    /// Those that have ended like that since the last report. Beyond [`LOGGED`], they are only counted by type.
     lost: Mutex<Vec<UnsavedStates>>,
     /// The actors that an operator allows to move without their changes.
     pub(crate) discard: Mutex<Discard>,
@@ -70,7 +70,11 @@ impl UnsavedActors {
     pub(super) fn lose(&self, head: &Head) {
         let ended = self.failing.lock().remove(&head.serial).map(|(_, unsaved)| unsaved);
         let mut lost = self.lost.lock();
-        *lost = UnsavedStates::by_type(mem::take(&mut *lost).into_iter().chain(ended));
+        lost.extend(ended);
+        if lost.len() > LOGGED {
+            let rest = lost.split_off(LOGGED);
+            lost.extend(UnsavedStates::by_type(rest));
+        }
     }
 
     pub(crate) fn take_lost(&self) -> Vec<UnsavedStates> {
