@@ -1,6 +1,7 @@
 //! Manages the control connections to other agents. It dials them on demand and dispatches their requests.
 //!
 //! - **PE-2.** If there are two control connections to a peer, the redundant one is closed only after its requests have had time to finish.
+//!   A connection to an earlier incarnation is closed at once, because Raft sends a peer nothing while a request to it is in flight.
 //! - **PE-3.** Outgoing control connections run on the convention's runtime. Accepted control connections and data connections run on the
 //!   router's runtime, except that connections for large frames have their own. Control requests are always handled on the convention's
 //!   runtime.
@@ -365,6 +366,10 @@ impl PeerConnections {
             Some(old) if stays(self.me, node, old.connection().seen(), seen) => {
                 linger(new);
                 old
+            }
+            Some(old) if old.connection().seen().boot < seen.boot => {
+                old.close(CloseCode::Duplicate, "the peer has restarted");
+                new
             }
             Some(old) => {
                 linger(old);

@@ -74,14 +74,24 @@ fn pair(network: &SimulatedNetwork) -> [Arc<PeerConnections>; 2] {
         let key = NodeKey::create().unwrap();
         let leaf = authority.issue(key.public(), Role::Voter, SystemTime::now()).unwrap();
         let identity = Identity::new(key, leaf, vec![authority.certificate().clone()]).unwrap();
-        let endpoint = Endpoint::simulated(Port::open(network, own, identity, Boot(1)));
-        let runtimes = [runtime::Handle::current(), runtime::Handle::current()];
-        let peers = PeerConnections::new(endpoint, Boot(1), own, runtimes, GoesBy::default());
-        let rest = Arc::new(Acquainted { peers: Arc::downgrade(&peers), other });
-        peers.live_in(rest.clone());
-        peers.endpoint.listen(rest);
-        peers
+        agent(network, identity, Boot(1), own, other)
     })
+}
+
+fn agent(
+    network: &SimulatedNetwork,
+    identity: Arc<Identity>,
+    boot: Boot,
+    own: SocketAddr,
+    other: SocketAddr,
+) -> Arc<PeerConnections> {
+    let endpoint = Endpoint::simulated(Port::open(network, own, identity, boot));
+    let runtimes = [runtime::Handle::current(), runtime::Handle::current()];
+    let peers = PeerConnections::new(endpoint, boot, own, runtimes, GoesBy::default());
+    let rest = Arc::new(Acquainted { peers: Arc::downgrade(&peers), other });
+    peers.live_in(rest.clone());
+    peers.endpoint.listen(rest);
+    peers
 }
 
 /// Delivers what is sent from now on, for as long as a caller waits.
@@ -130,6 +140,25 @@ async fn who_waits_for_a_dial_takes_the_connection_that_the_peer_makes() {
     };
     let (answer, ()) = tokio::join!(one.ask(two.me, Request::WhoLeads, 2 * PATIENCE), peer_dials);
     assert!(matches!(&answer, Ok(ConventionReply::Refused(text)) if text == "heard"), "{answer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_fails_as_soon_as_its_peer_has_restarted() {
+    let network = SimulatedNetwork::default();
+    let [one, two] = pair(&network);
+    one.want(two.me);
+    carry(&network).await;
+    let restart = async {
+        sleep(PATIENCE).await;
+        assert!(!network.take_sent().is_empty(), "the request is lost");
+        let (identity, address) = (two.endpoint.identity().clone(), ([10, 0, 0, 3], 7400).into());
+        let restarted = agent(&network, identity, Boot(2), address, one.listens_on);
+        restarted.want(one.me);
+        carry(&network).await;
+    };
+    let request = timeout(LINGER, one.ask_connected(two.me, &Request::WhoLeads, 2 * LINGER));
+    let (answer, ()) = tokio::join!(request, restart);
+    assert!(matches!(answer, Ok(Err(CallError::Unanswered { .. }))), "{answer:?}");
 }
 
 #[test]
