@@ -77,7 +77,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             return self.read(name, stale);
         };
         work.here |= want.here;
-        if work.spec.is_none() || want.intent == Intent::Create && work.intent != Intent::Create {
+        let is_first_creator = want.intent == Intent::Create && work.intent != Intent::Create;
+        if work.spec.is_none() || is_first_creator {
             work.spec = want.spec;
         }
         work.intent = work.intent.max(want.intent);
@@ -86,6 +87,9 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             // The host that was asked, or one that it asked in turn, may be waiting for this host. This host therefore claims the name now,
             // and the name directory decides.
             self.read(name, true);
+        } else if is_first_creator && matches!(work.step, NameStep::Choosing(_)) {
+            // The search is for a declaration that this creation may override, for example one that is pinned to a missing host.
+            self.read(name, false);
         }
     }
 }
