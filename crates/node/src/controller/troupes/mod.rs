@@ -1,18 +1,17 @@
 //! Manages the troupes (pools) that this agent keeps. It adds members while all members are busy, and retires idle members.
-//!
-//! Other agents request the member list. Each request also reports which members that agent has used.
 
 mod members;
+mod routing;
 
 use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish, refusal};
-use crate::{convention::CallError, router::Why};
+use crate::router::Why;
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     api::TroupeRow,
     control::{Placed, Policy, Refusal, Signal, Spec, decode, encode},
     limits::TROUPE_MEMBERS_MAX,
-    peer::{PeerReply, PeerRequest},
+    peer::PeerRequest,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -414,122 +413,8 @@ impl TroupeRecord {
     }
 }
 
-/// Using local and remote troupes.
+/// Periodic work and listings.
 impl Controller {
-    pub(super) fn on_troupe_missed(&mut self, troupe: Direct) {
-        self.refresh(troupe, true);
-    }
-
-    pub(super) fn on_troupe_busy(&mut self, troupe: Direct) {
-        self.refresh(troupe, true);
-    }
-
-    /// Updates the router's list of members. If `grow` is set, also requests another member.
-    fn refresh(&mut self, troupe: Direct, grow: bool) {
-        if self.is_here(troupe) {
-            return self.refresh_own(troupe, grow);
-        }
-        if let Some(grow_then) = self.troupes.asking.get_mut(&troupe) {
-            *grow_then |= grow;
-            return;
-        }
-        self.ask_keeper(troupe, grow, (Vec::new(), Instant::now() + IDLE_MEMBERS_WAIT));
-    }
-
-    /// Asks another host for the members of its troupe. If more messages wait for that answer than there are members, it asks again as
-    /// long as the troupe grows beyond the `known` members.
-    fn ask_keeper(&mut self, troupe: Direct, grow: bool, (known, until): (Vec<Direct>, Instant)) {
-        self.troupes.asking.insert(troupe, false);
-        let used = self.parts.router.troupe_used(troupe);
-        let (convention, request) = (self.parts.convention.clone(), PeerRequest::Troupe { troupe, grow, used });
-        let within = if known.is_empty() { CALL_WAIT } else { until.saturating_duration_since(Instant::now()) };
-        let asked = async move { convention.call(troupe.node, request, within).await };
-        self.begin(asked, move |controller, answer| {
-            let grow_then = controller.troupes.asking.remove(&troupe) == Some(true);
-            let why = match answer {
-                Ok(PeerReply::Troupe { members, room }) => {
-                    let is_growing = room && members.len() > known.len() && Instant::now() < until;
-                    if is_growing && controller.parts.router.held_for_troupe(troupe) > members.len() {
-                        return controller.ask_keeper(troupe, true, (members, until));
-                    }
-                    controller.parts.router.troupe(troupe, &members, room);
-                    if grow_then && !grow {
-                        controller.refresh(troupe, true);
-                    }
-                    return;
-                }
-                Ok(PeerReply::Refused(why)) => why,
-                Ok(other) => refusal(Reason::Protocol, format!("unexpected reply from the troupe's host: {other:?}")),
-                Err(CallError::Refused(why)) => why,
-                Err(error) if !controller.is_dead(troupe.node, troupe.boot) => {
-                    if !known.is_empty() {
-                        return controller.parts.router.troupe(troupe, &known, true);
-                    }
-                    let why = Refusal::from(error);
-                    return controller.parts.router.keeper_unreached(troupe, &Why::not_run(why.reason, why.text));
-                }
-                Err(error) => error.into(),
-            };
-            controller.parts.router.troupe_missing(troupe, &Why::not_run(why.reason, why.text));
-        });
-    }
-
-    fn refresh_own(&mut self, troupe: Direct, grow: bool) {
-        let serial = troupe.serial;
-        if !self.troupes.kept.contains_key(&serial) {
-            let why = Why::not_run(Reason::NoSuchActor, format!("odeon:troupe/{troupe}: there is no such troupe"));
-            return self.parts.router.troupe_missing(troupe, &why);
-        }
-        if !grow {
-            return self.publish_troupe(serial);
-        }
-        self.grow(
-            serial,
-            Box::new(move |controller, grown| {
-                let empty = controller.troupes.kept.get(&serial).is_none_or(|kept| kept.members.is_empty());
-                match grown {
-                    Err(why) if empty => {
-                        controller.parts.router.troupe_missing(troupe, &Why::not_run(why.reason, why.text));
-                    }
-                    Err(why) => {
-                        warn!(%troupe, "failed to add a member to the troupe: {why}");
-                        controller.publish_troupe(serial);
-                    }
-                    Ok(()) => controller.publish_troupe(serial),
-                }
-            }),
-        );
-    }
-
-    /// Another agent asks for the members of a troupe kept here.
-    pub(super) fn troupe_for_peer(
-        &mut self,
-        troupe: Direct,
-        grow: bool,
-        used: &[Direct],
-        reply: Box<dyn FnOnce(PeerReply) + Send>,
-    ) {
-        self.note_used(troupe.serial, used);
-        let known = self.is_troupe_here(troupe);
-        if !known {
-            return reply(PeerReply::Refused(refusal(
-                Reason::NoSuchActor,
-                format!("odeon:troupe/{troupe}: there is no such troupe"),
-            )));
-        }
-        let serial = troupe.serial;
-        let answer = move |controller: &mut Self, grown: Result<(), Refusal>| {
-            let Some(kept) = controller.troupes.kept.get(&serial) else {
-                return reply(PeerReply::Refused(refusal(Reason::ActorStopped, "the troupe was stopped")));
-            };
-            match grown {
-                Err(why) if kept.members.is_empty() => reply(PeerReply::Refused(why)),
-                _ => reply(PeerReply::Troupe { members: kept.places(), room: kept.has_room() }),
-            }
-        };
-        if grow { self.grow(serial, Box::new(answer)) } else { answer(self, Ok(())) }
-    }
-
     fn note_used(&mut self, serial: Serial, used: &[Direct]) {
         let Some(troupe) = self.troupes.kept.get_mut(&serial) else { return };
         let now = Instant::now();
