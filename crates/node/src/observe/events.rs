@@ -227,6 +227,14 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_that_a_stopping_host_has_passed_on_is_listed_once() {
+        let loss =
+            |(host, detail): (&str, &str)| Event { host: host.into(), ..event(EventKind::ChangesLost, "t", detail) };
+        let unique = without_repeats([("h1", "on h1"), ("h2", "on h1"), ("h2", "on h2")].map(loss).into());
+        assert_eq!(Vec::from_iter(unique.iter().map(|event| &*event.detail)), ["on h1", "on h2"]);
+    }
+
+    #[test]
     fn a_change_that_all_hosts_see_is_listed_once_for_each_time_that_it_happens() {
         let seen = |kind, host: &str, time| Event { host: host.into(), time, ..event(kind, "h3", "") };
         let (down, command) = (EventKind::HostDown, EventKind::Command);

@@ -95,7 +95,8 @@ impl Event {
     pub fn repeats(&self, earlier: &Self) -> bool {
         /// The hosts notice a change within this time of each other.
         const SPREAD_MS: u64 = 15_000;
-        self.kind.is_seen_by_all()
+        // A stopping host passes its losses to another host.
+        (self.kind.is_seen_by_all() || self.kind == EventKind::ChangesLost)
             && self.host != earlier.host
             && self.time.abs_diff(earlier.time) <= SPREAD_MS
             && (self.kind, &self.subject, &self.detail) == (earlier.kind, &earlier.subject, &earlier.detail)

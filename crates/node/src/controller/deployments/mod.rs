@@ -198,7 +198,9 @@ impl Controller {
             (None, Some(step)) => step,
             (None, None) => return,
         };
-        if let DeployStep::Failed(why) = &step {
+        if let DeployStep::Failed(why) = &step
+            && record.rollout.as_ref().is_none_or(|rollout| !rollout.dry_run)
+        {
             tracing::warn!(deployment = name, "rollout failed: {why}");
         }
         deployment.is_reporting = true;
