@@ -53,6 +53,21 @@ fn creating_a_dormant_actor_again_unpins_it_and_loses_no_delivery() {
     until_tally(h1, "pinned", "toiled", 1);
 }
 
+#[test]
+fn stopping_an_actor_that_waits_for_a_host_reports_that_nothing_was_stopped() {
+    let mut convention = start();
+    convention.agents[0].json(&["create", "probe.saver", "--name", "pinned", "--on", "h3"]);
+    convention.agents[0].ask("pinned", "Pad", r#"{"bytes": 1}"#);
+    convention.agents[2].kill();
+    let h1 = &convention.agents[0];
+    wait_for("the actor to lose its host", || h1.odeon(&["names"]).out.contains("unplaced").then_some(()));
+    for command in [&["stop", "pinned"][..], &["stop", "pinned", "--kill"]] {
+        let stopped = h1.odeon(command);
+        assert!(stopped.code == 0 && stopped.err.contains("nothing was stopped"), "{stopped:?}");
+        assert_eq!(h1.json(command), json!({ "stopping": "pinned", "unplaced": true }));
+    }
+}
+
 #[track_caller]
 fn assert_vote_has_moved(agent: &mut Agent) {
     let log = agent.ends().err;

@@ -6,7 +6,7 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{ActorDetail, RunningHandler},
+    api::{ActorDetail, RunningHandler, StopReply},
     limits::HANDLER_STUCK,
     operator::OperatorCommand,
 };
@@ -26,20 +26,28 @@ pub(crate) async fn run(
     as_json: bool,
 ) -> CommandOutcome {
     let full = address(target)?.to_string();
-    if kill {
+    let reply = if kill {
         let before = client.get::<ActorDetail>(OperatorCommand::Inspect { target: full.clone() }).await;
         let before = match before {
             Err(failure) if failure.code == ExitStatus::NotFound => return Err(failure),
             other => other.ok(),
         };
-        client.admin(OperatorCommand::Kill { target: full }).await?;
+        let reply: StopReply = client.get(OperatorCommand::Kill { target: full }).await?;
         confirm_kill(client, target, before.map(|actor| actor.epoch)).await?;
+        reply
     } else {
-        client.admin(OperatorCommand::Stop { target: full, forget: false, discard_unsaved }).await?;
+        let reply = client.get(OperatorCommand::Stop { target: full, forget: false, discard_unsaved }).await?;
         report_stuck(client, target).await?;
+        reply
+    };
+    if reply.unplaced {
+        output::note(output::printable(&format!(
+            "nothing was stopped, because {target} is waiting for a host. It starts as soon as a host can run it. \
+             See `odeon status`"
+        )));
     }
     if as_json {
-        output::json(&json!({ "stopping": target }));
+        output::json(&json!(StopReply { stopping: target.to_owned(), ..reply }));
     }
     Ok(())
 }

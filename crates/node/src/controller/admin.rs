@@ -19,7 +19,7 @@ use crate::{
 use odeon_protocol::{
     Address, Reason, WorkerId,
     access::Access,
-    api::{Event, NewToken, TokenRow},
+    api::{Event, NewToken, StopReply, TokenRow},
     control::{FromAgent, Refusal},
     directory::{Denied, Role, TokenId},
     limits::MOVE_WAIT,
@@ -281,7 +281,7 @@ impl Controller {
         };
         let Address::Named { name, .. } = &target else {
             self.end(&target, kill);
-            return reply(Ok(json!({ "stopping": target.to_string() })));
+            return reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced: false })));
         };
         let (name, asked) = (name.clone(), name.clone());
         let states = self.parts.states.clone();
@@ -296,11 +296,12 @@ impl Controller {
                 Ok(json!({ "free": record.holder.is_none() && states.forget(&record).await? }))
             }),
             Ok(Some(known)) => {
+                let unplaced = matches!(&known, KnownName::Recorded(record) if record.state.is_unplaced());
                 // Stopping a dormant actor has no effect.
                 if matches!(known, KnownName::Recorded(record) if record.holder.is_some()) {
                     controller.end(&target, kill);
                 }
-                reply(Ok(json!({ "stopping": target.to_string() })));
+                reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced })));
             }
             Ok(None) if forget => {
                 controller.with_states(reply, |states| async move { states.delete_unrecorded(&asked).await });

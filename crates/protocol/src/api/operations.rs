@@ -136,6 +136,17 @@ pub struct BackupReport {
     pub missing_builds: Vec<String>,
 }
 
+/// The reply to `stop`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StopReply {
+    /// The actor's address.
+    pub stopping: String,
+    /// Whether the actor is waiting for a host, in which case the request has no effect.
+    #[serde(skip_serializing_if = "crate::level::is_default")]
+    pub unplaced: bool,
+}
+
 /// The reply to `token create`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
