@@ -30,17 +30,33 @@ fn memory(convention: &Convention) -> Vec<(u64, u64)> {
     convention.agents.iter().map(|agent| (of(agent.pid()), agent.children().into_iter().map(of).sum())).collect()
 }
 
-/// Sets reminders that become due at this rate after a delay, restarts all hosts, and returns the sorted lateness in milliseconds.
-fn lateness_after_an_outage(count: usize, per_second: u64, delay: Duration) -> Vec<u64> {
-    let mut convention = start(3, &[]);
-    let first = unix_millis() + delay.as_millis() as u64;
+/// Creates actors whose reminders become due at this rate from the time `first`, and returns how long that has taken.
+fn set_reminders(convention: &Convention, count: usize, first: u64, per_second: u64) -> Duration {
+    let began = Instant::now();
     let set = move |key| Request {
         name: format!("probe.alarm/{key}"),
         message: "SetAlarm",
         fields: json!({ "at": first + key as u64 * 1000 / per_second }),
         repeat: Repeat::Always,
     };
-    Asks::begin(&convention, count, set).replies();
+    Asks::begin(convention, count, set).replies();
+    println!("{count} actors have set their reminders in {:.1?}", began.elapsed());
+    began.elapsed()
+}
+
+/// Estimates how long this machine needs to set the reminders and restart the hosts, from a tenth of the actors in another cluster.
+fn time_to_prepare(count: usize) -> Duration {
+    const RESTART: Duration = Duration::from_secs(25);
+    let tenth = set_reminders(&start(3, &[]), count / 10, unix_millis() + 3_600_000, 1);
+    RESTART + tenth * 15
+}
+
+/// Sets reminders that become due at this rate, restarts all hosts before the first is due, and returns the sorted lateness in milliseconds.
+fn lateness_after_an_outage(count: usize, per_second: u64) -> Vec<u64> {
+    let delay = time_to_prepare(count);
+    let mut convention = start(3, &[]);
+    let first = unix_millis() + delay.as_millis() as u64;
+    set_reminders(&convention, count, first, per_second);
     wait_within(delay, "all actors to be dormant", || {
         let running = |agent: &Agent| agent.json(&["actors", "--type", "probe.alarm", "--limit", "1"]);
         convention.agents.iter().all(|agent| running(agent) == json!([])).then_some(())
@@ -74,7 +90,7 @@ fn lateness_after_an_outage(count: usize, per_second: u64, delay: Duration) -> V
 #[test]
 #[ignore = "long: .ci/long workflows"]
 fn a_hundred_thousand_dormant_actors_get_their_reminders_after_an_outage() {
-    lateness_after_an_outage(100_000, 1000, Duration::from_secs(80));
+    lateness_after_an_outage(100_000, 1000);
 }
 
 /// `ODEON_REMINDERS` sets another count.
@@ -82,7 +98,7 @@ fn a_hundred_thousand_dormant_actors_get_their_reminders_after_an_outage() {
 #[ignore = "long: .ci/long workflows"]
 fn reminders_that_are_due_in_the_same_second_all_fire() {
     let count = std::env::var("ODEON_REMINDERS").map_or(50_000, |count| count.parse().expect("a number"));
-    lateness_after_an_outage(count, count as u64, Duration::from_secs(25 + count as u64 / 2000));
+    lateness_after_an_outage(count, count as u64);
 }
 
 #[test]
