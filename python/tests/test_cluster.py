@@ -1,10 +1,12 @@
 """A Python worker beside a Rust worker, under a real agent."""
 
+import asyncio
 import json
 import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -63,6 +65,23 @@ async def test_a_client_has_inboxes_topics_and_watches(cluster):
     anonymous = await cluster.system.create(Counter)
     anonymous.stop()
     assert (await cluster.system.watch(anonymous)).cause.kind in ("Stopped", "NotRunning")
+
+
+async def test_an_inbox_that_is_created_without_an_agent_ends_at_the_reconnection():
+    with tempfile.TemporaryDirectory() as folder:
+        socket = Path(folder, "agent.sock")
+        agent = [BIN / "odeon", "agent", "--bootstrap", "--listen=127.0.0.1:0", "--http=off"]
+        agent += [f"--data={folder}/data", f"--socket={socket}"]
+        status = [BIN / "odeon", "--agent", socket, "status"]
+        with running(*agent):
+            until(lambda: subprocess.run(status, capture_output=True).returncode == 0)
+            system = odeon.connect(socket)
+            before = system.inbox(Add)
+        assert await asyncio.wait_for(before.next(), 20) is None
+        during = system.inbox(Add)
+        with running(*agent):
+            assert await asyncio.wait_for(during.next(), 20) is None
+            await system.stop()
 
 
 async def test_names_and_members_are_spread_over_the_processes(cluster):

@@ -86,6 +86,23 @@ fn a_watch_reports_what_happened_on_another_host() {
 }
 
 #[test]
+fn an_inbox_that_is_created_without_an_agent_ends_at_the_reconnection() {
+    let mut cluster = Cluster::start(1);
+    let system = cluster.client(0);
+    let (_, mut before) = system.inbox::<Word>().unwrap();
+    cluster.convention.agents[0].kill();
+    assert!(cluster.run(before.next()).is_none());
+    let (_, mut during) = system.inbox::<Word>().unwrap();
+    cluster.convention.restart(0, &[]);
+    assert!(cluster.run(during.next()).is_none());
+
+    let (recipient, mut after) = system.inbox::<Word>().unwrap();
+    let (other, word) = (cluster.client(0), Word { number: 7, micros: 0, text: String::new() });
+    cluster.run(other.recipient::<Word>(recipient.address()).ask(word)).unwrap();
+    assert_eq!(cluster.run(after.next()).unwrap().number, 7);
+}
+
+#[test]
 fn a_topic_reaches_programs_the_command_line_and_browsers_on_other_hosts() {
     let cluster = Cluster::start(2);
     let (system, agents) = (cluster.client(0), &cluster.convention.agents);

@@ -85,6 +85,8 @@ impl Rejoining {
 
     fn go_on(&self, system: &Arc<SystemInner>, greeted: Greeted) {
         system.rejoin(&greeted.admitted.welcome);
+        // An inbox that was created without an agent has an address of the lost connection.
+        system.close_inboxes();
         let link = greeted.link.clone();
         link.expect_another();
         // Bind the link to the system before anything is sent, and make it the current link before anything is received.

@@ -42,7 +42,7 @@ pub struct Inbox<M> {
 
 impl<M> Inbox<M> {
     /// Waits for the next message. Returns `None` once the system has stopped or has lost the connection to its agent, because the
-    /// recipient is then no longer valid.
+    /// recipient is then no longer valid. An inbox that is created without a connection ends when the client reconnects.
     ///
     /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<M> {

@@ -61,6 +61,8 @@ pub(crate) fn start_as<A: Actor<Args = Prebuilt<A>>>(
     kind: &'static ActorType,
     actor: A,
 ) -> Result<RawRef> {
+    // A reconnection closes the inboxes that have an old address, so it has to find this one in the registry.
+    let _addresses = system.readdressing.read();
     let birth = Birth { serial: system.next_serial()?, ..Birth::default() };
     let cell = Cell::<A>::new(system.clone(), kind, Prebuilt { actor: Some(actor) }, birth);
     system.admit(cell.clone())?;

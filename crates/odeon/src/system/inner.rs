@@ -142,6 +142,8 @@ pub(crate) struct SystemInner {
     /// During shutdown, the number of actors that may remain when the next step begins.
     staying: AtomicUsize,
     has_rejoined: AtomicBool,
+    /// Held for writing while a reconnection changes this process's addresses.
+    pub(crate) readdressing: RwLock<()>,
     /// Whether only the types that were registered in advance can be started by name, as under an agent.
     pub(crate) types_are_listed: AtomicBool,
 }
@@ -251,6 +253,7 @@ impl SystemInner {
             emptied: Notify::new(),
             staying: AtomicUsize::new(usize::MAX),
             has_rejoined: AtomicBool::new(false),
+            readdressing: RwLock::new(()),
             types_are_listed: AtomicBool::new(false),
         })
     }
@@ -363,6 +366,7 @@ impl SystemInner {
 
     /// Adopts the identity and serial block that a new incarnation of the agent assigned to this process.
     pub(crate) fn rejoin(&self, welcome: &Welcome) {
+        let _readdressing = self.readdressing.write();
         self.has_rejoined.store(true, Ordering::Relaxed);
         let mut serials = Serials::new(welcome.block);
         serials.now.0 = serials.now.0.max(self.free_from(welcome.block));
