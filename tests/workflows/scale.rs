@@ -48,6 +48,7 @@ fn set_reminders(convention: &Convention, count: usize, first: u64, per_second: 
 fn time_to_prepare(count: usize) -> Duration {
     const RESTART: Duration = Duration::from_secs(25);
     let tenth = set_reminders(&start(3, &[]), count / 10, unix_millis() + 3_600_000, 1);
+    // Ten times the sample, and half as much again as a margin.
     RESTART + tenth * 15
 }
 
