@@ -140,8 +140,6 @@ mod book {
     struct Versions;
     #[doc = include_str!("../../../docs/deploying.md")]
     struct Deploying;
-    #[doc = include_str!("../../../docs/timers.md")]
-    struct Timers;
     #[doc = include_str!("../../../docs/reminders.md")]
     struct Reminders;
     #[doc = include_str!("../../../docs/deliveries.md")]
