@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn capabilities_are_read() {
+    fn capabilities_are_parsed() {
         assert_eq!(parse("gpu=2"), Ok(("gpu".to_owned(), Value::Micros(2_000_000))));
         assert_eq!(parse("zone = eu-1"), Ok(("zone".to_owned(), Value::Text("eu-1".to_owned()))));
         assert_eq!(parse("archive"), Ok(("archive".to_owned(), Value::Bool(true))));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_fit_is_refused() {
+    fn invalid_capabilities_are_refused() {
         for text in ["", "=1", "1gpu=1", "a b=1", "ä=1"] {
             assert!(matches!(parse(text), Err(CapabilityError::Key(_))), "{text}");
         }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_looks_like_a_mistyped_number_is_none() {
+    fn mistyped_numbers_are_refused() {
         for text in ["mem=2,5", "mem=.5", "mem=5.", "mem=+2", "gpu=True", "gpu==2", "mem=1234567890123456"] {
             assert!(matches!(parse(text), Err(CapabilityError::Mistyped { .. })), "{text}");
         }
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn later_ones_win() {
+    fn the_last_value_of_a_key_wins() {
         let map = collect([("a".to_owned(), Value::Bool(true)), ("a".to_owned(), Value::Bool(false))]);
         assert_eq!(map.unwrap()["a"], Value::Bool(false));
     }

@@ -42,7 +42,7 @@ fn requirement(bytes: &[u8]) {
     match text.parse::<Requirement>() {
         Ok(requirement) => {
             let understood = requirement.understood();
-            // Shown with parentheses around every part, what was at the limit of their depth is beyond it.
+            // `understood` puts parentheses around every part, which can exceed the limit on nesting.
             if text.matches(['!', '(']).count() < 16 && understood.len() <= REQUIREMENT_BYTES_MAX {
                 assert_eq!(understood.parse::<Requirement>().map(|read| read.understood()), Ok(understood));
             }
@@ -53,7 +53,7 @@ fn requirement(bytes: &[u8]) {
     }
 }
 
-/// What a peer sends to a host that knows two others.
+/// Decodes a peer's datagram and passes it to a host that knows two others.
 fn gossip(bytes: &[u8]) {
     let Some(datagram) = Datagram::decode(bytes) else { return };
     assert_eq!(Datagram::decode(&datagram.encode()), Some(datagram.clone()));
@@ -73,7 +73,7 @@ fn gossip(bytes: &[u8]) {
     }
 }
 
-/// What a peer sends of the hosts that it knows, to two hosts one after the other.
+/// Decodes a peer's facts about hosts, and passes them through two hosts in turn.
 fn facts(bytes: &[u8]) {
     let Ok(delta) = decode::<FactsDelta>(bytes) else { return };
     again::<FactsDelta>(bytes);
@@ -94,7 +94,7 @@ fn facts(bytes: &[u8]) {
     }
 }
 
-/// Commands that a member proposes, steps that a voter sends, and from where a follower asks for more.
+/// Decodes a member's commands, a voter's deltas, and the version from which a follower requests more.
 fn directory(bytes: &[u8]) {
     let Ok((commands, steps, after)) = decode::<(Vec<Command>, Vec<Delta>, u64)>(bytes) else { return };
     let (mut leader, mut follower, mut feed) = (Directory::default(), Directory::default(), Feed::default());
@@ -124,16 +124,16 @@ fn in_parts(directory: &Directory) -> Directory {
     draft.finish().unwrap_or_default()
 }
 
-/// What a peer sends, or a file holds, as a whole directory, as the first part of one, and as the next.
+/// Decodes the input as a whole directory, as the first part of one, and as a later part.
 fn directory_copy(bytes: &[u8]) {
     if let Ok(directory) = decode::<Directory>(bytes) {
-        // That of an older build is written with what it lacks.
+        // An older build's directory is encoded with the fields that it lacked, so compare values instead of bytes.
         assert_eq!(decode(&encode(&directory)), Ok(directory));
     }
     for first in [bytes, &encode(&Directory::default())] {
         let mut draft = Draft::default();
         if draft.take(first).and_then(|()| draft.take(bytes)).is_ok() {
-            // Names in the first part may be kept under others: put together from parts they are under their own.
+            // The first part may store a record under the wrong name. One round trip through parts corrects that.
             let directory = in_parts(&draft.finish().unwrap_or_default());
             assert_eq!(in_parts(&directory), directory);
         }

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_host_bears_more() {
+    fn a_host_with_more_cores_takes_more_load() {
         let small = Load { actors: 10, waiting: 0, workers: 1, cores: 2 };
         let large = Load { actors: 15, waiting: 0, workers: 1, cores: 8 };
         assert!(large.score(0) < small.score(0));

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_hosts_the_one_with_less_load() {
+    fn the_less_loaded_of_two_hosts_is_chosen() {
         let anywhere = Requirement::anywhere();
         let wanted = PlacementQuery::new("poll.cast", &anywhere);
         let hosts = [host(1, 10, &[]), host(2, 3, &[])];
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_batch_those_that_fit_nowhere_keep_nobody_else_from_a_place() {
+    fn unplaceable_actors_do_not_block_the_rest_of_a_batch() {
         let (anywhere, gpu): (_, Requirement) = (Requirement::anywhere(), "gpu >= 1".parse().unwrap());
         let (hosts, refused) = ([host(1, 0, &[]), host(2, 0, &[])], [NodeId(1), NodeId(2)].into());
         let wanted = [
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn near_if_it_fits_and_only_on() {
+    fn near_is_a_preference_and_on_selects_the_host() {
         let gpu: Requirement = "gpu >= 1".parse().unwrap();
         let hosts = [host(1, 0, &["gpu=1"]), host(2, 9, &["gpu=1"]), host(3, 0, &[])];
         let near = |node| PlacementQuery { near: Some(NodeId(node)), ..PlacementQuery::new("poll.cast", &gpu) };

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_much_in_a_second_is_counted_and_told_in_the_next() {
+    fn events_over_the_limit_are_counted_and_reported_in_the_next_second() {
         let mut rate = RateLimit::new(2);
         let at = |millis: u64| Time::ZERO + Duration::from_millis(5_000 + millis);
         let passed = [0, 1, 2, 999].map(|millis| rate.pass(at(millis)));

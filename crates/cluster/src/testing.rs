@@ -27,12 +27,12 @@ pub(crate) fn named(name: &str) -> Arc<str> {
     name.into()
 }
 
-/// Every actor has serial 5, on its host's first boot unless another is said.
+/// Returns the location of serial 5 in the given incarnation of a host.
 pub(crate) fn place(host: u64, boot_number: u64) -> Direct {
     Direct { node: node(host), boot: boot(boot_number), serial: Serial(5) }
 }
 
-/// A voter `host-<number>` in its first boot.
+/// Returns the voter `host-<number>` in its first incarnation.
 pub(crate) fn joiner(number: u64) -> Joiner {
     Joiner {
         node: node(number),

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn equals_share() {
+    fn members_with_equal_queues_share_the_messages() {
         let members: Vec<_> = (1..=4).map(|serial| member(1, serial, 0)).collect();
         let seen: BTreeSet<u64> = (0..200).map(|random| picked(&members, random)).collect();
         assert_eq!(seen.len(), 4);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_with_the_work_and_not_beyond_its_maximum() {
+    fn a_troupe_grows_with_the_load_up_to_its_maximum() {
         assert_eq!(grow(SIZE, &[], 0, 0), 1, "at first one");
         assert_eq!(grow(SIZE, &[member(1, 1, 0)], 0, 0), 1, "up to the idle number");
         let busy = [member(1, 1, 1), member(1, 2, 1)];
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_idle_retire_and_the_idle_number_stays() {
+    fn the_longest_idle_members_retire_down_to_the_idle_size() {
         let idle = |serial, since: u64| TroupeMember {
             idle_since: Some(Time::ZERO + Duration::from_secs(since)),
             ..member(1, serial, 0)

@@ -23,7 +23,7 @@ fn view(facts: &Facts, node: u64, boot: u64) -> HostView {
 }
 
 #[test]
-fn facts_reach_another_and_are_taken_back() {
+fn facts_and_their_removal_reach_another_host() {
     let (mut one, mut two) = (facts(1, 1), facts(2, 1));
     assert!(one.set_capabilities(&map(&["gpu=2", "archive"])));
     assert!(!one.set_capabilities(&map(&["gpu=2", "archive"])), "nothing changed");
@@ -52,7 +52,7 @@ fn facts_reach_another_and_are_taken_back() {
 }
 
 #[test]
-fn changes_are_counted_and_load_is_none() {
+fn load_updates_do_not_count_as_changes() {
     let (mut one, mut two) = (facts(1, 1), facts(2, 1));
     one.set_capabilities(&map(&["gpu=2"]));
     one.set_capabilities(&map(&["gpu=2"]));
@@ -67,7 +67,7 @@ fn changes_are_counted_and_load_is_none() {
 }
 
 #[test]
-fn facts_of_an_older_boot_are_not_shown_and_give_way() {
+fn facts_of_an_older_incarnation_are_hidden_and_replaced() {
     let (mut old, mut two) = (facts(1, 1), facts(2, 1));
     old.set_capabilities(&map(&["gpu=2"]));
     pull(&mut two, &old);
@@ -80,7 +80,7 @@ fn facts_of_an_older_boot_are_not_shown_and_give_way() {
 }
 
 #[test]
-fn nobody_else_writes_my_sheet_and_strangers_have_none() {
+fn received_facts_about_this_host_or_non_members_are_ignored() {
     let mut one = facts(1, 1);
     let mut liar = facts(1, 1);
     liar.set_capabilities(&map(&["gpu=9"]));
@@ -106,7 +106,7 @@ fn forgotten_tombstones_do_not_leave_ghosts() {
 }
 
 #[test]
-fn a_sheet_is_bounded_whatever_is_said_of_it() {
+fn a_sheet_stays_bounded_for_any_delta() {
     let mut one = facts(1, 1);
     let part = |version: u64, count: usize, length: usize| FactsPart {
         node: NodeId(2),
@@ -129,7 +129,7 @@ fn a_sheet_is_bounded_whatever_is_said_of_it() {
 }
 
 #[test]
-fn load_is_announced_only_where_hosts_are_few() {
+fn load_is_announced_only_in_small_clusters() {
     let mut one = facts(1, 1);
     let load = |actors| Load { actors, ..Load::default() };
     assert!(one.set_load(load(1)));
@@ -143,7 +143,7 @@ fn load_is_announced_only_where_hosts_are_few() {
 }
 
 #[test]
-fn so_many_hints_are_followed_in_a_second() {
+fn following_hints_is_rate_limited() {
     let mut one = facts(1, 1);
     one.set_members((1..=1000).map(NodeId));
     let at = |second: u64| Time::ZERO + Duration::from_secs(second);
@@ -155,7 +155,7 @@ fn so_many_hints_are_followed_in_a_second() {
 }
 
 #[test]
-fn a_change_that_is_told_when_many_were_asked_is_asked_for_in_the_next_second() {
+fn a_hint_over_the_rate_limit_is_followed_in_the_next_second() {
     let (mut one, mut two) = (facts(1, 1), facts(2, 1));
     let at = |millis: u64| Time::ZERO + Duration::from_millis(5000 + millis);
     let mut hints = (1..=19).map(|version| Hint { node: NodeId(2), boot: Boot(1), version });
@@ -214,7 +214,7 @@ proptest! {
                     late[to].push(delta.clone());
                     nodes[to].take(delta);
                 }
-                // A delta of long ago arrives again.
+                // An old delta arrives again.
                 Step::PullOld(to, from) => {
                     let delta = late[to].get(from).cloned().unwrap_or_default();
                     nodes[to].take(delta);

@@ -4,8 +4,8 @@
 //! progress. First all hosts prepare, and then they switch to the new version one at a time.
 //!
 //! ```text
-//!  Begin ──▶ all hosts prepare ── Checked by each ──▶ one host after the other steps over ── Done by each ──▶ current
-//!                  └──────────────── Failed ───────────────────┴──▶ every host runs what was current before
+//!  Begin ──▶ all hosts prepare ── Checked by each ──▶ the hosts switch one after the other ── Done by each ──▶ current
+//!                  └──────────────── Failed ───────────────────┴──▶ every host runs the version that was current at Begin
 //! ```
 
 use super::{Change, Decision, Denied, Directory, Role, names::check_size};
@@ -22,13 +22,13 @@ pub(crate) fn all_are(hosts: &[RolloutHost], stage: RolloutStage) -> bool {
 }
 
 impl Directory {
-    /// By name.
+    /// Returns the deployments by name.
     #[must_use]
     pub fn deployments(&self) -> &BTreeMap<String, Arc<DeploymentRecord>> {
         &self.state.deployments
     }
 
-    /// The deployment that has an actor type, or is about to.
+    /// Returns the deployment that owns an actor type, or will own it after its rollout.
     #[must_use]
     pub fn owner_of(&self, type_name: &str) -> Option<&str> {
         let has = |record: &DeploymentRecord| {
@@ -89,7 +89,7 @@ impl Directory {
             (DeployStep::Begin(new), None) if attempt == record.attempts + 1 => {
                 (record.attempts, record.rollout, record.error) = (attempt, Some((**new).clone()), None);
             }
-            // Proposed once more, as the leader has changed.
+            // The same step was proposed again after a change of leader.
             (DeployStep::Begin(new), Some(begun))
                 if (attempt, &new.version, new.dry_run) == (record.attempts, &begun.version, begun.dry_run) =>
             {
@@ -124,7 +124,7 @@ impl Directory {
             _ => {}
         }
         let has_failed = record.error.is_some();
-        // Without a way back the old version could not read what the new one has saved by now.
+        // With `no_way_back`, the old version cannot read the states that the new one has already saved.
         if all_are(&rollout.hosts, RolloutStage::Done) || has_failed && had_stepped && rollout.no_way_back {
             record.types = rollout.types;
             // A stopped rollout is reverted by rolling out the current version again.

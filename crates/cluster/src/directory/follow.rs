@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_too_far_is_refused() {
+    fn a_delta_after_a_gap_is_refused() {
         let mut copy = Directory::default();
         assert_eq!(copy.follow(&step(2)), Err(Gap { has: 0, given: 2 }));
         assert_eq!(copy.follow(&step(1)), Ok(()));

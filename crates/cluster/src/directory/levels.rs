@@ -13,7 +13,7 @@ use super::{Behind, Change, Decision, Denied, Directory, Member, Standing};
 use odeon_protocol::{NodeId, level::FIRST_LEVEL};
 use std::collections::BTreeSet;
 
-/// Hosts that one refusal names.
+/// The maximum number of hosts that one refusal names.
 const NAMED_MAX: usize = 8;
 
 impl Directory {
@@ -23,10 +23,10 @@ impl Directory {
         self.state.level.max(FIRST_LEVEL)
     }
 
-    /// Why a command of that level cannot be logged now: the hosts that do not understand it.
+    /// Checks that every host that needs to understand a command of this level does.
     ///
     /// # Errors
-    /// [`Denied::HostsBehind`].
+    /// Returns [`Denied::HostsBehind`] with the hosts to upgrade.
     pub fn all_understand(&self, level: u16, voters: &BTreeSet<NodeId>) -> Result<(), Denied> {
         let follows = |member: &Member| member.standing == Standing::In && member.role.is_host() && !member.dead;
         let has_to = |member: &&Member| member.level < level && (follows(member) || voters.contains(&member.node));
@@ -49,7 +49,7 @@ impl Directory {
         Ok(Decision::done(vec![Change::LevelRaised(level)]))
     }
 
-    /// Refuses an agent that does not understand what the log may hold.
+    /// Refuses an agent whose level is too low for the commands that the log may contain.
     pub(super) fn check_level(&self, name: &str, level: u16) -> Result<(), Denied> {
         if level < self.level() {
             return Err(Denied::Outdated { name: name.to_owned(), has: level, needs: self.level() });
@@ -96,7 +96,7 @@ mod tests {
         Command::RaiseLevel { level, voters: [1, 2, 3].map(node).into() }
     }
 
-    /// As a leader does before a command of that level: whether it may be logged now, or who is behind.
+    /// Raises the level as a leader does before a command of that level. The error lists the hosts that are behind.
     fn raise(directory: &mut Directory, level: u16) -> Result<(), Vec<String>> {
         match directory.apply(&raise_to(level)).answer {
             Answer::Done => Ok(()),
@@ -134,7 +134,7 @@ mod tests {
     fn an_older_host_is_kept_out_once_its_level_is_too_low() {
         let mut directory = four();
         (1..=4).for_each(|host| drop(directory.apply(&started(host, 2, 2))));
-        // Until the level is used anybody may go back.
+        // Any host may be downgraded until the level is used.
         assert!(matches!(directory.apply(&started(4, 3, 1)).answer, Answer::Booted { .. }));
         assert_eq!(raise(&mut directory, 2), behind(&["host-4"]));
         directory.apply(&started(4, 4, 2));
@@ -147,7 +147,7 @@ mod tests {
         assert!(matches!(directory.apply(&admit(5, Role::Member, 3)).answer, Answer::Admitted(_)));
     }
 
-    /// The order of the log decides: whichever of the two comes first keeps the other out.
+    /// The command that is logged first wins, and the other is denied.
     #[test]
     fn a_host_that_starts_with_an_older_build_and_a_raise_exclude_each_other() {
         let mut directory = four();
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_and_the_gone_hold_up_nobody_unless_they_vote() {
+    fn dead_and_former_members_block_a_raise_only_if_they_vote() {
         let mut directory = four();
         (1..=2).for_each(|host| drop(directory.apply(&started(host, 2, 2))));
         directory.apply(&Command::HostDead { node: node(3), boot: boot(1) });

@@ -2,11 +2,11 @@
 
 use super::{Change, Decision, Denied, Directory, names::check_size};
 
-/// Bytes of the line.
+/// The maximum length of the note.
 const NOTE_BYTES_MAX: usize = 256;
 
 impl Directory {
-    /// The line for people; empty before there was one.
+    /// Returns the note, which is empty until one is set.
     #[must_use]
     pub fn note(&self) -> &str {
         &self.state.note
@@ -32,7 +32,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_kept_and_followed() {
+    fn the_note_is_stored_and_replicated() {
         let mut directory = founded();
         let mut copy = directory.without_secrets();
         copy.follow(&directory.apply(&note("upgraded")).delta.unwrap()).unwrap();
@@ -42,9 +42,9 @@ mod tests {
         assert!(matches!(long, Answer::Denied(Denied::TooBig { .. })), "{long:?}");
     }
 
-    /// As an older build writes it, and as one reads it that skips what is behind.
+    /// The note is appended to the snapshot, so a snapshot without a note has the format of an older build.
     #[test]
-    fn a_snapshot_of_before_it_is_read() {
+    fn a_snapshot_without_a_note_is_readable() {
         let mut directory = founded();
         let before = postcard::to_stdvec(&directory).unwrap();
         directory.apply(&note("a"));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn its_parts_make_the_directory_again() {
+    fn the_directory_is_rebuilt_from_its_parts() {
         for count in [0, 1, 20_000] {
             let directory = with_names(count);
             let parts: Vec<_> = directory.parts().collect();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_of_the_moment_at_which_they_were_asked_for() {
+    fn parts_are_a_snapshot_of_the_time_of_the_request() {
         let mut directory = with_names(20_000);
         let (before, mut parts) = (directory.clone(), directory.parts());
         let first: Vec<_> = parts.by_ref().take(2).collect();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_part_changes_nothing() {
+    fn an_invalid_part_changes_nothing() {
         let directory = with_names(3);
         let parts: Vec<_> = directory.parts().map(|part| part.encode()).collect();
         let mut draft = Draft::default();

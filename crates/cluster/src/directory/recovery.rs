@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn every_epoch_is_beyond_what_the_lost_voters_may_have_granted() {
+    fn new_epochs_exceed_all_that_the_lost_voters_may_have_granted() {
         let old = convention();
         let mut lost = old.clone();
         // A grant that only the lost voters saw.
@@ -159,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn a_later_recovery_of_the_same_copy_begins_beyond_what_the_earlier_group_gave_out() {
+    fn a_second_recovery_of_the_same_copy_exceeds_the_epochs_of_the_first() {
         const BEGAN: u64 = 1_800_000_000_000;
         let at = |old: &Directory, number, before| {
             old.recovered(&DirectoryRecovery { number, before, ..recovery(1, [1, 2, 3]) }).unwrap()
         };
-        // The copy is itself of a recovery, a minute ago. A second apart, in which a name is granted every millisecond.
+        // The copy comes from a recovery a minute ago. It is recovered twice, one second apart, with one grant per millisecond in between.
         let old = at(&convention(), BEGAN, 0);
         let (mut first, second) = (at(&old, BEGAN + 60_000, BEGAN), at(&old, BEGAN + 61_000, BEGAN));
         let generation = first.member(node(1)).unwrap().generation;
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_holds_a_name_and_declarations_stay() {
+    fn recovery_removes_all_holders_and_keeps_declarations() {
         let (old, new) = (convention(), convention().recovered(&recovery(1, [1, 2, 3])).unwrap());
         let states: Vec<_> = new.names().map(|record| (&*record.name, record.state, record.holder)).collect();
         let expected = [("a", NameState::Unplaced), ("b", NameState::Unplaced), ("c", NameState::Dormant)];
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lost_are_evicted_and_their_names_free_for_their_successors() {
+    fn lost_voters_are_evicted_and_their_names_can_be_reused() {
         let mut new = convention().recovered(&recovery(1, [1, 2, 3])).unwrap();
         let standing = |number| new.member(node(number)).unwrap().standing;
         let expected = [Standing::In, Standing::Evicted, Standing::Evicted, Standing::In];
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_up_loses_its_old_lease_and_keeps_its_boot() {
+    fn a_running_member_loses_its_lease_and_keeps_its_incarnation() {
         let (old, new) = (convention(), convention().recovered(&recovery(1, [1, 2, 3])).unwrap());
         let generation = old.member(node(4)).unwrap().generation;
         let renewal = Renewal { node: node(4), boot: boot(1), generation, number: 1 };
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_be_the_keeper_is_told_why() {
+    fn an_unsuitable_keeper_is_refused_with_the_reason() {
         assert_eq!(Directory::default().recovered(&recovery(1, [])), Err(Denied::NotFounded));
         let mut old = convention();
         let taken = Joiner { name: joiner(4).name, ..joiner(9) };

@@ -11,17 +11,17 @@ use odeon_protocol::{
 };
 use std::collections::BTreeSet;
 
-/// Copies of all states, at most.
+/// The maximum number of state replicas.
 const COPIES_MAX: usize = 5;
 
 impl Directory {
-    /// Which hosts keep the states of durable actors.
+    /// Returns the hosts that store the states of durable actors.
     #[must_use]
     pub fn state_copies(&self) -> &StateCopies {
         &self.state.states
     }
 
-    /// The database that keeps them in place of these hosts.
+    /// Returns the database that stores the states instead of the hosts, if there is one.
     #[must_use]
     pub fn state_database(&self) -> Option<&StateDatabase> {
         self.state.database.as_ref()
@@ -37,7 +37,7 @@ impl Directory {
         Ok(Decision::done(changes.then(|| Change::StateDatabase(database.cloned())).into_iter().collect()))
     }
 
-    /// What a leader proposes so that the hosts that vote keep the states; nothing where they do, or nobody wants any kept.
+    /// Returns the command that moves the states to the voters, or `None` if they are there already or the store is not in use.
     #[must_use]
     pub fn move_states(&self, voters: &BTreeSet<NodeId>) -> Option<Command> {
         let copies = &self.state.states;
@@ -109,7 +109,7 @@ mod tests {
         numbers.map(node).into()
     }
 
-    /// As a leader does whose voters these are; answers whether it had to.
+    /// Acts as the leader of these voters. Returns whether a command was needed.
     fn lead(directory: &mut Directory, voters: &BTreeSet<NodeId>) -> bool {
         let command = directory.move_states(voters);
         command.map(|command| assert_eq!(directory.apply(&command).answer, Answer::Done)).is_some()
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_follow_the_voters_once_somebody_wants_states_to_be_kept() {
+    fn replicas_follow_the_voters_once_the_store_is_in_use() {
         let mut directory = four_voters();
         assert!(!lead(&mut directory, &voters([1, 2, 3])), "nobody wants any");
         for _ in 0..2 {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_another_number_changes_nothing() {
+    fn a_command_for_another_replica_set_changes_nothing() {
         let mut directory = four_voters();
         let unchanged = |directory: &mut Directory, command: Command| assert_eq!(directory.apply(&command).delta, None);
         unchanged(&mut directory, Command::KeepStates { number: 0, on: vec![node(1)] });
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_an_older_build_is_read_and_has_no_copies() {
+    fn a_directory_of_an_older_build_is_readable_and_has_no_replicas() {
         let mut directory = four_voters();
         let bytes = postcard::to_stdvec(&directory).unwrap();
         let added =

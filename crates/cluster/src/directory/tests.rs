@@ -19,7 +19,7 @@ fn admit(token: u64, joiner: Joiner) -> Command {
     Command::Admit { token: TokenId(token), joiner, now: 10 }
 }
 
-/// Three hosts, all with boot 1.
+/// Three hosts, each in incarnation 1.
 fn three() -> Directory {
     let mut directory = founded();
     answer(&mut directory, token(1, Role::Voter, None));
@@ -65,7 +65,7 @@ fn nothing_happens_before_the_founding_and_it_happens_once() {
 }
 
 #[test]
-fn a_token_admits_as_often_as_it_says() {
+fn a_token_admits_hosts_up_to_its_use_limit() {
     let mut directory = founded();
     answer(&mut directory, token(1, Role::Member, Some(1)));
     let member = |host| Joiner { role: Role::Member, ..joiner(host) };
@@ -77,7 +77,7 @@ fn a_token_admits_as_often_as_it_says() {
 }
 
 #[test]
-fn a_token_is_refused_for_what_it_is_not() {
+fn a_token_is_refused_if_unknown_expired_revoked_or_for_another_role() {
     let mut directory = founded();
     answer(&mut directory, token(1, Role::Member, None));
     assert!(matches!(denied(answer(&mut directory, admit(1, joiner(2)))), Denied::TokenRole { .. }));
@@ -116,7 +116,7 @@ fn a_second_key_under_a_node_id_is_refused() {
 }
 
 #[test]
-fn an_evicted_host_stays_out_and_keeps_its_names_until_its_lease_has_run_out() {
+fn an_evicted_host_stays_out_and_keeps_its_names_until_its_lease_expires() {
     let mut directory = three();
     granted(answer(&mut directory, claim(1, "a", 2, 0)));
     answer(&mut directory, Command::Evict { node: node(2) });
@@ -167,7 +167,7 @@ fn a_name_is_claimed_started_stopped_and_free_again() {
 }
 
 #[test]
-fn only_its_holder_says_what_became_of_a_grant() {
+fn only_the_holder_can_report_on_a_grant() {
     let mut directory = three();
     let epoch = granted(answer(&mut directory, claim(1, "a", 2, 0)));
     let name = named("a");
@@ -213,7 +213,7 @@ fn a_name_whose_actor_has_run_outlives_a_start_that_fails() {
 }
 
 #[test]
-fn a_new_creation_of_a_dormant_name_replaces_what_it_was_created_with() {
+fn a_new_creation_of_a_dormant_name_replaces_its_declaration() {
     let mut directory = three();
     let epoch = granted(answer(&mut directory, claim(1, "a", 2, 0)));
     answer(&mut directory, Command::Started { name: "a".into(), epoch });
@@ -239,7 +239,7 @@ fn a_new_creation_of_a_dormant_name_replaces_what_it_was_created_with() {
     assert_eq!(directory.name("a").unwrap().declaration.args, b"other", "it has run");
 }
 
-/// Its creator may have been told that it runs.
+/// The name has to stay, because its creator may have been notified that the actor runs.
 #[test]
 fn a_name_whose_host_was_lost_while_it_started_outlives_a_start_that_fails() {
     let mut directory = three();
@@ -251,7 +251,7 @@ fn a_name_whose_host_was_lost_while_it_started_outlives_a_start_that_fails() {
 }
 
 #[test]
-fn a_name_that_nobody_bears_can_be_forgotten() {
+fn a_name_without_a_holder_can_be_forgotten() {
     let mut directory = three();
     let epoch = granted(answer(&mut directory, claim(1, "a", 2, 0)));
     let forget = |epoch| Command::Forget { name: "a".into(), epoch };
@@ -289,7 +289,7 @@ fn the_same_declaration_wakes_a_dormant_name_at_once() {
 }
 
 #[test]
-fn a_name_given_up_is_unplaced_until_another_host_takes_it() {
+fn a_relinquished_name_is_unplaced_until_another_host_claims_it() {
     let mut directory = three();
     let epoch = granted(answer(&mut directory, claim(1, "a", 2, 0)));
     answer(&mut directory, Command::Started { name: "a".into(), epoch });
@@ -338,7 +338,7 @@ fn a_name_freed_meanwhile_is_not_brought_back() {
 }
 
 #[test]
-fn a_lost_lease_unplaces_names_and_fences_claims_under_way() {
+fn a_lost_lease_unplaces_names_and_fences_claims_in_flight() {
     let mut directory = three();
     granted(answer(&mut directory, claim(1, "a", 2, 0)));
     granted(answer(&mut directory, claim(2, "b", 3, 0)));
@@ -357,7 +357,7 @@ fn a_lost_lease_unplaces_names_and_fences_claims_under_way() {
 }
 
 #[test]
-fn a_new_boot_unplaces_what_the_old_one_held_and_ends_it() {
+fn a_new_incarnation_ends_the_old_one_and_unplaces_its_names() {
     let mut directory = three();
     granted(answer(&mut directory, claim(1, "a", 2, 0)));
     let started =
@@ -372,7 +372,7 @@ fn a_new_boot_unplaces_what_the_old_one_held_and_ends_it() {
 }
 
 #[test]
-fn a_dead_boot_holds_nothing_and_a_new_one_may() {
+fn a_dead_incarnation_cannot_hold_names_but_a_new_one_can() {
     let mut directory = three();
     granted(answer(&mut directory, claim(1, "a", 2, 0)));
     answer(&mut directory, Command::HostDead { node: node(2), boot: boot(1) });
@@ -393,7 +393,7 @@ fn a_witness_holds_no_names() {
 }
 
 #[test]
-fn a_late_repetition_is_not_granted_behind_the_claimants_back() {
+fn a_late_duplicate_of_a_claim_is_not_granted() {
     let mut directory = three();
     let epoch = granted(answer(&mut directory, claim(1, "a", 2, 0)));
     assert!(matches!(answer(&mut directory, claim(2, "a", 3, 0)), Answer::Held(_)));
@@ -404,7 +404,7 @@ fn a_late_repetition_is_not_granted_behind_the_claimants_back() {
 }
 
 #[test]
-fn limits_are_kept() {
+fn limits_are_enforced() {
     let mut directory = three();
     let mut big = claim_of(1, "a", 2, 0);
     Arc::make_mut(&mut big.declaration).args = vec![0; ARGS_BYTES_MAX + 1];
@@ -470,7 +470,7 @@ fn secrets_stay_with_voters() {
     assert!(copy.token(TokenId(1)).is_some());
 }
 
-/// Any command of a small world, so that they meet.
+/// Generates commands over few hosts and names, so that they conflict.
 fn command() -> impl Strategy<Value = Command> {
     let host = 1..=4u64;
     let name = prop::sample::select(vec!["a", "b", "c"]);

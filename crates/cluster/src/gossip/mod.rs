@@ -442,7 +442,7 @@ impl Gossip {
         seen.map(|member| (member.id().node, state(member))).chain([(self.me.node, Liveness::Up)]).collect()
     }
 
-    /// Whether fewer than half of `among` seem up: a sign that this agent is the one cut off.
+    /// Returns whether fewer than half of `among` appear to be up, which suggests that this agent is the one that is cut off.
     #[must_use]
     pub fn seems_cut_off(&self, among: &[NodeId]) -> bool {
         let states = self.states();
@@ -450,7 +450,7 @@ impl Gossip {
         up * 2 <= among.len() && among.len() > 1
     }
 
-    /// How often a probe of this agent's own has failed.
+    /// Returns how many of this agent's own probes have failed.
     #[must_use]
     pub fn suspicions(&self) -> u64 {
         self.out.suspicions

@@ -2,7 +2,7 @@ use super::*;
 use rand::RngExt as _;
 use std::collections::BTreeSet;
 
-/// Agents on a network that delivers after 5 ms, but drops what goes to or from the cut off ones.
+/// Agents on a network that delivers after 5 ms, and drops the traffic of agents that are cut off.
 struct World {
     now: Time,
     agents: BTreeMap<NodeId, Gossip>,
@@ -92,7 +92,7 @@ fn all_are_up_and_nothing_is_dropped() {
 }
 
 #[test]
-fn a_silent_host_is_suspected_then_down_and_comes_back() {
+fn a_silent_host_is_suspected_then_down_and_recovers() {
     let mut world = World::new(5);
     world.run(seconds(5));
     assert!(world.agents.values().all(|agent| agent.suspicions() == 0));
@@ -110,7 +110,7 @@ fn a_silent_host_is_suspected_then_down_and_comes_back() {
 }
 
 #[test]
-fn a_member_that_left_is_not_shown_and_a_new_boot_is_up() {
+fn a_member_that_left_is_not_shown_and_a_new_incarnation_is_up() {
     let mut world = World::new(3);
     world.run(seconds(3));
     world.agents.remove(&NodeId(2));
@@ -124,7 +124,7 @@ fn a_member_that_left_is_not_shown_and_a_new_boot_is_up() {
 }
 
 #[test]
-fn a_host_that_was_held_up_hears_its_suspects_before_it_judges_them() {
+fn a_stalled_host_waits_for_its_suspects_before_marking_them_down() {
     let mut world = World::new(3);
     world.run(seconds(5));
     world.cut_off.insert(NodeId(3));
@@ -136,7 +136,7 @@ fn a_host_that_was_held_up_hears_its_suspects_before_it_judges_them() {
     world.held_up.insert(NodeId(1));
     world.run(seconds(8));
     world.held_up.clear();
-    // Its first step after waking: all its timers are late, nothing was received yet.
+    // In its first step after the stall, all its timers are overdue and it has not received anything yet.
     let now = world.now;
     world.agents.get_mut(&NodeId(1)).unwrap().tick(now);
     assert_ne!(world.seen(1, 3), Liveness::Down);
@@ -147,7 +147,7 @@ fn a_host_that_was_held_up_hears_its_suspects_before_it_judges_them() {
 }
 
 #[test]
-fn strangers_and_rubbish_are_dropped_and_counted() {
+fn malformed_datagrams_and_those_of_non_members_are_dropped_and_counted() {
     let mut world = World::new(2);
     world.run(seconds(2));
     let mut stranger = Gossip::new(NodeId(9), Boot(1), 1);
@@ -164,13 +164,13 @@ fn strangers_and_rubbish_are_dropped_and_counted() {
 }
 
 #[test]
-fn what_is_said_of_strangers_is_left_out_and_the_rest_is_heard() {
+fn updates_about_non_members_are_skipped_and_the_others_applied() {
     let now = Time::from_nanos(1);
     let (mut knows, mut is_behind) = (Gossip::new(NodeId(1), Boot(1), 1), Gossip::new(NodeId(2), Boot(1), 2));
     let of = |nodes: &[u64]| nodes.iter().map(|node| (NodeId(*node), Boot(1))).collect::<Vec<_>>();
     knows.set_members(of(&[2, 3, 9]), now);
     is_behind.set_members(of(&[1, 3]), now);
-    // A word from each of them is news, and so is one that says that another is down.
+    // Any message from these hosts is an update to gossip, and so is a message that declares a host down.
     for node in [9, 3] {
         let mut newcomer = Gossip::new(NodeId(node), Boot(1), node);
         newcomer.set_members(of(&[1]), now);
@@ -190,7 +190,7 @@ fn what_is_said_of_strangers_is_left_out_and_the_rest_is_heard() {
 }
 
 #[test]
-fn nobody_passes_on_what_the_directory_says() {
+fn membership_from_the_directory_is_not_gossiped() {
     let mut one = Gossip::new(NodeId(1), Boot(1), 1);
     let mut now = Time::from_nanos(1);
     one.set_members((1..=500).map(|node| (NodeId(node), Boot(1))), now);
@@ -202,9 +202,9 @@ fn nobody_passes_on_what_the_directory_says() {
     assert!(!datagrams.is_empty() && datagrams.iter().all(|(_, data)| data.len() < 60), "{datagrams:?}");
 }
 
-/// `foca` tells a suspect that it was found down when the verdict is due, though it was heard of meanwhile.
+/// `foca` notifies a suspect that it is down when the timeout expires, even if the suspicion was refuted in the meantime.
 #[test]
-fn a_refuted_suspicion_is_no_verdict() {
+fn a_refuted_suspicion_does_not_mark_the_host_down() {
     let mut now = Time::from_nanos(1);
     let [mut one, mut two] = [1, 2].map(|node| Gossip::new(NodeId(node), Boot(1), node));
     for agent in [&mut one, &mut two] {
@@ -228,7 +228,7 @@ fn a_refuted_suspicion_is_no_verdict() {
 }
 
 #[test]
-fn news_are_passed_on_the_oftener_the_more_hosts_there_are() {
+fn updates_are_retransmitted_more_often_in_larger_clusters() {
     let passed_on = |hosts: u64| {
         let mut now = Time::from_nanos(1);
         let (mut one, mut leaver) = (Gossip::new(NodeId(1), Boot(1), 1), Gossip::new(NodeId(2), Boot(1), 2));
@@ -261,7 +261,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn datagrams_are_read_back() {
+fn datagrams_survive_a_round_trip() {
     let hint = Hint { node: NodeId(1), boot: Boot(2), version: 3 };
     for datagram in [Datagram::Swim(vec![1, 2, 3]), Datagram::Hint(hint)] {
         assert_eq!(Datagram::decode(&datagram.encode()), Some(datagram));
@@ -287,7 +287,7 @@ fn all_find_each_other_again_after_an_outage_of_the_whole_network() {
 }
 
 #[test]
-fn one_that_was_taken_for_down_by_all_and_took_all_for_down_comes_back() {
+fn an_isolated_host_recovers_after_both_sides_marked_each_other_down() {
     let mut world = World::new(3);
     world.run(Duration::from_secs(5));
     world.cut_off = [NodeId(1)].into();
@@ -299,9 +299,9 @@ fn one_that_was_taken_for_down_by_all_and_took_all_for_down_comes_back() {
     }
 }
 
-/// As where a suspicion comes to somebody whom the refutal has not reached.
+/// This happens when a suspicion reaches a host that has missed the refutation.
 #[test]
-fn a_suspect_of_whom_nothing_more_is_heard_is_asked_and_stays_up() {
+fn a_suspect_whose_refutation_was_missed_is_probed_and_stays_up() {
     let mut world = World::new(3);
     world.run(seconds(3));
     let agent = world.agents.get_mut(&NodeId(1)).unwrap();
@@ -336,7 +336,7 @@ fn all_hosts_are_up_again_after_any_partition() {
     }
 }
 
-/// They would be called for ever, in place of those that are only cut off.
+/// Otherwise agents would keep contacting them, instead of the hosts that are only cut off.
 #[test]
 fn hosts_that_have_left_are_forgotten() {
     let mut world = World::new(4);

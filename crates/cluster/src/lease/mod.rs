@@ -286,7 +286,7 @@ pub struct LeaseHolder {
 /// Whether named actors may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeasePhase {
-    /// They may.
+    /// Named actors may run.
     Running,
     /// No handler of a named actor may start, and no message to or from one is forwarded.
     Paused,
@@ -299,7 +299,7 @@ pub enum LeasePhase {
 pub enum RenewalAnswer {
     /// The lease is valid until the times that [`LeaseHolder::pause_at`] and [`LeaseHolder::kill_at`] return.
     Extended,
-    /// Nothing new.
+    /// The reply changes nothing.
     Nothing,
     /// The names are lost. Halt every named actor, then call [`LeaseHolder::rested`].
     Lost,

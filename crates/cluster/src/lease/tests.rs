@@ -36,11 +36,11 @@ fn dead(host: u64) -> Command {
 }
 
 #[test]
-fn the_spans_are_in_order() {
+fn the_timeouts_are_ordered_correctly() {
     let t = TIMING;
     assert!(t.heartbeat * 2 < t.election_min && t.election_min < t.election_max);
     assert!(t.renew * 4 <= t.pause, "a few renewals may be lost");
-    // A missed leader is found after at most twice the longest wait; a renewal to the next one still comes in time.
+    // A lost leader is detected after at most twice the longest wait. A renewal to the next leader still arrives in time.
     assert!(t.election_max * 2 + t.renew + t.heartbeat * 2 < t.pause);
     assert!(t.pause < t.kill && t.kill < t.lease && t.lease < t.regrant);
     assert!(t.kill - t.pause >= 400 * MS, "time to come to rest");
@@ -49,7 +49,7 @@ fn the_spans_are_in_order() {
         t.regrant * 2 < voters::OUT && voters::OUT * 2 < t.dead,
         "a vote is neither lost by a blip nor kept for long"
     );
-    // The names of a lost leader's host have a second and a half left to answer within 5 s.
+    // This leaves 1.5 s for the names of a lost leader's host to reply within 5 s.
     assert!(t.election_max * 2 + t.regrant <= 3600 * MS);
 }
 
@@ -86,7 +86,7 @@ fn a_new_leader_waits_a_full_lease() {
 }
 
 #[test]
-fn a_gap_resets_what_was_heard() {
+fn a_gap_in_renewals_resets_the_time_a_host_has_been_reachable() {
     let directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     leases.expired(&directory, at(0));
@@ -114,7 +114,7 @@ fn renewals_keep_a_lease() {
 }
 
 #[test]
-fn a_lost_generation_is_renewed_no_more() {
+fn a_lost_generation_is_not_renewed() {
     let mut directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     leases.expired(&directory, at(0));
@@ -131,7 +131,7 @@ fn a_lost_generation_is_renewed_no_more() {
 }
 
 #[test]
-fn a_silent_host_is_given_up() {
+fn a_silent_host_is_declared_dead() {
     let mut directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     leases.arrived(renewal(1, 1, 1), &directory, at(29_000));
@@ -161,7 +161,7 @@ fn a_renewal_after_a_proposal_does_not_take_it_back() {
 }
 
 #[test]
-fn an_evicted_host_loses_its_names_when_its_lease_has_run_out() {
+fn an_evicted_host_loses_its_names_when_its_lease_expires() {
     let mut directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     leases.arrived(renewal(2, 1, 1), &directory, at(1_000));
@@ -173,7 +173,7 @@ fn an_evicted_host_loses_its_names_when_its_lease_has_run_out() {
 }
 
 #[test]
-fn a_new_boot_starts_over() {
+fn a_new_incarnation_starts_over() {
     let mut directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     leases.expired(&directory, at(0));
@@ -191,7 +191,7 @@ fn a_new_boot_starts_over() {
 }
 
 #[test]
-fn a_stranger_is_no_member() {
+fn an_unknown_host_is_refused_as_a_non_member() {
     let directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     let answer = leases.arrived(renewal(9, 1, 1), &directory, at(1));
@@ -203,7 +203,7 @@ fn holder() -> LeaseHolder {
 }
 
 #[test]
-fn the_holder_counts_from_when_it_sent() {
+fn the_holder_counts_its_lease_from_the_time_of_sending() {
     let mut holder = holder();
     assert_eq!(holder.phase(at(0)), LeasePhase::Over, "no lease yet");
     assert_eq!(holder.renew_at(), Some(Time::ZERO));
@@ -219,7 +219,7 @@ fn the_holder_counts_from_when_it_sent() {
 }
 
 #[test]
-fn answers_out_of_order_never_shorten() {
+fn reordered_replies_never_shorten_a_lease() {
     let mut holder = holder();
     let (one, two) = (holder.renew(at(0)), holder.renew(at(250)));
     assert_eq!(holder.answered(Renewed::Held { number: two.number }, at(300)), RenewalAnswer::Extended);
@@ -239,7 +239,7 @@ fn a_renewal_in_time_resumes_a_paused_holder() {
 }
 
 #[test]
-fn a_lost_generation_rests_before_the_next_begins() {
+fn a_lost_generation_halts_before_the_next_begins() {
     let mut holder = holder();
     let first = holder.renew(at(0));
     let second = holder.renew(at(250));
@@ -258,7 +258,7 @@ fn a_lost_generation_rests_before_the_next_begins() {
 }
 
 #[test]
-fn what_was_sent_before_resting_does_not_extend_the_next_generation() {
+fn a_renewal_of_a_lost_generation_does_not_extend_the_next_one() {
     let mut holder = holder();
     let old = holder.renew(at(0));
     holder.lose(2, at(10));
@@ -267,14 +267,14 @@ fn what_was_sent_before_resting_does_not_extend_the_next_generation() {
     assert_eq!(holder.phase(at(21)), LeasePhase::Over);
 }
 
-/// The proposal may be carried out long after a leader found its majority again.
+/// The proposal may be committed long after the leader has regained its quorum.
 #[test]
-fn what_a_leader_proposed_before_it_was_away_is_renewed_no_more() {
+fn a_lease_whose_loss_was_proposed_is_not_renewed_after_the_leaders_absence() {
     let mut directory = two();
     let mut leases = LeaseTable::new(TIMING, at(0));
     assert_eq!(leases.expired(&directory, at(0)), []);
     assert_eq!(leases.expired(&directory, at(2_750)), [lost(2, 1)]);
-    // Only due: nobody was told, and the host is not to pay for the leader's absence.
+    // The expiry was due but not proposed, so the host must not lose its lease because the leader was absent.
     leases.begin_anew(at(5_000));
     assert_eq!(leases.arrived(renewal(2, 1, 1), &directory, at(5_001)), Arrived::Waits);
     assert_eq!(leases.expired(&directory, at(7_750)), []);

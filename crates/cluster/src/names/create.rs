@@ -294,7 +294,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         let Some(work) = self.work(name).filter(|work| work.request == Some(request)) else { return };
         work.request = None;
         if !matches!(work.step, NameStep::Elsewhere) {
-            // It is being claimed here meanwhile.
+            // This host has begun to claim the name in the meantime.
             work.made = answer.is_ok_and(|placement| placement.placed.created);
             return;
         }

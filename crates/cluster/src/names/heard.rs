@@ -30,7 +30,7 @@ mod tests {
     fn a_view_behind_a_known_grant_does_not_count() {
         let mut heard = Heard::default();
         assert!(heard.is_in(0));
-        // The name was on another host under 42; then here under 45, and has stopped.
+        // The name was on another host under epoch 42. It then ran here under epoch 45, and has stopped.
         heard.of(45);
         heard.of(42);
         assert!(!heard.is_in(44) && heard.is_in(45) && heard.is_in(50));

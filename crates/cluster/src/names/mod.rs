@@ -146,7 +146,7 @@ pub enum NameAction<R> {
     Unresolved { name: Arc<str>, epoch: u64 },
     /// Return the waiting messages to their senders: either all of them, or only those that would not have started the actor.
     Missing { name: Arc<str>, was_start: bool, why: Refusal },
-    /// The name is dormant: drop the stop and kill signals at the front of its queue. If messages remain, hand in
+    /// The name is dormant: drop the stop and kill signals at the front of its queue. If messages remain, pass in
     /// [`NameEvent::Missed`] again.
     DropSignals { name: Arc<str> },
     /// Messages for the name wait for its next instance.
@@ -234,11 +234,11 @@ pub trait NameContext {
     fn placement(&self, serial: Serial) -> Option<Placement>;
     /// Returns the type of a local actor.
     fn type_of(&self, serial: Serial) -> Option<Arc<str>>;
-    /// Whether its process is gone, or it has begun to stop.
+    /// Returns whether the actor's process has exited, or the actor has begun to stop.
     fn is_ending(&self, serial: Serial) -> bool;
-    /// Whether a worker takes actors.
+    /// Returns whether a worker accepts new actors.
     fn takes_actors(&self, worker: WorkerId) -> bool;
-    /// Whether a worker runs the type now.
+    /// Returns whether a worker currently runs the type.
     fn runs(&self, type_name: &str) -> bool;
     /// Returns whether a worker that runs the type is expected soon.
     fn awaits(&self, type_name: &str) -> bool;
@@ -504,7 +504,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     }
 }
 
-/// A refusal in one line.
+/// Creates a refusal.
 fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
     Refusal { reason, text: text.into() }
 }
@@ -553,7 +553,7 @@ pub fn by_key(name: &str) -> Option<Spec> {
     })
 }
 
-/// How long a creator waits.
+/// Returns how long a creator waits.
 #[must_use]
 pub fn wait_of(spec: &Spec) -> Duration {
     if spec.remaining_ms == 0 { CALL_WAIT } else { Duration::from_millis(u64::from(spec.remaining_ms)) }

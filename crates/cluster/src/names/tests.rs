@@ -15,11 +15,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 const WORKER: WorkerId = WorkerId(1);
 const TYPE: &str = "t.actor";
 
-/// Whom an answer goes to.
+/// The recipient of a reply.
 #[derive(Clone, Debug)]
 enum To {
     Creator(usize),
-    /// A host that had asked this one, and its request.
+    /// Another host that sent a request to this one.
     Asker {
         at: usize,
         name: Arc<str>,
@@ -28,7 +28,7 @@ enum To {
     },
 }
 
-/// What is under way.
+/// An action or an event in flight.
 #[derive(Debug)]
 enum Pending {
     Act(usize, NameAction<To>),
@@ -42,11 +42,11 @@ struct Actor {
     lives: bool,
 }
 
-/// One host as its names see it.
+/// A host's state, as the state machine sees it.
 #[derive(Debug)]
 struct Site {
     node: NodeId,
-    /// May be behind.
+    /// The local view of the directory, which may lag.
     copy: Directory,
     actors: BTreeMap<Serial, Actor>,
     next: u64,
@@ -178,7 +178,7 @@ impl World {
         self.pending.extend(actions.into_iter().map(|action| Pending::Act(at, action)));
     }
 
-    /// Somebody wants a name, an actor stops, a worker is lost, or a host hears of the directory.
+    /// Starts a random event: a name is requested, an actor stops, a worker is lost, or a local view is updated.
     fn begin(&mut self) {
         let (at, name) = (self.below(3), named(["t.actor/a", "t.actor/b", "c"][self.below(3)]));
         let (now, actors) = (self.now, &mut self.sites[at].1.actors);
@@ -233,7 +233,7 @@ impl World {
         self.happens(at, NameEvent::News { names });
     }
 
-    /// One thing that is under way is carried out, or heard of.
+    /// Executes one pending action, or delivers one pending event.
     fn go_on(&mut self) {
         let next = self.below(self.pending.len());
         match self.pending.swap_remove(next) {
@@ -319,7 +319,7 @@ impl World {
         }
     }
 
-    /// Nothing new begins; what is under way comes to its end.
+    /// Finishes everything in flight, without starting new operations.
     fn settle(&mut self) -> Result<(), TestCaseError> {
         for round in 0..20_000 {
             if self.pending.is_empty() {
@@ -374,9 +374,9 @@ proptest! {
     }
 }
 
-/// From its first event to its last action.
+/// Follows one creation from its first event to its last action.
 #[test]
-fn names_free_one_is_claimed_started_and_answered() {
+fn a_free_name_is_claimed_and_started_and_its_creator_answered() {
     let mut world = World::new(1);
     let (names, site) = &mut world.sites[0];
     let (now, name) = (world.now, named("n"));

@@ -66,14 +66,14 @@ fn errors_show_the_place() {
 }
 
 #[test]
-fn nothing_makes_it_run_out_of_stack() {
+fn no_input_overflows_the_stack() {
     for text in ["!".repeat(1000), "(".repeat(1000), "x".repeat(5000)] {
         assert!(text.parse::<Requirement>().is_err());
     }
 }
 
 #[test]
-fn what_is_missing_is_said() {
+fn the_explanation_names_the_missing_capabilities() {
     for (requirement, capabilities, expected) in [
         ("gpu >= 1", "gpu=0", "gpu >= 1: gpu is 0"),
         ("gpu >= 1 && zone == \"eu-1\"", "zone=eu-2", "gpu >= 1: no gpu, zone == \"eu-1\": zone is \"eu-2\""),
@@ -124,7 +124,7 @@ fn expression() -> impl Strategy<Value = Expression> {
 
 proptest! {
     #[test]
-    fn what_is_shown_is_read_back(expression in expression()) {
+    fn a_displayed_requirement_can_be_parsed_again(expression in expression()) {
         let read: Requirement = expression.to_string().parse().unwrap();
         prop_assert_eq!(read.expression, expression);
     }
@@ -135,7 +135,7 @@ proptest! {
     }
 
     #[test]
-    fn an_explanation_is_given_exactly_where_it_does_not_fit(expression in expression()) {
+    fn there_is_an_explanation_exactly_if_the_requirement_is_not_met(expression in expression()) {
         let host = host("a b=1 c.d=xy");
         let requirement: Requirement = expression.to_string().parse().unwrap();
         prop_assert_eq!(requirement.explain(&host).is_none(), requirement.fits(&host));
@@ -143,7 +143,7 @@ proptest! {
 }
 
 #[test]
-fn what_a_type_and_a_creation_ask_holds_together() {
+fn requirements_of_the_type_and_the_creation_are_combined() {
     let cases = [("", "", ""), ("a", "", "a"), (" ", "b", "b"), ("a", "a", "a"), ("a || b", "c", "(a || b) && (c)")];
     for (declared, asked, expected) in cases {
         let all = both(declared, asked);

@@ -22,17 +22,17 @@ use std::{
     time::Duration,
 };
 
-/// For a majority of the copies to answer.
+/// How long a request waits for a quorum of the replicas.
 const WAIT: Duration = Duration::from_secs(5);
 /// The limit for a request that waits while others complete.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// For which a copy is told of what a majority has.
+/// How long a committed save is still sent to the replicas that lack it.
 const LINGER: Duration = Duration::from_secs(2);
-/// A copy that did not answer, or could not, is asked again after this.
+/// The delay before a request is repeated to a replica that was unreachable or failed.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// One that goes by another arrangement.
+/// The same delay for a replica that uses another number for the replica set.
 const MOVING: Duration = Duration::from_millis(20);
-/// While nobody keeps states that is said again after this.
+/// The interval between requests for a replica set while there is none.
 const WANT_AGAIN: Duration = Duration::from_secs(1);
 
 /// The size of a request without its state, roughly.
@@ -42,44 +42,44 @@ const LOADS_PER_BATCH_MIN: usize = 64;
 const NEWEST_LOADS: usize = 1;
 const LARGE_SAVE_BYTES: usize = 64 << 10;
 
-/// What the client is told. `R` is whatever answers who asked.
+/// An input of the client. `R` is the handle through which a request is answered.
 #[derive(Debug)]
 pub enum ClientEvent<R> {
-    /// Somebody saves or loads a state.
+    /// A caller saves or loads a state.
     Ask {
-        /// What.
+        /// The save, load or read.
         request: StateRequest,
-        /// Who.
+        /// The handle for the reply.
         reply: R,
     },
-    /// A copy has answered, or not.
+    /// A replica has replied to a batch, or the batch has failed.
     Answered {
-        /// Which.
+        /// The replica.
         copy: NodeId,
         /// The number of the [`ClientAction::Ask`].
         turn: u64,
-        /// What it says, or why it does not.
+        /// The replica's replies, or the cause of the failure.
         answer: Result<StateAnswers, String>,
     },
-    /// The directory takes no word of states, and why.
+    /// The name directory has refused to create a replica set.
     Refused {
-        /// In words.
+        /// The reason, for error messages.
         why: String,
     },
 }
 
-/// What is to be done.
+/// An action for the agent to execute.
 #[derive(Debug)]
 pub enum ClientAction<R> {
-    /// Ask a copy; answered by [`ClientEvent::Answered`].
+    /// Send a batch to a replica. Answered by [`ClientEvent::Answered`].
     Ask {
-        /// Which.
+        /// The replica.
         copy: NodeId,
-        /// Comes back with the answer.
+        /// Echoed in the reply.
         turn: u64,
-        /// The arrangement's number.
+        /// The number of the replica set.
         number: u64,
-        /// What is asked.
+        /// The batch.
         requests: Vec<StateRequest>,
     },
     /// Tell a replica that it has missed saves, so that it catches up.
@@ -89,23 +89,23 @@ pub enum ClientAction<R> {
         /// How many.
         count: u64,
     },
-    /// The directory is to know that states are to be kept.
+    /// Ask the name directory to create a replica set.
     Want,
-    /// Somebody has an answer.
+    /// Reply to a caller.
     Reply {
-        /// Who.
+        /// The handle that came with the request.
         reply: R,
-        /// What came of it.
+        /// The result of the request.
         outcome: Result<StateOutcome, Refusal>,
     },
 }
 
-/// What came of a request.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateOutcome {
-    /// The state is kept.
+    /// The state is committed.
     Saved,
-    /// The last state that was kept, if there is one.
+    /// The last committed state, if there is one.
     Loaded(Option<StateBytes>),
     /// The latest save that a read has found. It may be a tombstone.
     Read(Option<StateSave>),
@@ -116,13 +116,13 @@ pub enum StateOutcome {
 pub struct StateClient<R> {
     requests: BTreeMap<u64, ClientRequest<R>>,
     ways: BTreeMap<NodeId, CopyWay>,
-    /// By which arrangement they were asked.
+    /// The number of the replica set to which the requests were sent.
     number: u64,
     next: u64,
-    /// Of all states that wait.
+    /// The total size of the pending requests.
     bytes: usize,
     wanted: Option<Time>,
-    /// Why nobody keeps states, if that is known.
+    /// Why the name directory refused to create a replica set, if it did.
     refused: Option<String>,
     /// When a request last reached a quorum.
     progressed: Option<Time>,
@@ -132,16 +132,16 @@ pub struct StateClient<R> {
 struct ClientRequest<R> {
     request: StateRequest,
     answered: BTreeMap<NodeId, bool>,
-    /// The latest save that any copy has, of a load.
+    /// For a load or a read, the latest save that any replica has returned.
     latest: Option<StateSave>,
-    /// Who asked; nobody any more once a majority has answered.
+    /// The caller's handle, or `None` once a quorum has replied.
     reply: Option<R>,
     outcome: StateOutcome,
     since: Time,
     why: Option<String>,
 }
 
-/// What goes to one copy.
+/// The queues of requests for one replica.
 #[derive(Debug, Default)]
 struct CopyWay {
     saves: VecDeque<u64>,
@@ -189,20 +189,21 @@ const fn bytes_of(request: &StateRequest) -> usize {
 }
 
 impl<R> StateClient<R> {
-    /// Whether anything is under way.
+    /// Returns whether any request is pending.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         !self.requests.is_empty()
     }
 
-    /// When the oldest request came that is not answered.
+    /// Returns the arrival time of the oldest request that has no reply yet.
     #[must_use]
     pub fn oldest(&self) -> Option<Time> {
         self.requests.values().find(|asked| asked.reply.is_some()).map(|asked| asked.since)
     }
 
-    /// Takes all that has happened since, and which hosts keep states now; answers what is to be done. To be called at least every
-    /// 20 ms while it is busy: time has passed, and the copies may have moved.
+    /// Handles the events since the last call, given the current replica set, and returns the actions to execute.
+    ///
+    /// Call it at least every 20 ms while the client is busy, because timeouts expire and the replica set may change.
     pub fn handle(
         &mut self,
         copies: &StateCopies,
@@ -227,7 +228,7 @@ impl<R> StateClient<R> {
     }
 }
 
-/// Events being handled.
+/// The context of one call of `handle`.
 struct ClientTurn<'a, R> {
     client: &'a mut StateClient<R>,
     copies: &'a StateCopies,
@@ -236,7 +237,7 @@ struct ClientTurn<'a, R> {
 }
 
 impl<R> ClientTurn<'_, R> {
-    /// Nothing that was answered under another arrangement counts.
+    /// Switches to a new replica set. Replies that were given under the previous number no longer count.
     fn move_to_others(&mut self) {
         let Self { client, copies, .. } = self;
         client.number = copies.number;
@@ -318,7 +319,7 @@ impl<R> ClientTurn<'_, R> {
                     failed.push(id);
                     continue;
                 }
-                // It was asked for the state, which is to be saved by now.
+                // This is a late reply to a load that has already become its write-back.
                 _ => continue,
             }
             asked.answered.insert(copy, is_whole);
@@ -330,7 +331,7 @@ impl<R> ClientTurn<'_, R> {
         }
     }
 
-    /// The copy is asked these again, first of all, after a while.
+    /// Puts requests back at the front of a replica's queues, and pauses sending to that replica for `span`.
     fn rest(&mut self, copy: NodeId, asked: Vec<u64>, span: Duration) {
         if let Some(way) = self.client.ways.get_mut(&copy) {
             way.rests_until = self.now + span;
@@ -375,13 +376,13 @@ impl<R> ClientTurn<'_, R> {
         self.actions.extend(reply.map(|reply| ClientAction::Reply { reply, outcome }));
     }
 
-    /// Goes on with a request if enough copies have answered.
+    /// Advances a request if a quorum of the replicas has replied.
     fn look(&mut self, id: u64) {
         let Some(asked) = self.client.requests.get_mut(&id) else { return };
         if asked.reply.is_some() && is_agreed(self.copies, &asked.answered) {
             self.client.progressed = Some(self.now);
             if let StateRequest::Load { name, epoch } = &asked.request {
-                // Kept once more, by this instance, so that no later one finds another state.
+                // Save the state again under this instance's epoch, so that no later instance can load a different one.
                 let id_now = SaveId { epoch: *epoch, number: 0 };
                 let nothing = || StateSave { name: name.clone(), id: id_now, type_name: "".into(), at: 0, state: None };
                 let save = StateSave { id: id_now, ..asked.latest.take().unwrap_or_else(nothing) };
@@ -411,7 +412,7 @@ impl<R> ClientTurn<'_, R> {
             let wait = if is_progressing { WAIT_MAX } else { WAIT };
             self.now.since(asked.since) >= if asked.reply.is_some() { wait } else { LINGER }
         };
-        // Numbered in the order in which they came.
+        // The requests are numbered in the order of their arrival, so the oldest come first.
         let is_old = |asked: &ClientRequest<R>| self.now.since(asked.since) >= LINGER;
         let old = self.client.requests.iter().take_while(|(_, asked)| is_old(asked));
         let late: Vec<u64> = old.filter(|(_, asked)| late(asked)).map(|(id, _)| *id).collect();

@@ -6,7 +6,7 @@ use odeon_protocol::{
     state::{SaveId, StateRecord, StateReply, StateRequest, StateSave},
 };
 
-/// What a copy knows of a name without reading its state.
+/// A replica's metadata for a name, which is available without reading the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyRecord {
     /// Epochs below this one are refused.
@@ -21,23 +21,23 @@ impl From<&StateRecord> for CopyRecord {
     }
 }
 
-/// What is to be written before the answer is given.
+/// The write that a replica has to make before it replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: a later instance has asked before.
+    /// No write, because an instance with this later epoch has made a request.
     Fenced(u64),
-    /// Nothing: that save, or a later one, is there.
+    /// No write, because the replica already has this save or a later one.
     Has,
-    /// The state.
+    /// Write the state.
     Save,
-    /// The epoch, below which all are refused; then the last save is the answer.
+    /// Write this epoch, so that lower ones are refused. Then reply with the last save.
     Promise(u64),
-    /// Nothing; the last save is the answer.
+    /// No write. Reply with the last save.
     Read,
 }
 
 impl Verdict {
-    /// The answer, where it is not the last save.
+    /// Returns the reply, or `None` if the reply is the last save.
     #[must_use]
     pub const fn reply(self) -> Option<StateReply> {
         match self {
@@ -49,7 +49,7 @@ impl Verdict {
 }
 
 impl CopyRecord {
-    /// The highest epoch that this copy has seen.
+    /// Returns the highest epoch that this replica has seen.
     const fn highest(&self) -> u64 {
         if self.promised > self.saved.epoch { self.promised } else { self.saved.epoch }
     }
@@ -62,7 +62,7 @@ impl CopyRecord {
         mix(digest_of(name, self.saved) ^ self.highest())
     }
 
-    /// What to do with a request about the name.
+    /// Decides how to handle a request for this name.
     #[must_use]
     pub fn decide(&self, request: &StateRequest) -> Verdict {
         let highest = self.highest();
@@ -79,36 +79,36 @@ impl CopyRecord {
     }
 }
 
-/// Where one copy has its records.
+/// The storage of one replica's records.
 pub trait StateTable {
-    /// Why it cannot be read or written.
+    /// The error of a failed read or write.
     type Error;
 
-    /// What is known of a name.
+    /// Returns the metadata of a name.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be read.
     fn record(&mut self, name: &str) -> Result<CopyRecord, Self::Error>;
-    /// The last save of a name.
+    /// Returns the last save of a name.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be read.
     fn last(&mut self, name: &str) -> Result<Option<StateSave>, Self::Error>;
-    /// Writes the epoch below which all are refused.
+    /// Writes the promise to refuse all epochs below `epoch`.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be written.
     fn promise(&mut self, name: &str, epoch: u64) -> Result<(), Self::Error>;
-    /// Writes a save in place of the one before.
+    /// Writes a save, which replaces the previous one.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be written.
     fn save(&mut self, save: &StateSave) -> Result<(), Self::Error>;
 
-    /// Does what is asked. The answer may be given once all that was written is on disk.
+    /// Executes a request. The reply may be sent only once all writes are on disk.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be read or written.
     fn answer(&mut self, request: &StateRequest) -> Result<StateReply, Self::Error> {
         let (StateRequest::Load { name, .. }
         | StateRequest::Save(StateSave { name, .. })
@@ -129,10 +129,10 @@ pub trait StateTable {
         }
     }
 
-    /// Takes over what another copy has of a name, as far as it is later.
+    /// Merges another replica's record of a name, keeping the higher promise and the later save.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the storage cannot be read or written.
     fn take_over(&mut self, name: &str, other: &StateRecord) -> Result<(), Self::Error> {
         let (record, found) = (self.record(name)?, CopyRecord::from(other));
         if found.promised > record.promised {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn who_loads_shuts_earlier_instances_out() {
+    fn a_load_fences_earlier_instances() {
         let new = CopyRecord::default();
         assert_eq!((new.decide(&load(3)), new.decide(&save(3, 1))), (Verdict::Promise(3), Verdict::Save));
         let loaded = CopyRecord { promised: 3, ..new };

@@ -3,20 +3,21 @@
 use super::{StateRecord, StateSave};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// A state that is kept.
+/// A stored state in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedState {
-    /// Its last save; the state itself may be left out.
+    /// Its last save, which may omit the state itself.
     pub save: StateSave,
     /// Its size.
     pub bytes: u64,
 }
 
-/// Puts pages together that began after the same name, each in the order of names: the latest save of each name. Answers also after
-/// which name the next pages begin; nothing at the end.
+/// Merges sorted pages that began after the same name, and keeps the latest save of each name.
+///
+/// Also returns the name after which the next pages begin, or `None` at the end of the listing.
 #[must_use]
 pub fn merged(pages: Vec<Vec<(Arc<str>, StateRecord)>>) -> (Vec<ListedState>, Option<Arc<str>>) {
-    // Beyond the last name of a page its copy may know more.
+    // A replica may have more names after the end of its page, so the result stops at the page that ends first.
     let until = pages.iter().filter_map(|page| page.last()).map(|(name, _)| name.clone()).min();
     let Some(until) = until else { return (Vec::new(), None) };
     let mut latest: BTreeMap<Arc<str>, ListedState> = BTreeMap::new();
@@ -29,7 +30,7 @@ pub fn merged(pages: Vec<Vec<(Arc<str>, StateRecord)>>) -> (Vec<ListedState>, Op
             None => drop(latest.insert(name, listed)),
         }
     }
-    // What is forgotten has no bytes.
+    // A deleted state has the size zero.
     (latest.into_values().filter(|state| state.bytes > 0).collect(), Some(until))
 }
 
@@ -45,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_save_of_each_name_is_listed_as_far_as_all_copies_say() {
+    fn the_latest_save_of_each_name_is_listed_up_to_the_page_that_ends_first() {
         let one = vec![record("a", 1, 5), record("b", 9, 5), record("d", 1, 5)];
         let other = vec![record("a", 2, 6), record("b", 8, 5), record("c", 3, 0)];
         let (states, next) = merged(vec![one, other, Vec::new()]);

@@ -289,7 +289,7 @@ impl<'a> Zones<'a> {
         *self.0.entry(host.zone.as_deref()).or_default() += 1;
     }
 
-    /// How many are in the host's zone.
+    /// Returns how many of these hosts are in the same zone as `host`.
     fn near(&self, host: &VoterHost) -> usize {
         self.0.get(&host.zone.as_deref()).copied().unwrap_or_default()
     }

@@ -49,7 +49,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_log_that_lacks_something_and_does_not_move_is_stuck() {
+    fn a_log_that_lags_and_does_not_advance_is_stuck() {
         let at = |seconds: u32| Time::ZERO + SECOND * seconds;
         let mut progress = VoterProgress::default();
         let mut stuck = |now: u32, last: u64, has: Option<u64>| {

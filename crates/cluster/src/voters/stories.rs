@@ -92,7 +92,7 @@ proptest! {
             group.happens(what);
             group.settle();
         }
-        // All that belong are back, and time passes.
+        // All members become reachable again, and time passes.
         if group.has_majority(&group.voters[0]) {
             for number in 1..10 {
                 group.happens(&Happens::Back(number));
@@ -112,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn a_settled_group_bears_blips(zones in "[-abc]{1,9}", silent in prop::collection::vec((1..10u64, 0..10u64), 0..6)) {
+    fn a_settled_group_tolerates_brief_outages(zones in "[-abc]{1,9}", silent in prop::collection::vec((1..10u64, 0..10u64), 0..6)) {
         let mut group = group(&zones).settled();
         for (number, seconds) in silent {
             group.happens(&Happens::Silent(number, seconds));

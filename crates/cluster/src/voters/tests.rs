@@ -12,7 +12,7 @@ fn vote(numbers: impl IntoIterator<Item = u64>) -> Option<VoterStep> {
     Some(VoterStep::Vote(nodes(numbers)))
 }
 
-/// Hosts 1, 2, … in these zones (`-` for none), all well for an hour, host 1 leads and votes alone.
+/// Hosts 1, 2, … in these zones (`-` for none), all healthy for an hour. Host 1 is the leader and the only voter.
 pub(super) fn group(zones: &str) -> VoterGroup {
     let zone = |letter: char| (letter != '-').then(|| letter.to_string());
     let hosts = zones.chars().zip(1..).map(|(letter, number)| {
@@ -65,7 +65,7 @@ impl VoterGroup {
         }
     }
 
-    /// Until nothing is to be done; the steps.
+    /// Applies steps until none is left, and returns them.
     pub(super) fn settle(&mut self) -> Vec<VoterStep> {
         let mut steps = Vec::new();
         while let Some(step) = self.next() {
@@ -88,7 +88,7 @@ impl VoterGroup {
     }
 }
 
-/// What holds of every step of a group without a change under way.
+/// Checks the invariants of a step in a group that has no membership change in progress.
 fn check(group: &VoterGroup, step: &VoterStep) {
     let [voters] = &group.voters[..] else { return };
     let VoterStep::Vote(others) = step else {
@@ -115,7 +115,7 @@ fn check(group: &VoterGroup, step: &VoterStep) {
 }
 
 #[test]
-fn a_group_grows_by_hosts_that_stand_by() {
+fn a_group_grows_by_promoting_standbys() {
     let mut group = group("---");
     assert_eq!(
         group.settle(),
@@ -124,7 +124,7 @@ fn a_group_grows_by_hosts_that_stand_by() {
 }
 
 #[test]
-fn the_number_is_odd_and_at_most_two_stand_by() {
+fn the_number_of_voters_is_odd_with_at_most_two_standbys() {
     let seats = [
         ("-", (vec![1], vec![])),
         ("--", (vec![1], vec![2])),
@@ -156,7 +156,7 @@ fn no_two_voters_share_a_zone_while_another_has_a_host() {
 }
 
 #[test]
-fn a_zone_that_comes_gets_a_vote_once_its_host_is_steady() {
+fn a_new_zone_gets_a_vote_once_its_host_is_stable() {
     let mut group = group("aaab").with([1, 2, 3], [4]);
     group.hosts.get_mut(&node(4)).unwrap().heard = Some(STEADY - SECOND);
     assert_eq!(group.next(), None);
@@ -171,7 +171,7 @@ fn a_leader_that_has_given_its_vote_away_changes_nothing_more() {
 }
 
 #[test]
-fn a_blip_changes_nothing() {
+fn a_brief_outage_changes_nothing() {
     let group = group("abcabc").settled();
     for number in 2..=6 {
         assert_eq!(group.clone().silent(number, OUT - SECOND).next(), None, "{number}");
@@ -179,16 +179,16 @@ fn a_blip_changes_nothing() {
 }
 
 #[test]
-fn a_silent_voter_of_three_is_replaced_before_it_is_given_up() {
+fn a_silent_voter_of_three_is_replaced_before_it_is_declared_dead() {
     let group = group("----").with([1, 2, 3], [4]);
     assert_eq!(group.clone().silent(2, OUT - SECOND).next(), None);
     assert_eq!(group.clone().silent(2, OUT).next(), vote([1, 3, 4]));
     assert_eq!(group.gone(4).with([1, 2, 3], []).silent(2, HOUR).next(), None, "nobody can take its place");
 }
 
-/// Its disk is full, say.
+/// This happens, for example, when the voter's disk is full.
 #[test]
-fn a_voter_whose_log_stands_still_is_replaced_like_a_silent_one() {
+fn a_voter_with_a_stalled_log_is_replaced_like_a_silent_one() {
     let three = group("----").with([1, 2, 3], [4]);
     assert_eq!(three.clone().stuck(2, OUT - SECOND).next(), None);
     assert_eq!(three.clone().stuck(2, OUT).next(), vote([1, 3, 4]));
@@ -199,14 +199,14 @@ fn a_voter_whose_log_stands_still_is_replaced_like_a_silent_one() {
 }
 
 #[test]
-fn a_stand_by_whose_log_stands_still_keeps_its_place() {
+fn a_standby_with_a_stalled_log_keeps_its_place() {
     let mut group = group("abcd-").with([1, 2, 3], [4]).stuck(4, HOUR);
     assert_eq!(group.settle(), [VoterStep::Follow(node(5))]);
     assert_eq!(group.gone(5).next(), Some(VoterStep::Forget(node(5))));
 }
 
 #[test]
-fn whom_a_new_leader_has_not_heard_of_counts_for_no_majority() {
+fn hosts_that_a_new_leader_has_not_heard_from_do_not_count_toward_a_quorum() {
     let grows = group("-----").with([1, 2, 3], [4, 5]);
     assert_eq!(grows.next(), vote(1..=5));
     assert_eq!(grows.clone().unheard(4).next(), None);
@@ -217,7 +217,7 @@ fn whom_a_new_leader_has_not_heard_of_counts_for_no_majority() {
 }
 
 #[test]
-fn of_five_voters_one_that_is_silent_is_replaced_when_it_is_given_up() {
+fn a_silent_voter_of_five_is_replaced_when_it_is_declared_dead() {
     let group = group("------").with(1..=5, [6]);
     assert_eq!(group.clone().silent(2, OUT * 2).next(), None, "the others bear another loss");
     assert_eq!(group.clone().silent(2, OUT * 2).silent(3, OUT).next(), vote([1, 3, 4, 5, 6]), "now they do not");
@@ -225,7 +225,7 @@ fn of_five_voters_one_that_is_silent_is_replaced_when_it_is_given_up() {
 }
 
 #[test]
-fn two_of_five_that_are_given_up_are_dropped() {
+fn two_dead_voters_of_five_are_dropped() {
     let group = group("-----").with(1..=5, []);
     assert_eq!(group.clone().dead(2).next(), None, "the others bear a loss");
     assert_eq!(group.clone().dead(2).silent(3, OUT).next(), None, "it may come back");
@@ -233,7 +233,7 @@ fn two_of_five_that_are_given_up_are_dropped() {
 }
 
 #[test]
-fn one_that_left_loses_its_vote_at_once() {
+fn a_voter_that_left_loses_its_vote_at_once() {
     assert_eq!(group("----").with([1, 2, 3], [4]).gone(3).next(), vote([1, 2, 4]));
     assert_eq!(group("---").with([1, 2, 3], []).gone(2).next(), vote([1]));
     assert_eq!(group("aabbc").with(1..=5, []).gone(5).next(), vote([1, 2, 3]));
@@ -242,9 +242,9 @@ fn one_that_left_loses_its_vote_at_once() {
     assert_eq!(group("---").with([1, 2, 3], []).gone(1).next(), vote([2]), "the leader, too");
 }
 
-/// They answer until they have ended, and the leader would be alone with three votes for ever after that.
+/// They stay reachable until they exit. If they kept their votes, the leader would then permanently lack a quorum.
 #[test]
-fn those_that_leave_one_after_the_other_lose_their_votes() {
+fn voters_that_leave_one_after_the_other_lose_their_votes() {
     assert_eq!(group("---").with([1, 2, 3], []).gone(2).gone(3).next(), vote([1]));
     assert_eq!(group("-----").with(1..=5, []).gone(3).gone(4).gone(5).next(), vote([1]));
     assert_eq!(group("---").with([1, 2, 3], []).gone(3).silent(2, WELL).next(), vote([1]), "two may be there");
@@ -256,14 +256,14 @@ fn those_that_leave_one_after_the_other_lose_their_votes() {
 }
 
 #[test]
-fn a_stand_by_that_is_gone_is_forgotten() {
+fn a_standby_that_is_gone_is_forgotten() {
     let group = group("-----").with([1, 2, 3], [4, 5]);
     assert_eq!(group.clone().gone(4).next(), Some(VoterStep::Forget(node(4))));
     assert_eq!(group.dead(5).next(), Some(VoterStep::Forget(node(5))));
 }
 
 #[test]
-fn stand_bys_are_where_a_voter_would_be_missed() {
+fn standbys_are_chosen_in_the_zones_that_would_need_a_replacement() {
     let (voters, stand_bys) = group("abcaaabb").with([1, 2, 3], []).settled().seats();
     assert_eq!((voters, stand_bys), (vec![1, 2, 3, 4, 7], vec![5, 8]));
     let mut group = group("abcab").with([1, 2, 3], [4, 5]);
@@ -272,7 +272,7 @@ fn stand_bys_are_where_a_voter_would_be_missed() {
 }
 
 #[test]
-fn a_change_that_was_left_half_done_is_ended_or_taken_back() {
+fn an_interrupted_membership_change_is_finished_or_reverted() {
     let mut group = group("------");
     group.voters = vec![nodes([1, 2, 3]), nodes([1, 5, 6])];
     assert_eq!(group.next(), vote([1, 5, 6]));
