@@ -1,4 +1,4 @@
-//! `docs/doctor.md`: its sample is what `odeon doctor` prints, and its table explains all of that.
+//! Checks that the sample in `docs/doctor.md` matches the output of `odeon doctor`, and that its table explains every line.
 
 use super::page::{Page, words};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     harness::{Convention, executable, wait_for},
 };
 
-/// One line: its mark, what was looked at, and what is said of it.
+/// One finding: its mark, the name of the check, and its text.
 type Line<'a> = (&'a str, &'a str, &'a str);
 
 fn lines<'a>(printed: &'a str) -> Vec<Line<'a>> {
@@ -18,13 +18,13 @@ fn lines<'a>(printed: &'a str) -> Vec<Line<'a>> {
     printed.lines().map(|text| line(text).unwrap_or_else(|| panic!("no finding: {text}"))).collect()
 }
 
-/// What is looked at, and how it is where that does not depend on the machine that runs the tests.
+/// Returns the name of each check, with its mark unless that depends on the machine that runs the tests.
 fn marks<'a>(lines: &[Line<'a>]) -> Vec<(Option<&'a str>, &'a str)> {
     lines.iter().map(|(mark, what, _)| ((!MACHINE.contains(what)).then_some(*mark), *what)).collect()
 }
 
 #[test]
-fn when_something_is_wrong() {
+fn troubleshooting() {
     let mut page = Page::open("docs/doctor.md");
     let line = page.take("odeon doctor");
     let mut convention = Convention::start(3, &["--worker", executable("probe").to_str().expect("UTF-8")]);

@@ -1,7 +1,7 @@
-//! Does what README and the book say, word by word, with the built executables.
+//! Runs the commands of the README and the manual with the built executables.
 //!
-//! Every command line of these pages is taken from the page itself. A machine of the book is a loopback address, a home
-//! directory and an environment here, so that lines that need no flags on a machine of their own need none here either.
+//! Every command line is read from its page. Each machine of the manual is simulated by a loopback address, a home
+//! directory and an environment, so that the commands need no more flags than on a real machine.
 
 mod doctor;
 mod page;
@@ -20,14 +20,14 @@ use std::{
 use tempfile::TempDir;
 use tutorial::counter;
 
-/// A machine of the book. What runs on it ends with the test.
+/// A simulated machine. Its processes are killed when it is dropped.
 struct Machine {
     ip: String,
     home: PathBuf,
-    /// Where its command lines are typed.
+    /// The working directory of its commands.
     directory: PathBuf,
     environment: Vec<(&'static str, String)>,
-    /// What a line says, and what it is here: `10.0.0.1:7400`, `TOKEN`.
+    /// The page's placeholders, such as `10.0.0.1:7400` and `TOKEN`, and their values in this test.
     spelling: Vec<(String, String)>,
     running: Vec<Child>,
 }
@@ -46,7 +46,7 @@ impl Machine {
         }
     }
 
-    /// With the default ports and the host name that a machine of its own would have.
+    /// Creates a machine whose environment supplies the addresses and the host name that a real one has by default.
     fn on_its_own(ip: &str, home: &Path, name: &str) -> Self {
         let mut machine = Self::new(ip, home);
         let settings =
@@ -72,13 +72,13 @@ impl Machine {
         self.spelling.iter().fold(word.to_owned(), |word, (book, here)| word.replace(book, here))
     }
 
-    /// Types a line and waits for its end; what it printed.
+    /// Runs a command line, which has to succeed, and returns its standard output.
     #[track_caller]
     fn types(&self, line: &str) -> String {
         self.typed(line).0
     }
 
-    /// The same; what it says to people as well.
+    /// Like `types`, but appends the standard error.
     #[track_caller]
     fn sees(&self, line: &str) -> String {
         let (out, err) = self.typed(line);
@@ -93,7 +93,7 @@ impl Machine {
         (out.into_owned(), err.into_owned())
     }
 
-    /// Types a line that goes on running; the file that takes what it says.
+    /// Starts a command line in the background, and returns the file with its output.
     fn runs(&mut self, line: &str, more: &[&str]) -> PathBuf {
         let log_path = self.home.join(format!("{}.log", self.running.len()));
         let log = File::create(&log_path).expect("a log");
@@ -103,7 +103,7 @@ impl Machine {
         log_path
     }
 
-    /// Starts an agent as the line says and waits until it is ready.
+    /// Starts an agent with this command line, and waits until it is ready.
     #[track_caller]
     fn runs_agent(&mut self, line: &str) {
         let socket = words(line)
@@ -137,7 +137,7 @@ impl Machine {
         self.running.last_mut().expect("something runs")
     }
 
-    /// Ctrl-C at the last thing started; whether it ended well.
+    /// Sends Ctrl-C to the process that was started last, and returns whether it exited successfully.
     fn interrupts(&mut self) -> bool {
         let mut child = self.running.pop().expect("something runs");
         let pid = rustix::process::Pid::from_child(&child);
@@ -166,7 +166,7 @@ fn home() -> TempDir {
 #[test]
 fn getting_started_with_dev() {
     let (home, mut page) = (home(), Page::open("docs/getting-started.md"));
-    // The demo has a step of its own in `.ci/run`; the build is that of these tests.
+    // `.ci/run` has a step for the demo, and the programs are already built.
     page.take("cargo run -- demo");
     page.take("cargo build --bins");
     let mut machine = Machine::new("127.0.0.1", home.path());
@@ -197,7 +197,7 @@ fn getting_started_one_agent_at_a_time() {
         let (ip, book) = (format!("127.0.9.{host}"), format!("127.0.0.{host}"));
         machine.spelling.push((format!("{book}:7400"), free_address(&ip)));
         machine.spelling.push((format!("{book}:7480"), free_address(&ip)));
-        // Not all of /tmp: the sources themselves may be there.
+        // Replace only these paths, because the sources may be under /tmp too.
         machine.spelling.push((format!("/tmp/h{host}"), format!("{}/h{host}", home.path().display())));
     }
     machine.runs_agent(&page.take("odeon agent --name h1 --bootstrap"));
@@ -212,7 +212,7 @@ fn getting_started_one_agent_at_a_time() {
     machine.runs_agent(&second);
     machine.runs_agent(&page.take("odeon agent --name h3 --join"));
     let status = page.take("odeon --agent /tmp/h2/agent.sock status");
-    // The second host may hear of the third one's vote a moment after that one does.
+    // The second host may learn a moment later that the third has become a voter.
     wait_for("failover to be possible", || {
         let status = machine.types(&status);
         status.lines().any(|line| line.starts_with("failover") && line.ends_with("yes")).then_some(())
@@ -227,7 +227,7 @@ fn getting_started_one_agent_at_a_time() {
     machine.types("odeon --agent /tmp/h2/agent.sock create probe.counter --name again");
 }
 
-/// Two machines with the counter's executable, and the token that the second joins with.
+/// Starts a cluster of two machines that run the counter.
 fn two_machines(home: &Path, third_byte: u8, page: &mut Page) -> (Machine, Machine) {
     let ips = [1, 2].map(|host| format!("127.0.{third_byte}.{host}"));
     let [mut first, mut second] =
@@ -280,7 +280,7 @@ fn the_readme() {
 }
 
 #[test]
-fn when_voters_are_lost() {
+fn disaster_recovery() {
     let (home, mut page) = (home(), Page::open("docs/recovery.md"));
     let mut machine = Machine::on_its_own("127.0.5.1", home.path(), "h1");
     for (book, here) in [("/var/lib/odeon-new", "new"), ("/backup", "backup")] {
@@ -289,7 +289,7 @@ fn when_voters_are_lost() {
     std::fs::create_dir(home.path().join("backup")).expect("a directory");
     machine.runs_agent("odeon agent --bootstrap");
     assert!(machine.interrupts());
-    // Nobody is there to be asked.
+    // There is no terminal for the confirmation.
     let recovered = machine.types(&format!("{} --yes", page.take("odeon recover")));
     assert!(
         recovered.contains("only the lost voters had logged will be lost") && recovered.contains("ends in term "),
@@ -321,7 +321,7 @@ fn capabilities() {
 }
 
 #[test]
-fn http_and_exit_codes() {
+fn http_api() {
     let (http, mut page) = (free_address("127.0.6.1"), Page::open("docs/http.md"));
     let worker = executable("probe").display().to_string();
     let convention = Convention::one(&["--http", &http, "--worker", &worker]);
@@ -341,11 +341,11 @@ fn http_and_exit_codes() {
 }
 
 #[test]
-fn day_by_day() {
+fn operations() {
     let (home, mut page) = (home(), Page::open("docs/operating.md"));
     let convention = Convention::one(&[]);
     let (token, file) = (home.path().join("token"), home.path().join("odeon.toml"));
-    // As `odeon token create > FILE` leaves it.
+    // The same contents as after `odeon token create > FILE`.
     std::fs::write(&token, convention.agents[0].odeon(&["token", "create"]).out).expect("it can be written");
     let mut settings = page.block("toml").to_owned();
     for (book, here) in [
@@ -376,7 +376,7 @@ fn day_by_day() {
     assert!(machine.types(&page.take("odeon workers")).contains("probe.counter"));
     let http = machine.environment.iter().find(|(key, _)| *key == "ODEON_HTTP").expect("an address").1.clone();
     assert_eq!(curl(&page.take("curl localhost:7480/metrics"), &http).status, 200);
-    // It has a page of its own.
+    // The module `doctor` tests this command.
     page.take("odeon doctor");
     page.end();
     assert!(machine.interrupts());

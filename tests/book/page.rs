@@ -1,4 +1,4 @@
-//! A page of the book, as something that can be followed word by word.
+//! Extracts the command lines and code blocks from a page of the manual.
 
 use serde_json::Value;
 use std::{
@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-/// Where the workspace is.
+/// Returns the workspace root.
 pub(super) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is in the workspace").to_owned()
 }
@@ -31,7 +31,7 @@ impl Page {
         Self { name, text, left }
     }
 
-    /// The first block of that language.
+    /// Returns the first block of that language.
     pub(super) fn block(&self, language: &'static str) -> &str {
         blocks(&self.text, language).next().unwrap_or_else(|| panic!("{}: no {language} block", self.name))
     }
@@ -41,12 +41,12 @@ impl Page {
         blocks(&self.text, language).map(str::to_owned).collect()
     }
 
-    /// What the page's tables explain, where that is code.
+    /// Returns the code spans that begin the rows of the page's tables.
     pub(super) fn terms(&self) -> Vec<&str> {
         self.text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`')).map(|(term, _)| term).collect()
     }
 
-    /// The next line, which begins like this.
+    /// Takes the next line, and asserts that it begins with `start`.
     #[track_caller]
     pub(super) fn take(&mut self, start: &str) -> String {
         let line = self.left.pop_front().unwrap_or_default();
@@ -54,7 +54,7 @@ impl Page {
         line
     }
 
-    /// All lines were taken.
+    /// Asserts that all lines were taken.
     #[track_caller]
     pub(super) fn end(self) {
         assert!(self.left.is_empty(), "{}: not followed: {:#?}", self.name, self.left);
@@ -66,7 +66,7 @@ fn blocks<'a>(text: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
     code.filter(move |(head, _)| head.split(',').next() == Some(language)).map(|(_, code)| code)
 }
 
-/// The words of a command line as a shell reads them, without a comment at its end.
+/// Splits a command line into words as a shell does, and drops a trailing comment.
 pub(super) fn words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for letter in line.chars() {
@@ -85,14 +85,14 @@ pub(super) fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// What an HTTP server answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
     pub(super) body: Value,
 }
 
-/// Does what a `curl` line says, at another address than it says.
+/// Sends the request of a `curl` command line to `address` instead of the host in its URL.
 pub(super) fn curl(line: &str, address: &str) -> Answer {
     let (mut method, mut headers, mut body, mut path) = ("GET".to_owned(), String::new(), String::new(), None);
     let mut words = words(line).into_iter().skip(1);
