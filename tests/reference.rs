@@ -147,8 +147,8 @@ fn every_environment_variable_is_documented() {
     let page = read("docs/configuration.md");
     let listed = &column(&page, "Agent settings", 2) | &column(&page, "Other environment variables", 0);
     assert_documented("variables in configuration.md", &product, &listed, 25);
-    let listed = column(&page, "Variables for Odeon's own tests", 0);
-    assert_documented("test variables in configuration.md", &(&all - &product), &listed, 10);
+    let listed = column(&read("docs/testing.md"), "Environment variables", 0);
+    assert_documented("test variables in testing.md", &(&all - &product), &listed, 10);
 }
 
 /// Returns the exported metrics, as `name type`.
