@@ -632,6 +632,13 @@ pub struct Refusal {
     pub text: String,
 }
 
+impl Refusal {
+    /// Creates a refusal.
+    pub fn new(reason: Reason, text: impl Into<String>) -> Self {
+        Self { reason, text: text.into() }
+    }
+}
+
 /// An actor for a worker to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
