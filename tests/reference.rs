@@ -151,11 +151,19 @@ fn every_environment_variable_is_documented() {
     assert_documented("test variables in testing.md", &(&all - &product), &listed, 10);
 }
 
+/// The files that declare or render metrics.
+const METRICS_FILES: [&str; 4] = [
+    "crates/node/src/observe/metrics.rs",
+    "crates/node/src/observe/prometheus.rs",
+    "crates/node/src/router/metrics.rs",
+    "crates/node/src/states/metrics.rs",
+];
+
 /// Returns the exported metrics, as `name type`.
 fn exported_metrics() -> Names {
-    let text = source("crates/node/src/metrics.rs") + &source("crates/node/src/observe/prometheus.rs");
+    let text = METRICS_FILES.map(source).concat();
     let mut metrics = Names::new();
-    for line in body(&text, "\nmetrics! {").lines() {
+    for line in text.split("\nmetrics! {").skip(1).flat_map(|rest| rest.lines().take_while(|line| *line != "}")) {
         metrics.extend(identifiers_after(line, " counter ").map(|name| format!("odeon_{name}_total counter")));
         metrics.extend(identifiers_after(line, " gauge ").map(|name| format!("odeon_{name} gauge")));
     }

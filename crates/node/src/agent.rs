@@ -4,18 +4,17 @@ use crate::{
     builds::{BuildStore, Interpreters},
     clients,
     config::{AgentConfig, ConfigError},
-    controller::{AgentPeerService, Controller, Parts, refusal},
+    controller::{AgentPeerService, Controller, ControllerHandle, Parts},
     convention,
     deployments::schemas::SchemaFile,
-    event::{Continuation, ControllerEvent},
+    end::AgentEnd,
     http,
     links::Backlog,
-    metrics::Metrics,
     observe::{
         events::{self, EventLog},
+        metrics::Metrics,
         traces::Tracer,
     },
-    queue::Queue,
     router,
     states::StateKeeper,
     task::boxed,
@@ -76,65 +75,6 @@ pub enum StartError {
     System(#[from] io::Error),
 }
 
-/// The reason why an agent stopped without being asked to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum AgentEnd {
-    /// The host was evicted.
-    #[error(
-        "this host is no longer a member of its cluster. To rejoin, it needs a new data directory and a join token"
-    )]
-    NotMember,
-    /// The name directory was recovered without this host's log.
-    #[error("{}", convention::SUPERSEDED)]
-    Superseded,
-    /// This host is the only voter, and its standby has a newer name directory.
-    #[error(
-        "this data directory is an old copy, because the standby has newer names and states. Nothing was changed. Run `odeon \
-         recover` on the standby, and let this host join it with an empty data directory. To continue with the old copy \
-         instead, stop the standby first"
-    )]
-    OldCopy,
-    /// This host is a standby, and the only voter has lost a part of its log.
-    #[error(
-        "the only voter was started from an old copy of its data directory, and this host has names and states that the voter \
-         lacks. This host's files are unchanged. To continue with them, stop the voter and run `odeon recover` here. To \
-         continue with the voter's, evict this host and let it join with an empty data directory"
-    )]
-    VoterIsOldCopy,
-    /// This host has committed entries that a quorum of the voters has lost.
-    #[error(
-        "the cluster's history has forked, because a voter was started from an old copy of its data directory. This host has \
-         acknowledged changes that the running voters lack, and has kept them. To continue with them, stop the other voters and \
-         run `odeon recover` here, which discards what those have accepted since. To discard this host's changes instead, evict \
-         it and let it join with an empty data directory"
-    )]
-    Forked,
-    /// The cluster uses a higher feature level than this agent supports.
-    #[error(
-        "this Odeon build has feature level {has}, but the cluster requires level {needs}. Install a build with level \
-         {needs} or later on this host, and restart the agent"
-    )]
-    Outdated {
-        /// This agent's feature level.
-        has: u16,
-        /// The lowest feature level that the cluster admits.
-        needs: u16,
-    },
-    /// The cluster declared this incarnation of the agent dead. The agent can be restarted immediately.
-    #[error("the cluster declared this agent dead because it was unreachable for too long. Restart the agent")]
-    BootOver,
-    /// The cluster knows a later incarnation of this host.
-    #[error(
-        "another agent is running as this host, possibly from a copy of the data directory. Stop one of them. Each \
-         host needs its own data directory"
-    )]
-    Replaced,
-    /// An essential part of the agent failed, for example because it could not write to the disk.
-    #[error("a part of the agent has failed. Find the cause in the log, fix it and restart the agent")]
-    Failed,
-}
-
 /// A running agent. Dropping it asks it to stop.
 #[derive(Debug)]
 pub struct Agent {
@@ -152,6 +92,7 @@ pub struct Agent {
 #[derive(Clone)]
 struct EmbeddedHandle {
     kit: Kit,
+    controller: ControllerHandle,
     convention: convention::ConventionHandle,
 }
 
@@ -193,7 +134,7 @@ impl Agent {
         simulated: convention::SimulatedMachine,
         spawn: workers::SpawnSimulated,
     ) -> Result<Self, StartError> {
-        let convention = convention::start_simulated(&config, simulated).await?;
+        let convention = convention::start_simulated(&config.convention(), simulated).await?;
         let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());
         let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false };
         Self::assemble(config, router::Thread::current(), convention, machine).await
@@ -205,14 +146,14 @@ impl Agent {
         convention: convention::ConventionHandle,
         machine: AgentMachine,
     ) -> Result<Self, StartError> {
-        let (events, metrics) = (Arc::new(Queue::default()), Arc::new(Metrics::default()));
+        let (controller_handle, metrics) = (ControllerHandle::default(), Arc::new(Metrics::default()));
         let router = router::RouterHandle::new(
             &thread,
             (convention.me(), convention.boot()),
             Arc::new(Backlog::new(convention.clone(), thread.runtime().clone())),
-            (events.clone(), metrics.clone()),
+            (controller_handle.router_events(), metrics.router.clone()),
         );
-        let kit = Kit::new(machine.spawner, router.clone(), events.clone());
+        let kit = Kit::new(machine.spawner, router.clone(), controller_handle.worker_events());
         let stop = CancellationToken::new();
         let (registered, waits_for) = watch::channel(None);
         let (log_level, log_levels) = watch::channel(None);
@@ -237,21 +178,19 @@ impl Agent {
             registered,
             log_level,
         };
-        let controller = Controller::new(parts, events.clone());
+        let controller = Controller::new(parts, &controller_handle);
         convention.serve(Arc::new(AgentPeerService {
-            events: events.clone(),
+            controller: controller_handle.clone(),
             router,
             states: states.clone(),
             kit: kit.clone(),
         }));
-        let handle = EmbeddedHandle { kit, convention };
+        let handle = EmbeddedHandle { kit, convention, controller: controller_handle };
         let outside = LocalInterfaces {
             config: &config,
             thread: &thread,
             handle: &handle,
-            events: &events,
             metrics: &metrics,
-            convention: &handle.convention,
             tracer: &tracer,
             stop: &stop,
         };
@@ -325,8 +264,7 @@ impl Agent {
     /// Capabilities that were set at runtime are kept, unless the configuration has changed the same key. If the combined capabilities
     /// exceed the limits, the change is rejected and logged.
     pub fn configure_capabilities(&self, configured: capability::Map) {
-        let configure = move |controller: &mut Controller| controller.configure_capabilities(configured);
-        self.handle.kit.events.push(ControllerEvent::Done(Continuation(Box::new(configure))));
+        self.handle.controller.configure_capabilities(configured);
     }
 
     /// Executes an operator command, and returns the JSON that `odeon --json` would print.
@@ -334,16 +272,8 @@ impl Agent {
     /// # Errors
     /// Returns a `Refusal` with the reason if the command fails.
     pub async fn operate(&self, command: OperatorCommand) -> Result<serde_json::Value, Refusal> {
-        let (reply, answer) = tokio::sync::oneshot::channel();
-        let ask = move |controller: &mut Controller| {
-            controller.admin(
-                command,
-                |_| "the program that embeds the agent".to_owned(),
-                Box::new(|done| drop(reply.send(done))),
-            )
-        };
-        self.handle.kit.events.push(ControllerEvent::Done(Continuation(Box::new(ask))));
-        answer.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent has stopped")))
+        let answer = self.handle.controller.operate(command, "the program that embeds the agent".to_owned());
+        answer.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent has stopped")))
     }
 
     /// Opens a link for a client that runs in this process.
@@ -404,9 +334,7 @@ struct LocalInterfaces<'a> {
     config: &'a Arc<AgentConfig>,
     thread: &'a router::Thread,
     handle: &'a EmbeddedHandle,
-    events: &'a Arc<Queue<ControllerEvent>>,
     metrics: &'a Arc<Metrics>,
-    convention: &'a convention::ConventionHandle,
     tracer: &'a Tracer,
     stop: &'a CancellationToken,
 }
@@ -429,12 +357,15 @@ impl LocalInterfaces<'_> {
         let bound = listener.local_addr()?;
         info!(address = %bound, "HTTP");
         let (config, socket) = (self.config.clone(), self.handle.kit.connect());
-        let (shared, stop) = (
-            (self.events.clone(), self.metrics.clone(), self.convention.clone(), self.tracer.clone()),
-            self.stop.clone(),
-        );
+        let parts = http::HttpParts {
+            controller: self.handle.controller.clone(),
+            convention: self.handle.convention.clone(),
+            metrics: self.metrics.clone(),
+            tracer: self.tracer.clone(),
+            stop: self.stop.clone(),
+        };
         tokio::spawn(boxed(async move {
-            if let Err(error) = http::serve((&config, token), listener, socket, shared, stop).await {
+            if let Err(error) = http::serve(&config, token, listener, socket, parts).await {
                 warn!("the HTTP server failed: {error}");
             }
         }));
@@ -448,7 +379,7 @@ async fn keep_states(
     metrics: &Arc<Metrics>,
     config: &AgentConfig,
 ) -> Result<StateKeeper, StartError> {
-    let started = StateKeeper::start(convention, router, metrics, config.state.as_ref()).await;
+    let started = StateKeeper::start(convention, router, &metrics.store, config.state.as_ref()).await;
     if started.is_err() {
         convention.stop().await;
     }
@@ -457,7 +388,7 @@ async fn keep_states(
 
 /// Joins the cluster on the router's thread, because that thread must own the data connections.
 async fn join(thread: &router::Thread, config: &AgentConfig) -> Result<convention::ConventionHandle, StartError> {
-    let (config, large) = (config.clone(), thread.large().clone());
+    let (config, large) = (config.convention(), thread.large().clone());
     let started = thread.runtime().spawn(boxed(async move { convention::start(&config, large).await }));
     Ok(started.await.map_err(io::Error::other)??)
 }
@@ -469,7 +400,7 @@ async fn finish(
     states: &StateKeeper,
     socket: PathBuf,
 ) -> Result<(), AgentEnd> {
-    let begun = convention::now();
+    let begun = crate::clock::now();
     let how = controller.run().await;
     crate::observe::losses::hand_over(&how.event_log, &convention).await;
     states.stop().await;
@@ -483,7 +414,7 @@ async fn finish(
     info!("stopped");
     match how.ended {
         // It is too early to have been declared dead for being unreachable, so another agent has replaced this one.
-        Err(AgentEnd::BootOver) if convention::now().since(begun) < TIMING.dead => Err(AgentEnd::Replaced),
+        Err(AgentEnd::BootOver) if crate::clock::now().since(begun) < TIMING.dead => Err(AgentEnd::Replaced),
         ended => ended,
     }
 }

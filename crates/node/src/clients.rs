@@ -1,6 +1,9 @@
 //! The Unix socket for clients. Any user who can open it has operator rights. A client's protocol error closes only its own connection.
 
-use crate::{event::ProcessGreeting, task::boxed, workers, workers::Kit};
+use crate::{
+    task::boxed,
+    workers::{self, Kit, ProcessGreeting},
+};
 use odeon_protocol::limits::CLIENTS_MAX;
 use odeon_transport::unix;
 use std::{io, path::Path, sync::Arc, time::Duration};

@@ -1,5 +1,7 @@
 //! The agent's configuration. It is plain data that is validated once, at startup.
 
+pub use crate::convention::Bind;
+use crate::convention::ConventionConfig;
 use odeon_cluster::tiers::TierLimits;
 use odeon_protocol::{
     control::Value,
@@ -10,7 +12,7 @@ use odeon_protocol::{
 };
 use std::{
     collections::{BTreeMap, HashSet},
-    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
+    net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
@@ -66,7 +68,7 @@ pub struct AgentConfig {
     pub worker_listen: BTreeMap<String, String>,
     /// The database that stores the states of durable actors. If it is `None`, the built-in store is used. It must be the same on every
     /// host.
-    pub state: Option<crate::PostgresUrl>,
+    pub state: Option<crate::states::PostgresUrl>,
     /// Whether the host is a witness, which votes in the name directory's Raft group but runs no actors.
     pub witness: bool,
     /// Whether a worker may start although it seems to rename a stored field without `was`, which resets the value.
@@ -82,43 +84,14 @@ pub struct AgentConfig {
     /// their own loopback address.
     pub worker_host: Option<Ipv4Addr>,
     /// The OpenTelemetry collector that receives this host's spans. If it is `None`, this host neither begins nor exports traces.
-    pub otlp_endpoint: Option<crate::OtlpEndpoint>,
+    pub otlp_endpoint: Option<crate::observe::OtlpEndpoint>,
     /// The share of the HTTP asks without a `traceparent` header that begin a trace, from 0 to 1.
     pub trace_sample: f64,
     /// The lines that `odeon logs` shows for this host. The program that embeds the agent fills it.
-    pub recent_log: crate::RecentLog,
+    pub recent_log: crate::observe::RecentLog,
     /// The feature level that the agent announces. Only tests change it. See [`FEATURE_LEVEL`].
     #[doc(hidden)]
     pub feature_level: u16,
-}
-
-/// An address to bind, and whether it was requested explicitly.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bind {
-    /// The address.
-    pub address: SocketAddr,
-    /// Whether the address was requested explicitly. If not, a free port is used when this one is in use.
-    pub asked: bool,
-}
-
-impl Bind {
-    /// Binds exactly this address.
-    #[must_use]
-    pub const fn asked(address: SocketAddr) -> Self {
-        Self { address, asked: true }
-    }
-
-    /// Binds this address, or a free port if this port is in use.
-    #[must_use]
-    pub const fn default_at(ip: Ipv4Addr, port: u16) -> Self {
-        Self { address: SocketAddr::V4(SocketAddrV4::new(ip, port)), asked: false }
-    }
-
-    /// Returns the same IP address with port 0 as a fallback, or `None` if the port was requested explicitly.
-    #[must_use]
-    pub fn fallback(&self) -> Option<SocketAddr> {
-        (!self.asked).then(|| SocketAddr::new(self.address.ip(), 0))
-    }
 }
 
 /// A worker executable and its arguments.
@@ -199,8 +172,25 @@ impl AgentConfig {
             worker_host: None,
             otlp_endpoint: None,
             trace_sample: 0.01,
-            recent_log: crate::RecentLog::default(),
+            recent_log: crate::observe::RecentLog::default(),
             feature_level: FEATURE_LEVEL,
+        }
+    }
+
+    /// Returns the settings of the cluster layer.
+    pub(crate) fn convention(&self) -> ConventionConfig {
+        ConventionConfig {
+            name: self.name.clone(),
+            data: self.data.clone(),
+            listen: self.listen.clone(),
+            advertise: self.advertise.clone(),
+            bootstrap: self.bootstrap,
+            join: self.join.clone(),
+            token: self.token.clone(),
+            token_file: self.token_file.clone(),
+            token_out: self.token_out.clone(),
+            witness: self.witness,
+            feature_level: self.feature_level,
         }
     }
 

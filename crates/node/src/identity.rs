@@ -254,8 +254,7 @@ impl DataDir {
         if had_raft && fs::metadata(path.join(DIRECTORY)).map_or(true, |file| file.len() == 0) {
             return Err(DataDirError::Forgotten { path: path.to_owned() });
         }
-        let now =
-            crate::convention::clock::wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        let now = crate::clock::wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
         record.boot = Boot(now.max(record.boot.0 + 1));
         write(path, &record)?;
         Ok(Self::of(path, record, lock))

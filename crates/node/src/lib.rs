@@ -13,7 +13,6 @@
 //! | `workflows` | wakes dormant actors for their reminders and deliveries, deletes actors, and checks the clock |
 //! | `workers` | starts, admits and monitors worker processes |
 //! | `clients`, `http` | the Unix socket and the HTTP interface for operators and programs |
-//! | `metrics` | the agent's counters |
 //! | `observe` | statistics, events, logs and the details of actors, for the whole cluster |
 //! | `task` | helpers for spawning futures |
 //! | [`doctor`] | the agent's self-check |
@@ -21,22 +20,25 @@
 mod agent;
 mod builds;
 mod clients;
+mod clock;
 pub mod config;
 mod controller;
 pub mod convention;
+mod counter;
 mod deployments;
 pub mod doctor;
-mod event;
+mod end;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
+mod host_query;
 mod http;
 pub mod identity;
 mod inner_client;
 mod links;
 mod medium;
-mod metrics;
 mod observe;
+mod questions;
 mod queue;
 pub mod recovery;
 mod reserve;
@@ -51,9 +53,10 @@ mod topics;
 mod workers;
 mod workflows;
 
-pub use agent::{Agent, AgentEnd, StartError};
+pub use agent::{Agent, StartError};
 pub use builds::Interpreters;
 pub use config::{AgentConfig, Bind, WorkerCommand};
+pub use end::AgentEnd;
 pub use observe::{OtlpEndpoint, RecentLog};
 pub use odeon_cluster::{capability, problems, requirement};
 pub use states::{PostgresUrl, ReplicaStatus, StoreStatus};

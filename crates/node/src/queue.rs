@@ -3,7 +3,7 @@
 //! The queue is unbounded, because every item is either a reply or has already passed another limit.
 
 use parking_lot::Mutex;
-use std::mem;
+use std::{fmt, mem, sync::Arc};
 use tokio::sync::Notify;
 
 /// An unbounded queue with many producers and one consumer.
@@ -59,10 +59,37 @@ impl<T> Queue<T> {
     }
 }
 
+/// Pushes into a queue without knowing its item type, so that a lower layer can report to a higher one.
+pub(crate) struct Sender<T>(Arc<dyn Fn(T) + Send + Sync>);
+
+impl<T> Sender<T> {
+    /// Creates a sender that converts each item for `queue`.
+    pub(crate) fn new<U: From<T> + Send + 'static>(queue: &Arc<Queue<U>>) -> Self {
+        let queue = queue.clone();
+        Self(Arc::new(move |item| queue.push(item.into())))
+    }
+
+    /// See [`Queue::push`].
+    pub(crate) fn push(&self, item: T) {
+        (self.0)(item);
+    }
+}
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> fmt::Debug for Sender<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sender")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
 
     /// Pushes another item when it is dropped, if its flag is set.
     struct Restless(Arc<Queue<Self>>, bool);
@@ -73,6 +100,16 @@ mod tests {
                 self.0.push(Self(self.0.clone(), false));
             }
         }
+    }
+
+    #[test]
+    fn senders_of_different_types_share_one_order() {
+        let queue = Arc::new(Queue::<u64>::default());
+        let (bytes, words) = (Sender::<u8>::new(&queue), Sender::<u16>::new(&queue));
+        bytes.push(1);
+        words.push(2);
+        bytes.push(3);
+        assert_eq!(queue.take_now(), [1, 2, 3]);
     }
 
     #[test]

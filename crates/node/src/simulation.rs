@@ -3,10 +3,8 @@
 
 use crate::{
     convention,
-    event::ControllerEvent,
-    metrics::Metrics,
-    queue::Queue,
-    router::{NamePlace, PeerFrames, Router, Why},
+    queue::{Queue, Sender},
+    router::{NamePlace, PeerFrames, Router, RouterEvent, RouterMetrics, Why},
 };
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
@@ -68,7 +66,7 @@ impl PeerFrames for SimulatedLinks {
 /// The production router without threads or sockets, driven by a simulation.
 pub struct SimulatedAgent {
     router: Router,
-    events: Arc<Queue<ControllerEvent>>,
+    events: Arc<Queue<RouterEvent>>,
     links: Arc<SimulatedLinks>,
     outboxes: BTreeMap<WorkerId, (Outbox, Inlet)>,
 }
@@ -85,7 +83,7 @@ impl SimulatedAgent {
     pub fn new(node: NodeId, boot: Boot) -> Self {
         let (events, links) = (Arc::new(Queue::default()), Arc::new(SimulatedLinks::default()));
         let me = Direct { node, boot, serial: Serial(0) };
-        let router = Router::new(me, links.clone(), events.clone(), Arc::new(Metrics::default()));
+        let router = Router::new(me, links.clone(), Sender::new(&events), Arc::new(RouterMetrics::default()));
         Self { router, events, links, outboxes: BTreeMap::new() }
     }
 
@@ -148,9 +146,9 @@ impl SimulatedAgent {
     #[must_use]
     pub fn wants(&self) -> Vec<RouterRequest> {
         let wanted = |event| match event {
-            ControllerEvent::Control { process, body, .. } => Some(RouterRequest::Said(process, decode(&body).ok()?)),
-            ControllerEvent::Missed { name, starts, .. } => Some(RouterRequest::Name(name, starts)),
-            ControllerEvent::Lost { blocks, .. } => Some(RouterRequest::Lost(blocks)),
+            RouterEvent::Control { process, body, .. } => Some(RouterRequest::Said(process, decode(&body).ok()?)),
+            RouterEvent::Missed { name, starts, .. } => Some(RouterRequest::Name(name, starts)),
+            RouterEvent::Lost { blocks, .. } => Some(RouterRequest::Lost(blocks)),
             _ => None,
         };
         self.events.take_now().into_iter().filter_map(wanted).collect()

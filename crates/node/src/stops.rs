@@ -6,14 +6,14 @@
 //! A stop without a move cannot be called off halfway. Instead, its actors reply only after their saves from the check onwards.
 
 use crate::{
-    controller::{refusal, send_order},
     convention::ConventionHandle,
-    observe::{HostQuery, host::LocalWorkers},
+    host_query::{HostQuery, PlannedStop, StopScope},
+    observe::host::LocalWorkers,
     task::boxed,
 };
 use odeon_cluster::{Directory, HostView, Liveness};
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason, Serial, WorkerId,
+    Address, NodeId, Reason, Serial, WorkerId,
     activity::{Discard, WorkerQuery},
     api::DrainReport,
     control::Refusal,
@@ -22,38 +22,15 @@ use odeon_protocol::{
     peer::HostOrder,
     state::UnsavedStates,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::json;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
 /// A host that takes longer cannot refuse the stop, because operators also stop things in order to repair such a host.
 const HOST_WAIT: Duration = Duration::from_secs(2);
 /// A refusal has at most this many causes.
 const CAUSES_SHOWN: usize = 5;
-
-/// The actors that a command stops.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum StopScope {
-    Actor(Arc<str>),
-    Instance(Direct),
-    /// A worker of the host that is asked, by the id that `odeon workers` shows.
-    Worker(String),
-    Host(String),
-    /// A deployment, and the number of the rollout that replaces its workers. There is none if it is removed.
-    Deployment(String, Option<u64>),
-}
-
-/// One planned stop.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PlannedStop {
-    pub(crate) scope: StopScope,
-    pub(crate) discards_unsaved: bool,
-    /// Whether the actors stop right after the check, and cannot wait until they can be saved.
-    #[serde(default)]
-    pub(crate) is_final: bool,
-}
 
 impl PlannedStop {
     /// Returns what a command on the host `here` stops. A rollout is checked later, once it is known to change something.
@@ -92,7 +69,7 @@ impl PlannedStop {
             // This tells the actors that they keep running.
             Self { is_final: false, ..self }.causes(convention).await;
         }
-        Err(refusal(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
+        Err(Refusal::new(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
     }
 
     /// Asks the hosts, and describes the actors that cannot be saved.
@@ -129,13 +106,12 @@ impl PlannedStop {
     async fn ask(self, convention: ConventionHandle, node: NodeId) -> Option<Vec<UnsavedStates>> {
         let query = HostOrder::Query(json!(HostQuery::Stop(self.clone())).to_string());
         if convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= QUERIES_LEVEL))
-            && let Ok(answer) = send_order(&convention, node, query).await
+            && let Ok(answer) = convention.order(node, query).await
         {
             return serde_json::from_value(answer).ok();
         }
         // An agent of an earlier release reports only the types of its unsaved actors.
-        let report =
-            DrainReport::deserialize(send_order(&convention, node, HostOrder::DrainReport).await.ok()?).ok()?;
+        let report = DrainReport::deserialize(convention.order(node, HostOrder::DrainReport).await.ok()?).ok()?;
         let is_stopped = |of: &UnsavedStates| convention.directory(|directory| self.includes(directory, &of.type_name));
         Some(report.unsaved.into_iter().filter(is_stopped).collect())
     }

@@ -1,6 +1,6 @@
 //! Manages the subscriptions of this host's processes, and announces their topics to the other hosts. The router copies the publications.
 
-use crate::{controller::refusal, convention::ConventionHandle, router::RouterHandle, task::boxed};
+use crate::{convention::ConventionHandle, router::RouterHandle, task::boxed};
 use odeon_cluster::{
     Liveness,
     topics::{Announcer, TooManyTopics},
@@ -48,9 +48,10 @@ impl HostTopics {
     }
 
     pub(crate) fn subscribe(&self, process: WorkerId, request: u64, topic: Arc<str>) {
-        let too_many =
-            |TooManyTopics| refusal(Reason::Full, format!("this host has reached its limit of {TOPICS_MAX} topics"));
-        let added = check_topic(&topic).map_err(|why| refusal(Reason::Decode, why));
+        let too_many = |TooManyTopics| {
+            Refusal::new(Reason::Full, format!("this host has reached its limit of {TOPICS_MAX} topics"))
+        };
+        let added = check_topic(&topic).map_err(|why| Refusal::new(Reason::Decode, why));
         let added = added.and_then(|()| self.router.topics(|table| table.subscribe(process, &topic)).map_err(too_many));
         if added.is_err() {
             return self.reply(process, request, added);

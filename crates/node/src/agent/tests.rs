@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     config::{Bind, WorkerCommand},
-    event::ProcessGreeting,
+    workers::ProcessGreeting,
 };
 use odeon_protocol::{
     Direct, ExitCause, PROTOCOL_VERSION, Serial,
@@ -74,11 +74,11 @@ async fn what_ends_after_the_agent_keeps_no_port() {
     let (config, _dir) = settings();
     let agent = Agent::start(config).await.unwrap();
     let port = agent.convention().listens_on();
-    let Kit { events, router, .. } = agent.handle.kit.clone();
+    let (controller, router) = (agent.handle.controller.clone(), agent.handle.kit.router.clone());
     agent.stop().await;
     // This imitates the completion of a process's request, which holds the router in order to reply.
-    events.push(ControllerEvent::Done(Continuation(Box::new(move |_| drop(router)))));
-    drop((agent, events));
+    controller.run(move |_| drop(router));
+    drop((agent, controller));
     let free = async {
         while UdpSocket::bind(port).is_err() {
             sleep(Duration::from_millis(10)).await;
@@ -103,7 +103,8 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
         let convention = join(&thread, &config).await.unwrap();
         convention.end_incarnation(reason);
         let spawner = Spawner::start(config.data.clone()).unwrap();
-        let machine = AgentMachine { spawner, cores: 1, interpreters: crate::Interpreters::default(), has_files: true };
+        let machine =
+            AgentMachine { spawner, cores: 1, interpreters: crate::builds::Interpreters::default(), has_files: true };
         let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();
         assert_eq!(timeout(SOON, agent.wait()).await, Ok(Err(expected)));
     }
@@ -232,7 +233,7 @@ async fn with_worker() -> Played {
     let machine = AgentMachine {
         spawner: Spawner::Simulated(spawn),
         cores: 1,
-        interpreters: crate::Interpreters::default(),
+        interpreters: crate::builds::Interpreters::default(),
         has_files: false,
     };
     let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();

@@ -13,7 +13,7 @@ pub(crate) use elf::interpreter;
 pub(crate) use fetches::Fetches;
 pub use platform::Interpreters;
 
-use crate::convention::{ConventionHandle, clock::random};
+use crate::{clock::random, convention::ConventionHandle};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     NodeId,

@@ -4,16 +4,15 @@ use super::{
     Controller,
     drain::{move_name, order_host},
     rebalance::rebalance_all,
-    refusal,
 };
 use crate::{
     config::WorkerCommand,
     convention::ProposeError,
     deployments::{operator::Operator, report},
+    host_query::PlannedStop,
     observe::commands::event_of,
     recovery::{BackupRequest, take_backup},
     states::{KnownName, StateKeeper},
-    stops::PlannedStop,
     workers::UnitOrder,
 };
 use odeon_protocol::{
@@ -63,9 +62,11 @@ impl Controller {
         match serde_json::from_str(json) {
             Ok(command) => match self.remote_clients.access(process).check(Access::for_command(&command)) {
                 Ok(()) => self.admin(command, |controller| controller.author(process, json), reply),
-                Err(why) => reply(Err(refusal(Reason::Unsupported, why))),
+                Err(why) => reply(Err(Refusal::new(Reason::Unsupported, why))),
             },
-            Err(error) => reply(Err(refusal(Reason::Protocol, format!("the operator request is not valid: {error}")))),
+            Err(error) => {
+                reply(Err(Refusal::new(Reason::Protocol, format!("the operator request is not valid: {error}"))))
+            }
         }
     }
 
@@ -231,10 +232,10 @@ impl Controller {
 impl Controller {
     fn run_worker(&mut self, path: PathBuf, args: Vec<String>) -> Result<Value, Refusal> {
         if self.parts.config.witness {
-            return Err(refusal(Reason::NoHost, "this host is a witness and runs no workers"));
+            return Err(Refusal::new(Reason::NoHost, "this host is a witness and runs no workers"));
         }
         if self.stopping {
-            return Err(refusal(Reason::Unreachable, "the agent is stopping"));
+            return Err(Refusal::new(Reason::Unreachable, "the agent is stopping"));
         }
         let metadata = std::fs::metadata(&path);
         let executable = metadata.as_ref().is_ok_and(|file| {
@@ -246,7 +247,7 @@ impl Controller {
                 |error| error.to_string(),
                 |_| "the file is not executable. Run `chmod +x` on it".to_owned(),
             );
-            return Err(refusal(Reason::StartFailed, format!("{}: {why}", path.display())));
+            return Err(Refusal::new(Reason::StartFailed, format!("{}: {why}", path.display())));
         }
         let unit = self.start_unit(WorkerCommand { path: path.clone(), args }, false);
         self.report_registered();
@@ -254,7 +255,8 @@ impl Controller {
     }
 
     fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<Value, Refusal> {
-        let unknown = || refusal(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
+        let unknown =
+            || Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
         let unit = self.unit_with_id(id).ok_or_else(unknown)?;
         if let Some(unit) = self
             .units
@@ -265,7 +267,7 @@ impl Controller {
                 "{id} belongs to a deployment and would be restarted. Use `odeon undeploy {}`",
                 unit.launch.name
             );
-            return Err(refusal(Reason::Unsupported, text));
+            return Err(Refusal::new(Reason::Unsupported, text));
         }
         if self.order_siblings(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
     }
@@ -276,7 +278,7 @@ impl Controller {
             Ok(target) => target,
             Err(error) => {
                 let error: odeon_protocol::ParseAddressError = error;
-                return reply(Err(refusal(Reason::Protocol, error.to_string())));
+                return reply(Err(Refusal::new(Reason::Protocol, error.to_string())));
             }
         };
         let Address::Named { name, .. } = &target else {
@@ -306,7 +308,9 @@ impl Controller {
             Ok(None) if forget => {
                 controller.with_states(reply, |states| async move { states.delete_unrecorded(&asked).await });
             }
-            Ok(None) => reply(Err(refusal(Reason::NoSuchActor, format!("{target}: no actor holds this global name")))),
+            Ok(None) => {
+                reply(Err(Refusal::new(Reason::NoSuchActor, format!("{target}: no actor holds this global name"))))
+            }
             Err(why) => reply(Err(why)),
         });
     }
@@ -317,16 +321,16 @@ impl Controller {
     fn create_token(&self, role: Option<&str>, (ttl_ms, uses): (Option<u64>, Option<u64>), reply: AdminReply) {
         let is_admin = role == Some("admin");
         if is_admin && uses.is_some() {
-            return reply(Err(refusal(Reason::Protocol, "an admin token cannot have a limit on its uses")));
+            return reply(Err(Refusal::new(Reason::Protocol, "an admin token cannot have a limit on its uses")));
         }
         let role = match if is_admin { "client" } else { role.unwrap_or("voter") }.parse::<Role>() {
             Ok(role) => role,
-            Err(why) => return reply(Err(refusal(Reason::Protocol, why))),
+            Err(why) => return reply(Err(Refusal::new(Reason::Protocol, why))),
         };
         let life = ttl_ms.map_or(TOKEN_LIFE, Duration::from_millis);
         let uses = uses.map(|uses| u32::try_from(uses).unwrap_or(u32::MAX));
         if life.is_zero() || uses == Some(0) {
-            return reply(Err(refusal(
+            return reply(Err(Refusal::new(
                 Reason::Protocol,
                 "a token's lifetime and number of uses must be greater than zero",
             )));
@@ -365,8 +369,9 @@ impl Controller {
     }
 
     fn revoke_token(&self, id: &str, reply: AdminReply) {
-        let unknown =
-            |id: &str| refusal(Reason::NoSuchActor, format!("{id}: there is no such token. See `odeon token list`"));
+        let unknown = |id: &str| {
+            Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such token. See `odeon token list`"))
+        };
         let id = match id.parse::<TokenId>().map_err(|_| unknown(id)) {
             Ok(id) => id,
             Err(why) => return reply(Err(why)),
@@ -393,6 +398,6 @@ impl Controller {
         if self.parts.convention.close_link(self.parts.convention.host_named(host)?) {
             return Ok(json!({ "closed": host }));
         }
-        Err(refusal(Reason::Unreachable, format!("{host}: no data connection is open. See `odeon links`")))
+        Err(Refusal::new(Reason::Unreachable, format!("{host}: no data connection is open. See `odeon links`")))
     }
 }

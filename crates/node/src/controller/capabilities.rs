@@ -4,7 +4,7 @@
 //! - **K-2.** The latest change wins: a new configuration discards the runtime values of the keys that it changes.
 //! - **K-3.** Every change is atomic.
 
-use super::{Controller, lists::fact, refusal};
+use super::{Controller, lists::fact};
 use odeon_cluster::capability::{self, CapabilityError, Map};
 use odeon_protocol::{
     Reason,
@@ -124,10 +124,10 @@ impl Controller {
         let changes = changes_of(set, unset)?;
         if let Some((key, _)) = changes.iter().find(|(key, value)| value.is_none() && !self.can.contains_key(*key)) {
             let text = format!("{key:?}: this host has no such capability. See `odeon capability list`");
-            return Err(refusal(Reason::NoSuchActor, text));
+            return Err(Refusal::new(Reason::NoSuchActor, text));
         }
         let new = self.own.changed(&self.said(), changes);
-        self.own = new.map_err(|error| refusal(Reason::TooBig, error.to_string()))?;
+        self.own = new.map_err(|error| Refusal::new(Reason::TooBig, error.to_string()))?;
         self.capabilities_changed();
         Ok(self.capability_list())
     }
@@ -142,7 +142,7 @@ impl Controller {
 
 /// Parses the capabilities to set, such as `gpu=2`, and adds the keys to unset, such as `ssd`.
 fn changes_of(set: &[String], unset: Vec<String>) -> Result<Changes, Refusal> {
-    let wrong = |text: String| refusal(Reason::Protocol, text);
+    let wrong = |text: String| Refusal::new(Reason::Protocol, text);
     let mut changes: Changes = unset.into_iter().map(|key| (key, None)).collect();
     for text in set {
         let (key, value) = capability::parse(text).map_err(|error| wrong(error.to_string()))?;

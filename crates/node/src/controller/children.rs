@@ -9,7 +9,7 @@
 //! - **CE-4.** An anonymous child stops when its parent exits, whatever the reason for the exit.
 
 use super::{CALL_WAIT, Controller, CreationReply, RETRY_DELAY, pending_notices::PendingNotices};
-use crate::event::{Continuation, ControllerEvent};
+use crate::controller::event::{Continuation, ControllerEvent};
 use odeon_protocol::{
     Address, Boot, Direct, ExitCause, NodeId,
     control::{FromAgent, Spec},

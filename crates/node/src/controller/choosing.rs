@@ -3,8 +3,7 @@
 //!
 //! - **W-1.** All creations that wait for a host are in one list. They are retried when the capabilities or actor types of a host change.
 
-use super::{CALL_WAIT, Controller, create::may_try_another, refusal};
-use crate::convention;
+use super::{CALL_WAIT, Controller, create::may_try_another};
 use odeon_cluster::{
     HostView, Liveness,
     names::wait_of,
@@ -123,7 +122,7 @@ impl Controller {
         let near = spec.near.map(|near| near.node);
         let (type_name, on) = (&spec.type_name, spec.on.as_deref());
         let wanted = PlacementQuery { type_name, requires: &requires, on, near, own: *own, not };
-        match placement::choose(&wanted, hosts, &self.recent, convention::clock::random()) {
+        match placement::choose(&wanted, hosts, &self.recent, crate::clock::random()) {
             Ok(host) => {
                 self.recent.placed(host.node, host.load_version);
                 Ok(host.node)
@@ -135,10 +134,10 @@ impl Controller {
     fn no_host(&self, spec: &Spec, none: &NoHost, hosts: &[HostView]) -> Refusal {
         let type_name = &spec.type_name;
         if let Some(why) = self.refused_build(|_, name| name == &**type_name) {
-            return refusal(Reason::NoHost, format!("the build on {} is refused: {why}", self.parts.config.name));
+            return Refusal::new(Reason::NoHost, format!("the build on {} is refused: {why}", self.parts.config.name));
         }
         if self.reviews_type(type_name) {
-            return refusal(
+            return Refusal::new(
                 Reason::NoHost,
                 format!("the stored states of {type_name} are still being reviewed. See `odeon health`"),
             );
@@ -151,7 +150,7 @@ impl Controller {
             "no worker on any host runs the type {type_name}. Check the name with `odeon types`, or deploy a worker \
              that lists it in `worker![..]`"
         );
-        refusal(Reason::NoSuchType, text)
+        Refusal::new(Reason::NoSuchType, text)
     }
 
     /// Returns the hosts as they were at most [`HOSTS_AGE`] ago, because thousands of actors may be placed in a second. The local host's

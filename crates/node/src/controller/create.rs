@@ -1,13 +1,12 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish, refusal};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
 use crate::{convention::CallError, workers::UnitOrder};
 use odeon_cluster::{
     Requirement,
     names::{NameEvent, wait_of},
     requirement,
-    rollout::RolloutEvent,
-    rollout::start::Admission,
+    rollout::{RolloutEvent, start::Admission},
 };
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
@@ -42,7 +41,7 @@ impl Controller {
             return reply(Err(why));
         }
         if self.stopping {
-            return reply(Err(refusal(Reason::Unreachable, "the agent is stopping")));
+            return reply(Err(Refusal::new(Reason::Unreachable, "the agent is stopping")));
         }
         let reply = self.notice_away(&spec, reply);
         if self.wants_troupe(&spec) {
@@ -88,7 +87,7 @@ impl Controller {
                     }
                 }
                 Ok(other) => {
-                    reply(Err(refusal(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))))
+                    reply(Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))))
                 }
                 Err(error) if !error.may_have_run() && not.len() < HOSTS_TRIED => {
                     again(controller, spec, with(not, host), reply);
@@ -104,7 +103,7 @@ impl Controller {
         policy
             .requires
             .parse()
-            .map_err(|error| refusal(Reason::Decode, format!("the requirement cannot be parsed: {error}")))
+            .map_err(|error| Refusal::new(Reason::Decode, format!("the requirement cannot be parsed: {error}")))
     }
 
     /// Returns an actor's policy. The creation's policy replaces the type's, unless it contains only a requirement. In that case the
@@ -131,7 +130,7 @@ impl Controller {
             if config.witness { Some("it is a witness".to_owned()) } else { requires.explain(self.capabilities()) };
         match lacks {
             Some(why) => {
-                Err(refusal(Reason::NoHost, format!("host {} cannot run {}: {why}", config.name, spec.type_name)))
+                Err(Refusal::new(Reason::NoHost, format!("host {} cannot run {}: {why}", config.name, spec.type_name)))
             }
             None => Ok(()),
         }
@@ -164,10 +163,10 @@ impl Controller {
         // Check again, because starting a dedicated process may have taken a while.
         self.check_here(spec)?;
         if self.is_dead(spec.parent.node, spec.parent.boot) {
-            return Err(refusal(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
+            return Err(Refusal::new(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
         }
         let serial =
-            self.next_serial(worker).ok_or_else(|| refusal(Reason::WorkerLost, "the worker has just exited"))?;
+            self.next_serial(worker).ok_or_else(|| Refusal::new(Reason::WorkerLost, "the worker has just exited"))?;
         let record = ActorRecord {
             type_name: spec.type_name.clone(),
             args: spec.args.clone(),
@@ -231,7 +230,7 @@ impl Controller {
     pub(super) fn with_worker(&mut self, type_name: &str, troupe: Option<Direct>, own_process: bool, then: WithWorker) {
         let Some(worker) = self.pick_worker(type_name, troupe) else {
             let text = format!("no worker on host {} runs the type {type_name}", self.parts.config.name);
-            return then(self, Err(refusal(Reason::NoSuchType, text)));
+            return then(self, Err(Refusal::new(Reason::NoSuchType, text)));
         };
         if !own_process {
             return then(self, Ok(worker));
@@ -239,7 +238,7 @@ impl Controller {
         let command =
             self.workers.get(&worker).and_then(|worker| self.units.get(&worker.unit)).map(|unit| unit.launch.clone());
         let Some(command) = command else {
-            return then(self, Err(refusal(Reason::NoSuchType, "its worker is stopping")));
+            return then(self, Err(Refusal::new(Reason::NoSuchType, "its worker is stopping")));
         };
         let unit = self.start_unit(command, true);
         self.dedicated.0.insert(unit, then);
@@ -281,7 +280,7 @@ impl Controller {
         if let Some(then) = self.dedicated.0.remove(&unit) {
             then(
                 self,
-                Err(refusal(Reason::StartFailed, format!("the actor's dedicated process failed to start: {why}"))),
+                Err(Refusal::new(Reason::StartFailed, format!("the actor's dedicated process failed to start: {why}"))),
             );
         }
     }
@@ -296,7 +295,7 @@ impl Controller {
 
 fn check(spec: &Spec) -> Result<(), Refusal> {
     if let Some(name) = &spec.global_name {
-        check_name(name).map_err(|error| refusal(Reason::Protocol, error.to_string()))?;
+        check_name(name).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?;
     }
     if spec.args.len() > ARGS_BYTES_MAX {
         let text = format!(
@@ -304,7 +303,7 @@ fn check(spec: &Spec) -> Result<(), Refusal> {
             spec.type_name,
             spec.args.len()
         );
-        return Err(refusal(Reason::TooBig, text));
+        return Err(Refusal::new(Reason::TooBig, text));
     }
     Ok(())
 }

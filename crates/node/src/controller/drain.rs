@@ -1,8 +1,9 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish, refusal};
+use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish};
 use crate::{
-    convention::{ConventionHandle, now},
+    clock::now,
+    convention::{ConventionHandle, ONE_MOVE},
     observe::losses,
     states::{KnownName, StateKeeper},
     stops,
@@ -16,8 +17,7 @@ use odeon_protocol::{
     activity::Discard,
     api::{DrainReport, Moved, StayingName},
     control::Refusal,
-    level::STATES_LEVEL,
-    limits::{DRAIN_NAMES_SHOWN, MOVE_WAIT, STOP_GRACE},
+    limits::DRAIN_NAMES_SHOWN,
     peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
 };
 use serde_json::{Value, json};
@@ -31,8 +31,6 @@ use tracing::info;
 
 /// The interval at which an awaited move is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The time limit for moving one actor. It is shorter than the timeout of the operator's command.
-const ONE_MOVE: Duration = MOVE_WAIT.saturating_sub(STOP_GRACE);
 
 /// The parts that run on the affected host.
 impl Controller {
@@ -135,7 +133,7 @@ impl Controller {
         }
         let Some(serial) = self.names.held(&name) else { return reply(Ok(json!({ "anew": false }))) };
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
-            return reply(Err(refusal(why.reason, format!("{name} was not moved: {why}"))));
+            return reply(Err(Refusal::new(why.reason, format!("{name} was not moved: {why}"))));
         }
         let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.workers));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
@@ -151,7 +149,7 @@ impl Controller {
 
     fn answer_when_moved(&self, serial: Serial, report: Value, reply: AdminReply) {
         if let Some((name, why)) = self.blocked_move(serial) {
-            return reply(Err(refusal(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
+            return reply(Err(Refusal::new(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
         }
         match self.evacuation.moves.has(serial) {
             true => self.later(POLL_INTERVAL, move |controller| controller.answer_when_moved(serial, report, reply)),
@@ -162,25 +160,7 @@ impl Controller {
 
 /// Sends an order to the host with this name.
 pub(super) async fn order_host(convention: ConventionHandle, host: String, order: HostOrder) -> Result<Value, Refusal> {
-    send(&convention, convention.host_named(&host)?, order).await
-}
-
-pub(crate) async fn send(convention: &ConventionHandle, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
-    let member = convention.directory(|directory| directory.member(node).cloned());
-    if let Some(old) = member.filter(|member| member.level < STATES_LEVEL) {
-        return Err(refusal(
-            Reason::Unsupported,
-            format!("the agent of {} is too old to move actors. Upgrade Odeon on that host", old.name),
-        ));
-    }
-    let within = if matches!(order, HostOrder::Move { .. }) { ONE_MOVE + CALL_WAIT } else { CALL_WAIT };
-    match convention.call(node, PeerRequest::Order(order), within).await? {
-        PeerReply::Report(json) => {
-            serde_json::from_str(&json).map_err(|error| refusal(Reason::Protocol, error.to_string()))
-        }
-        PeerReply::Refused(why) => Err(why),
-        other => Err(refusal(Reason::Protocol, format!("unexpected reply from host {node}: {other:?}"))),
-    }
+    convention.order(convention.host_named(&host)?, order).await
 }
 
 pub(super) async fn move_name(
@@ -190,14 +170,14 @@ pub(super) async fn move_name(
     host: String,
 ) -> Result<Moved, Refusal> {
     let Ok(Address::Named { name, .. }) = target.parse() else {
-        return Err(refusal(Reason::Unsupported, format!("{target}: only an actor with a global name can move")));
+        return Err(Refusal::new(Reason::Unsupported, format!("{target}: only an actor with a global name can move")));
     };
     let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
     let mut anew = false;
     // The actor may stop or start by itself in the meantime.
     for _ in 0..4 {
         let unknown =
-            || refusal(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
+            || Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
         let record = match states.look_up(name).await?.ok_or_else(unknown)? {
             KnownName::Recorded(record) => *record,
             KnownName::Archived => {
@@ -211,11 +191,11 @@ pub(super) async fn move_name(
                 return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
             }
             (_, Some(on)) if on != host => {
-                return Err(refusal(Reason::NoHost, format!("{name} was created to run on {on} only")));
+                return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
             }
             (Some(holder), _) => {
                 anew |=
-                    send(convention, holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"] == true;
+                    convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"] == true;
             }
             (None, _) => {
                 let adoption = Adoption { name: name.clone(), epoch: record.epoch, declaration: record.declaration };
@@ -228,5 +208,8 @@ pub(super) async fn move_name(
             }
         }
     }
-    Err(refusal(Reason::Unreachable, format!("{name} did not start on {host}. See `odeon names` and that host's log")))
+    Err(Refusal::new(
+        Reason::Unreachable,
+        format!("{name} did not start on {host}. See `odeon names` and that host's log"),
+    ))
 }

@@ -1,7 +1,7 @@
 //! Tracks the lifecycle of actors as they start, stop, exit or are lost with their worker.
 
-use super::{ActorEnding, ActorRecord, Controller, CreationReply, StopCause, deployments::failure_of, refusal};
-use crate::{convention::now, router};
+use super::{ActorEnding, ActorRecord, Controller, CreationReply, StopCause, deployments::failure_of};
+use crate::{clock::now, router};
 use odeon_cluster::{
     names::{NameEvent, RestartCause, allows},
     rollout::RolloutEvent,
@@ -9,7 +9,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial, WorkerId,
-    control::{OnStop, Signal, WireCodec, encode},
+    control::{OnStop, Refusal, Signal, WireCodec, encode},
 };
 use std::sync::Arc;
 
@@ -76,7 +76,7 @@ impl Controller {
                 match self.end_deactivation(process, serial) {
                     Some(release) => {
                         self.parts.router.release(serial);
-                        self.parts.metrics.actors_archived.add(u64::from(release == Release::Archive));
+                        self.parts.metrics.store.actors_archived.add(u64::from(release == Release::Archive));
                         let to = self.evacuation.moves.optional_next_host(serial, &cause, ending.told_to_stop);
                         match to.filter(|_| release == Release::Dormant) {
                             Some(to) => self.go_on_at(&record, to),
@@ -139,7 +139,7 @@ impl Controller {
                 return self.name_again(&record, RestartCause::Failure);
             }
             let reason = if ending.not_found { Reason::NoSuchActor } else { Reason::StartFailed };
-            let why = refusal(reason, format!("{name}: {text}"));
+            let why = Refusal::new(reason, format!("{name}: {text}"));
             self.on_name(NameEvent::StartFailed { name: name.clone(), epoch: record.epoch, why });
             return self.child_exited(record.parent, record.address(self.place(serial)), cause);
         }

@@ -10,7 +10,7 @@
 //! - **L-3.** Each dead letter carries the number of letters that were skipped for that listener since the previous one.
 
 use super::{CALL_WAIT, Controller};
-use crate::{convention::now, observe::letters::RecentLetters};
+use crate::{clock::now, observe::letters::RecentLetters};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     DeadLetter, NodeId, WorkerId,

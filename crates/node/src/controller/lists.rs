@@ -1,6 +1,6 @@
 //! Describes this agent's view of the cluster: its status, hosts, actors, workers, types and links.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply, refusal};
+use super::{CALL_WAIT, Controller, admin::AdminReply};
 use crate::{convention::HostState, doctor, task::boxed};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
@@ -9,7 +9,7 @@ use odeon_protocol::{
         ActorRow, BuildReview, DatabaseStatus, Health, HostRow, LinkRow, Page, StateStore, Status, StoreStatus,
         TypeRow, WorkerRow,
     },
-    control::{ActorInfo, Value as Fact},
+    control::{ActorInfo, Refusal, Value as Fact},
     peer::{PeerReply, PeerRequest},
     warnings::WithWarnings,
 };
@@ -197,7 +197,7 @@ impl Controller {
                 let facts = doctor::DoctorFacts {
                     database: controller.parts.states.database(),
                     database_fault,
-                    schema_problems: controller.parts.schemas.records().problems(crate::convention::clock::unix_now()),
+                    schema_problems: controller.parts.schemas.records().problems(crate::clock::unix_now()),
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,
                     set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
@@ -206,7 +206,7 @@ impl Controller {
                 };
                 let warnings = controller.parts.metrics.activity.lock().warnings();
                 let facts = serde_json::to_value(WithWarnings { report: facts, warnings });
-                reply(facts.map_err(|error| refusal(Reason::Failed, error.to_string())));
+                reply(facts.map_err(|error| Refusal::new(Reason::Failed, error.to_string())));
             },
         );
     }
@@ -215,7 +215,7 @@ impl Controller {
         let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
         let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
         let looping =
-            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(crate::convention::now()));
+            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(crate::clock::now()));
         let waiting_for = match has_started {
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))

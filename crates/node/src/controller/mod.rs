@@ -19,6 +19,8 @@ mod create;
 mod deployments;
 mod drain;
 mod ends;
+mod event;
+mod handle;
 mod hosts;
 mod letters;
 mod lists;
@@ -47,25 +49,21 @@ mod unsaved;
 mod watch;
 
 use crate::{
-    agent::AgentEnd,
     config::AgentConfig,
-    convention::{self, ProposeError},
+    convention::{self, CALL_WAIT, ProposeError},
     doctor,
-    event::{Continuation, ControllerEvent},
-    metrics::Metrics,
-    observe::{
-        events::{EventLog, event},
-        traces::Tracer,
-    },
+    end::AgentEnd,
+    observe::{events::EventLog, metrics::Metrics, traces::Tracer},
     queue::Queue,
-    router,
+    router::{self, RouterEvent},
     states::{Operations, StateKeeper},
     task::boxed,
     topics::HostTopics,
-    workers::{self, listeners::Listeners},
+    workers::{self, WorkerEvent, listeners::Listeners},
 };
 use admin::AdminReply;
-pub(crate) use drain::send as send_order;
+use event::{Continuation, ControllerEvent};
+pub(crate) use handle::ControllerHandle;
 pub(crate) use odeon_cluster::names::Placement;
 use odeon_cluster::{
     capability::Map,
@@ -77,26 +75,21 @@ use odeon_cluster::{
     tiers::Deactivated,
 };
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason, Serial, Time, WorkerId,
+    Address, Direct, NodeId, Serial, Time, WorkerId,
     access::Access,
     api::EventKind,
-    control::{Placed, Policy, Refusal, Spec, ToAgent, WireCodec, decode},
+    control::{Placed, Policy, Refusal, ToAgent, WireCodec, decode},
     shape::strip_shape,
 };
 pub(crate) use peers::AgentPeerService;
 use records::Records;
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
-use tokio::{
-    sync::{oneshot, watch as channel},
-    time,
-};
+use tokio::{sync::watch as channel, time};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 /// The interval of periodic work, such as resizing troupes and publishing this host's load.
 const TICK: Duration = Duration::from_millis(500);
-/// The default timeout of a request to another agent.
-const CALL_WAIT: Duration = Duration::from_secs(5);
 /// The delay before an unacknowledged notification is resent to another agent.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -126,7 +119,7 @@ pub(crate) struct Parts {
     pub(crate) tracer: Tracer,
     /// The number of CPU cores of this machine.
     pub(crate) cores: u32,
-    pub(crate) interpreters: Arc<crate::Interpreters>,
+    pub(crate) interpreters: Arc<crate::builds::Interpreters>,
     /// Cancelled to stop the agent.
     pub(crate) stop: CancellationToken,
     /// `None` once every configured worker is registered. Until then, what the agent is waiting for.
@@ -238,11 +231,6 @@ impl ActorRecord {
     }
 }
 
-/// Creates a refusal.
-pub(crate) fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
-    Refusal { reason, text: text.into() }
-}
-
 /// Queues a continuation, which the controller calls with `outcome`.
 fn go_on<T: Send + 'static>(
     events: &Queue<ControllerEvent>,
@@ -262,12 +250,13 @@ fn undo_creation(events: &Queue<ControllerEvent>, placement: &Placement) {
 }
 
 impl Controller {
-    pub(crate) fn new(parts: Parts, events: Arc<Queue<ControllerEvent>>) -> Self {
+    pub(crate) fn new(parts: Parts, handle: &ControllerHandle) -> Self {
+        let events = handle.events.clone();
         let listeners = Listeners::new(parts.config.worker_listen.clone(), parts.config.worker_host);
         let watched = watch::Watched::new(&parts.convention);
         let own = capabilities::Own::new(parts.config.capabilities.clone());
         let deployments = deployments::Deployments::start(&parts, &events);
-        parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.clone());
+        parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
         parts.workflows.start(parts.stop.clone(), move || go_on(&queue, |controller, ()| controller.on_clock(), ()));
         let samples = crate::observe::resources::sample(
@@ -277,7 +266,7 @@ impl Controller {
         );
         tokio::spawn(crate::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
-        parts.event_log.record(event(EventKind::AgentStarted, &parts.config.name, version));
+        parts.event_log.record(crate::observe::events::event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
             topics: HostTopics::new(&parts.convention, &parts.router),
             parts,
@@ -359,51 +348,51 @@ impl Controller {
         Finish { ended, leaves: self.leaving, event_log: self.parts.event_log.clone() }
     }
 
-    /// As [`Controller::create`], for the HTTP interface.
-    pub(crate) fn create_for_http(&mut self, spec: Spec, answer: oneshot::Sender<Result<Placement, Refusal>>) {
-        let events = self.events.clone();
-        let reply = move |result| {
-            if let Err(Ok(unheard)) = answer.send(result) {
-                undo_creation(&events, &unheard);
-            }
-        };
-        self.create(spec, Box::new(reply));
-    }
-
     fn handle(&mut self, event: ControllerEvent) {
         match event {
-            ControllerEvent::Control { process, body, waits } => {
-                self.on_control(process, &body);
-                drop(waits);
-            }
-            ControllerEvent::Missed { name, starts, stale } => self.on_name(NameEvent::Missed { name, starts, stale }),
-            ControllerEvent::TroupeMissed { troupe } => self.on_troupe_missed(troupe),
-            ControllerEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
-            ControllerEvent::TroupeBusy { troupe } => self.on_troupe_busy(troupe),
-            ControllerEvent::CameBack { frame, missed } => self.on_came_back(&frame, missed),
-            ControllerEvent::AnswersDropped { node } => {
-                let host = self.host_name(node);
-                warn!(host, %node, "dropping replies to a host whose queue is full; further drops are not logged");
-            }
-            ControllerEvent::Closed { process, why } => self.on_closed(process, why.as_deref()),
-            ControllerEvent::Lost { process, blocks } => self.on_blocks_lost(process, blocks),
-            ControllerEvent::Hello { process, greeting, hello, reply } => {
-                // A process that has exited in the meantime needs no reply.
-                let _ = reply.send(self.on_hello(process, greeting, *hello));
-            }
-            ControllerEvent::Admitted { process } => self.on_admitted(process),
-            ControllerEvent::UnitStarted { unit, worker, pid, build } => {
-                self.on_unit_started(unit, (worker, pid), build)
-            }
-            ControllerEvent::ProcessEnded { unit, worker, admitted, end } => {
-                self.on_process_ended(unit, worker, admitted, end)
-            }
-            ControllerEvent::UnitWaits { unit, why } => self.on_unit_waits(unit, why),
-            ControllerEvent::UnitStopped { unit, why } => _ = self.units.get_mut(&unit).map(|unit| unit.why = why),
-            ControllerEvent::UnitEnded { unit } => self.on_unit_ended(unit),
+            ControllerEvent::Router(event) => self.on_router_event(event),
+            ControllerEvent::Worker(event) => self.on_worker_event(event),
             ControllerEvent::Peer { from, request, reply } => self.on_peer_request(from, request, reply),
             ControllerEvent::Reachable { node, reachable } => self.on_reachable(node, reachable),
             ControllerEvent::Done(Continuation(then)) => then(self),
+        }
+    }
+
+    fn on_router_event(&mut self, event: RouterEvent) {
+        match event {
+            RouterEvent::Control { process, body, waits } => {
+                self.on_control(process, &body);
+                drop(waits);
+            }
+            RouterEvent::Missed { name, starts, stale } => self.on_name(NameEvent::Missed { name, starts, stale }),
+            RouterEvent::TroupeMissed { troupe } => self.on_troupe_missed(troupe),
+            RouterEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
+            RouterEvent::TroupeBusy { troupe } => self.on_troupe_busy(troupe),
+            RouterEvent::CameBack { frame, missed } => self.on_came_back(&frame, missed),
+            RouterEvent::AnswersDropped { node } => {
+                let host = self.host_name(node);
+                warn!(host, %node, "dropping replies to a host whose queue is full; further drops are not logged");
+            }
+            RouterEvent::Closed { process, why } => self.on_closed(process, why.as_deref()),
+            RouterEvent::Lost { process, blocks } => self.on_blocks_lost(process, blocks),
+        }
+    }
+
+    fn on_worker_event(&mut self, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Hello { process, greeting, hello, reply } => {
+                // A process that has exited in the meantime needs no reply.
+                let _ = reply.send(self.on_hello(process, greeting, *hello));
+            }
+            WorkerEvent::Admitted { process } => self.on_admitted(process),
+            WorkerEvent::UnitStarted { unit, worker, pid, build } => self.on_unit_started(unit, (worker, pid), build),
+            WorkerEvent::ProcessEnded { unit, worker, admitted, end } => {
+                self.on_process_ended(unit, worker, admitted, end)
+            }
+            WorkerEvent::UnitWaits { unit, why } => self.on_unit_waits(unit, why),
+            WorkerEvent::UnitStopped { unit, why } => _ = self.units.get_mut(&unit).map(|unit| unit.why = why),
+            WorkerEvent::UnitEnded { unit } => self.on_unit_ended(unit),
+            WorkerEvent::NotWelcomed { process } => self.on_closed(process, None),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, choosing::Wish, go_on, processes::WorkerProcess, refusal};
-use crate::convention::now;
+use super::{ActorRecord, Controller, StopCause, choosing::Wish, go_on, processes::WorkerProcess};
+use crate::clock::now;
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
@@ -82,9 +82,9 @@ impl Controller {
         hosts: &[HostView],
     ) -> Result<NodeId, Refusal> {
         let bid = self.records.get(&serial).and_then(ActorRecord::bid);
-        let mut spec = bid.ok_or_else(|| refusal(Reason::NoSuchActor, "the actor has just exited"))?.spec();
+        let mut spec = bid.ok_or_else(|| Refusal::new(Reason::NoSuchActor, "the actor has just exited"))?.spec();
         if let Some(on) = &spec.on {
-            return Err(refusal(Reason::NoHost, format!("it was created to run on {on} only")));
+            return Err(Refusal::new(Reason::NoHost, format!("it was created to run on {on} only")));
         }
         spec.on = to.map(|to| self.host_name(to));
         let mut not = self.evacuation.moves.avoided(now());

@@ -1,8 +1,8 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish, refusal};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
 use crate::{
-    convention::{self, CallError, ProposeError},
+    convention::{CallError, ProposeError},
     router::{NamePlace, Why},
     states::KnownName,
 };
@@ -49,12 +49,12 @@ impl HostNames {
 
     /// Returns whether the policy allows another restart after a failure, and records the restart.
     pub(super) fn may_restart(&mut self, name: &Arc<str>, record: &ActorRecord) -> bool {
-        self.machine.may_restart(name, record.policy.restart, convention::now())
+        self.machine.may_restart(name, record.policy.restart, crate::clock::now())
     }
 
     /// Returns whether the actor has restarted recently enough to count towards its policy's limit.
     pub(super) fn has_restarted(&self, name: &str, record: &ActorRecord) -> bool {
-        self.machine.has_restarted(name, record.policy.restart, convention::now())
+        self.machine.has_restarted(name, record.policy.restart, crate::clock::now())
     }
 }
 
@@ -63,7 +63,7 @@ impl Controller {
     pub(super) fn on_name(&mut self, event: NameEvent<CreationReply>) {
         // Take the state machine out, because it borrows the controller while it decides.
         let mut machine = std::mem::take(&mut self.names.machine);
-        let actions = machine.handle(self, convention::now(), event);
+        let actions = machine.handle(self, crate::clock::now(), event);
         self.names.machine = machine;
         self.names.actions.extend(actions);
         if std::mem::replace(&mut self.names.acting, true) {
@@ -89,7 +89,7 @@ impl Controller {
     pub(super) fn on_find(&self, process: WorkerId, request: u64, name: &Arc<str>) {
         let found = |result| FromAgent::Found { request, result };
         if let Some(serial) = self.names.held(name) {
-            let ended = || refusal(Reason::NoSuchActor, "the actor has just exited");
+            let ended = || Refusal::new(Reason::NoSuchActor, "the actor has just exited");
             let placement = names::NameContext::placement(self, serial).ok_or_else(ended);
             return self.parts.router.control(process, &found(placement.map(|placement| Some(placement.placed))));
         }
@@ -211,7 +211,7 @@ impl Controller {
         let Some(serial) = serial else {
             let (seat, why) =
                 (WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 }, "the worker has just exited");
-            return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(refusal(Reason::WorkerLost, why)) });
+            return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(Refusal::new(Reason::WorkerLost, why)) });
         };
         let spare_epochs = self.spare_epochs(&bid.declaration, worker);
         let (seat, convention) = (WorkerPlace { worker, serial, spare_epochs }, self.parts.convention.clone());
@@ -239,7 +239,7 @@ impl Controller {
             controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
             let answer = answer.map_err(|error| match error {
                 // An older host has just joined. A fenced claim is repeated shortly, and then reserves no epochs.
-                ProposeError::Denied(Denied::HostsBehind { .. }) => refusal(Reason::Fenced, error.to_string()),
+                ProposeError::Denied(Denied::HostsBehind { .. }) => Refusal::new(Reason::Fenced, error.to_string()),
                 error => error.into(),
             });
             controller.on_name(NameEvent::Claimed { bid, seat, answer });
@@ -280,7 +280,7 @@ fn placed(host: NodeId, answer: Result<PeerReply, CallError>) -> Result<Placemen
     match answer {
         Ok(PeerReply::Placed { placed, place, epoch }) => Ok(Placement { placed, place, epoch }),
         Ok(PeerReply::Refused(why)) => Err(why),
-        Ok(other) => Err(refusal(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))),
+        Ok(other) => Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))),
         Err(error) => Err(error.into()),
     }
 }
@@ -386,6 +386,6 @@ impl names::NameContext for Controller {
 
     fn is_alone(&self) -> bool {
         let lease = *self.parts.convention.lease().borrow();
-        lease.lost || lease.pause_at <= convention::now()
+        lease.lost || lease.pause_at <= crate::clock::now()
     }
 }

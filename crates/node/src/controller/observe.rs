@@ -1,21 +1,23 @@
 //! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
 
-use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges, refusal};
+use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges};
 use crate::{
-    deployments::review::WorkerQuestions,
+    clock::unix_millis,
+    host_query::HostQuery,
     observe::{
-        HostQuery, Observer,
+        Observer,
         changes::ClusterView,
         events::event,
         host::{AskedWorker, LocalWorkers, outline},
-        unix_millis,
     },
+    questions::WorkerQuestions,
 };
 use odeon_cluster::names::NameContext;
 use odeon_protocol::{
     Direct, Reason, WorkerId,
     activity::Activity,
     api::{ActorDetail, Event, EventKind, HandlerFailure, ListKind, ListQuery, TroupeRow, TypeRow},
+    control::Refusal,
     limits::PAGE_ENTRIES_MAX,
 };
 use serde_json::json;
@@ -37,7 +39,7 @@ impl Controller {
     /// Answers with a page of a list.
     pub(super) fn list(&mut self, list: ListKind, query: ListQuery, reply: AdminReply) {
         if let Err(why) = query.check(list) {
-            return reply(Err(refusal(Reason::Protocol, why)));
+            return reply(Err(Refusal::new(Reason::Protocol, why)));
         }
         let observer = self.observer();
         let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX) && observer.all_hosts_answer();
@@ -62,7 +64,7 @@ impl Controller {
     /// Answers this host's part of a question.
     pub(super) fn answer_query(&mut self, query: &str, reply: AdminReply) {
         let Ok(query) = serde_json::from_str(query) else {
-            return reply(Err(refusal(Reason::Protocol, "this agent does not know the query")));
+            return reply(Err(Refusal::new(Reason::Protocol, "this agent does not know the query")));
         };
         match query {
             HostQuery::Stats => reply(Ok(json!(self.parts.metrics.activity.lock().stats(unix_millis())))),

@@ -2,12 +2,11 @@
 
 use super::{Controller, CreationReply, Placement, undo_creation};
 use crate::{
+    controller::event::ControllerEvent,
     convention::{Answering, PeerService, RemoteClient},
-    event::{ControllerEvent, ProcessGreeting},
-    queue::Queue,
     router::{self, Why},
     states::StateKeeper,
-    workers::{Kit, UnitOrder},
+    workers::{Kit, ProcessGreeting, UnitOrder},
 };
 use bytes::BytesMut;
 use odeon_cluster::names::{NameEvent, wait_of};
@@ -17,12 +16,12 @@ use odeon_protocol::{
     peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::atomic::Ordering;
 use tokio::{sync::oneshot, time::Instant};
 
 /// The interface through which the cluster layer calls the rest of the agent.
 pub(crate) struct AgentPeerService {
-    pub(crate) events: Arc<Queue<ControllerEvent>>,
+    pub(crate) controller: super::ControllerHandle,
     pub(crate) router: router::RouterHandle,
     pub(crate) states: StateKeeper,
     pub(crate) kit: Kit,
@@ -35,7 +34,7 @@ impl PeerService for AgentPeerService {
             return Box::pin(async move { states.serve(request).await });
         }
         let (reply, answer) = oneshot::channel();
-        self.events.push(ControllerEvent::Peer { from, request, reply });
+        self.controller.events.push(ControllerEvent::Peer { from, request, reply });
         Box::pin(async move { answer.await.unwrap_or_else(|_| PeerReply::Refused(stopping())) })
     }
 
@@ -56,7 +55,7 @@ impl PeerService for AgentPeerService {
     }
 
     fn reachable(&self, node: NodeId, reachable: bool) {
-        self.events.push(ControllerEvent::Reachable { node, reachable });
+        self.controller.events.push(ControllerEvent::Reachable { node, reachable });
     }
 
     fn open_client(&self, client: RemoteClient) -> Option<Socket> {
@@ -70,7 +69,7 @@ fn unreachable(node: NodeId) -> Why {
 }
 
 fn stopping() -> Refusal {
-    super::refusal(Reason::Unreachable, "the agent is stopping")
+    Refusal::new(Reason::Unreachable, "the agent is stopping")
 }
 
 type PeerAnswer = oneshot::Sender<PeerReply>;
@@ -140,7 +139,7 @@ impl Controller {
                 let text = format!(
                     "this agent does not support the request {other:?}. Run the same version of Odeon on all hosts"
                 );
-                drop(reply.send(PeerReply::Refused(super::refusal(Reason::Protocol, text))));
+                drop(reply.send(PeerReply::Refused(Refusal::new(Reason::Protocol, text))));
             }
         }
     }
@@ -149,7 +148,7 @@ impl Controller {
     fn takes_new_actors(&self) -> Result<(), Refusal> {
         match (&self.evacuation.shutdown, self.evacuation.is_draining()) {
             (Some(_), _) => Err(stopping()),
-            (None, true) => Err(super::refusal(Reason::NoHost, format!("host {} is draining", self.parts.config.name))),
+            (None, true) => Err(Refusal::new(Reason::NoHost, format!("host {} is draining", self.parts.config.name))),
             (None, false) => Ok(()),
         }
     }
@@ -177,7 +176,7 @@ impl Controller {
             reply(match result {
                 Ok(placement) if Instant::now() >= until => {
                     undo_creation(&events, &placement);
-                    Err(super::refusal(Reason::StartFailed, "the actor was placed after its creator had timed out"))
+                    Err(Refusal::new(Reason::StartFailed, "the actor was placed after its creator had timed out"))
                 }
                 result => result,
             });
@@ -220,7 +219,7 @@ impl Controller {
             }
             None => {
                 let text = format!("{worker}: there is no such worker. See `odeon workers`");
-                PeerReply::Refused(super::refusal(Reason::NoSuchActor, text))
+                PeerReply::Refused(Refusal::new(Reason::NoSuchActor, text))
             }
         }
     }

@@ -2,8 +2,9 @@
 
 use super::{Controller, processes::UnitState};
 use crate::{
-    convention::{self, clock::unix_now},
-    observe::{Answers, HostProblems, unix_millis},
+    clock::{unix_millis, unix_now},
+    host_query::HostProblems,
+    observe::Answers,
     reserve,
 };
 use odeon_cluster::problems::{self, FirstSeen, host, store};
@@ -25,7 +26,8 @@ impl Controller {
         let mut found = self.parts.workflows.problems();
         for unit in self.units.values().filter(|unit| unit.is_offered() && unit.state != UnitState::Stopping) {
             // A worker that has failed to start has no types.
-            let is_failing = unit.crashes.is_looping(convention::now()) || unit.why.is_some() && unit.types.is_empty();
+            let is_failing =
+                unit.crashes.is_looping(crate::clock::now()) || unit.why.is_some() && unit.types.is_empty();
             found.extend(
                 is_failing.then(|| host::failing_worker(name, &unit.launch.name, unit.starts, &unit.last_crash)),
             );

@@ -1,11 +1,7 @@
 //! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and answers `odeon rebalance`.
 
-use super::{ActorRecord, Controller, StopCause, admin::AdminReply, send_order};
-use crate::{
-    convention::{ConventionHandle, now},
-    deployments::review::WorkerQuestions,
-    task::boxed,
-};
+use super::{ActorRecord, Controller, StopCause, admin::AdminReply};
+use crate::{clock::now, convention::ConventionHandle, questions::WorkerQuestions, task::boxed};
 use odeon_cluster::{
     HostView, Liveness,
     evacuation::{MoveKind, MovePlan},
@@ -195,7 +191,7 @@ pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) ->
             let report = match host.liveness {
                 Liveness::Down => Err("it is down".to_owned()),
                 _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
-                _ => send_order(&convention, host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
+                _ => convention.order(host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
             };
             let report = report.and_then(|report| serde_json::from_value(report).map_err(|error| error.to_string()));
             let report = report.unwrap_or_else(|why| RebalanceHost { error: Some(why), ..RebalanceHost::default() });

@@ -1,10 +1,10 @@
 //! `odeon leave` and `odeon evict`. Both move the host's state replica away first. That may take minutes, so they then check
 //! again that its actors can be saved.
 
-use super::{Controller, admin::AdminReply, refusal};
+use super::{Controller, admin::AdminReply};
 use crate::{
+    host_query::{PlannedStop, StopScope},
     observe::events::event,
-    stops::{PlannedStop, StopScope},
 };
 use odeon_cluster::Liveness;
 use odeon_protocol::{Reason, api::EventKind, control::Refusal};
@@ -43,7 +43,7 @@ impl Controller {
             }
             if is_running && !force && !convention.until_vote_has_moved(node).await {
                 let text = format!("{host} was evicted, but no other host has taken its vote. Run `odeon doctor`");
-                return Err(refusal(Reason::NoQuorum, text));
+                return Err(Refusal::new(Reason::NoQuorum, text));
             }
             Ok(json!({ "evicted": host, "pinned": convention.directory(|directory| directory.pinned_to(&host)) }))
         });
@@ -74,7 +74,7 @@ impl Controller {
                 controller.leaving = Some(reply);
                 controller.parts.stop.cancel();
             }
-            Ok(()) => reply(Err(refusal(Reason::Protocol, "this host is already leaving"))),
+            Ok(()) => reply(Err(Refusal::new(Reason::Protocol, "this host is already leaving"))),
             Err(why) => reply(Err(why)),
         });
     }

@@ -1,7 +1,7 @@
 //! Carries out the steps of a [`Shutdown`].
 
 use super::Controller;
-use crate::convention::now;
+use crate::clock::now;
 use odeon_cluster::{
     Liveness,
     evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},

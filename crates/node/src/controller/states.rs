@@ -1,7 +1,7 @@
 //! Saves and loads the states of this host's durable actors, and forwards operator commands. Only the holder of a name may access its
 //! state.
 
-use super::{Controller, admin::AdminReply, go_on, refusal};
+use super::{Controller, admin::AdminReply, go_on};
 use crate::{router::WorkerSave, states::Import};
 use odeon_cluster::{
     directory::{Command, Declaration},
@@ -36,7 +36,7 @@ impl Controller {
                 Ok(StateOutcome::Saved | StateOutcome::Read(_)) => None,
                 Err(why) => return loaded(Err(why)),
             };
-            metrics.states_loaded.add(u64::from(state.is_some()));
+            metrics.store.states_loaded.add(u64::from(state.is_some()));
             let Some((events, name)) = awaits_review else { return loaded(Ok(state)) };
             let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
             go_on(&events, move |controller, ()| controller.after_review(process, (name, epoch), then), ());
@@ -71,7 +71,7 @@ impl Controller {
         if records.any(|(_, record)| record.worker == process && record.epoch == epoch) {
             return Ok(());
         }
-        Err(refusal(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
+        Err(Refusal::new(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
     }
 
     pub(super) fn adopt_store(&self, host: Option<&str>, reply: AdminReply) {
@@ -87,7 +87,10 @@ impl Controller {
     pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
         let ImportedState { name, type_name, state, declaration, replace } = imported;
         let Some(state) = unhex(&state) else {
-            return reply(Err(refusal(Reason::Protocol, format!("{name}: the state is not a hexadecimal string"))));
+            return reply(Err(Refusal::new(
+                Reason::Protocol,
+                format!("{name}: the state is not a hexadecimal string"),
+            )));
         };
         let exported = declaration.as_deref().and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
         // An older export has no declarations. A name that starts by its key needs only its type's policy.

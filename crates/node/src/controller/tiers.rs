@@ -1,7 +1,7 @@
 //! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
 
 use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, admin::AdminReply};
-use crate::{convention::now, task::boxed};
+use crate::{clock::now, task::boxed};
 use odeon_cluster::{directory::Declaration, names::NameEvent, tiers::Release};
 use odeon_protocol::{
     Serial, WorkerId,
@@ -61,7 +61,7 @@ impl Controller {
         tokio::spawn(boxed(async move {
             let state = states.reload(name, id).await;
             metrics.actors_reactivated.add(u64::from(state.is_some()));
-            metrics.states_loaded.add(u64::from(state.is_some()));
+            metrics.store.states_loaded.add(u64::from(state.is_some()));
             router.control(process, &FromAgent::Reloaded { serial, state });
         }));
     }

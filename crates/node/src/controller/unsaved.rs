@@ -2,8 +2,9 @@
 
 use super::{Controller, admin::AdminReply, processes::WorkerProcess};
 use crate::{
+    host_query::{PlannedStop, StopScope},
     observe::events::event,
-    stops::{PlannedStop, StopScope, WorkerCheck},
+    stops::WorkerCheck,
 };
 use odeon_protocol::{Serial, WorkerId, activity::Discard, api::EventKind, state::UnsavedStates};
 use std::collections::BTreeMap;

@@ -148,7 +148,7 @@ impl Receivers {
                 if told.kill_at == Time::ZERO || self.ended == Some(told) {
                     return pending().await;
                 }
-                let left = told.kill_at.since(convention::now());
+                let left = told.kill_at.since(crate::clock::now());
                 time::sleep(left).await;
             };
             tokio::select! {
@@ -201,7 +201,7 @@ impl Controller {
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
                 self.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
-                let is_late = convention::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
+                let is_late = crate::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
                 self.later(if is_late { LATE_WORDS } else { LAST_WORDS }, move |controller| {
                     if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
                         controller.kill_restless(lease.pause_at);

@@ -1,25 +1,29 @@
 //! The interface through which the rest of the agent uses the convention (cluster).
 
-use crate::convention::{
-    error::{CallError, ProposeError},
-    health::{
-        missing::MissingLink,
-        status::{HostState, HostStatus, Status},
+use crate::{
+    convention::{
+        Backup,
+        error::{CallError, ProposeError},
+        health::{
+            missing::MissingLink,
+            report::DoctorFacts,
+            status::{HostState, HostStatus, Status},
+        },
+        log::{
+            backup::NoBackup,
+            copies::Changed,
+            lease::Lease,
+            proposals::{self, NameLookup},
+        },
+        membership::tokens,
+        peers::{
+            links::{LinkStatus, Unsent},
+            service::PeerService,
+        },
+        shared::ConventionCore,
     },
-    log::{
-        backup::NoBackup,
-        copies::Changed,
-        lease::Lease,
-        proposals::{self, NameLookup},
-    },
-    membership::tokens,
-    peers::{
-        links::{LinkStatus, Unsent},
-        service::PeerService,
-    },
-    shared::ConventionCore,
+    medium::Medium,
 };
-use crate::{doctor::DoctorFacts, medium::Medium, recovery::Backup};
 use bytes::{Bytes, BytesMut};
 use odeon_cluster::{
     Liveness, capability,

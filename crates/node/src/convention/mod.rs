@@ -16,7 +16,7 @@
 //!
 //! The rest of the agent calls [`ConventionHandle`] and implements [`PeerService`].
 
-pub(crate) mod clock;
+mod config;
 mod error;
 mod handle;
 pub(crate) mod health;
@@ -24,6 +24,7 @@ pub(crate) mod log;
 mod membership;
 #[cfg(feature = "next-level")]
 mod note;
+mod orders;
 mod peers;
 mod runtime;
 mod shared;
@@ -32,21 +33,28 @@ mod start;
 mod tasks;
 pub(crate) mod wire;
 
+pub use crate::clock::now;
 #[doc(hidden)]
 pub use crate::medium::SimulatedDisk;
-pub use clock::now;
+pub use config::{Bind, ConventionConfig};
 pub(crate) use error::SUPERSEDED;
 pub use error::{CallError, ConventionStartError, ProposeError};
 pub use handle::{BootEnd, ConventionHandle};
 pub use health::missing::MissingLink;
+pub use health::report::{
+    CertificateReport, ClockReport, DialBack, DiskReport, DoctorFacts, HostReport, Silence, SocketReport, WriteTimes,
+};
 pub use health::status::{HostRole, HostState, HostStatus, Status};
-pub use log::backup::NoBackup;
+pub use log::backup::{Backup, NoBackup};
 pub(crate) use log::copies::{Changed, NameSet};
 pub use log::lease::Lease;
 pub(crate) use log::proposals::NameLookup;
 pub(crate) use membership::admission::authority;
+pub use membership::after_recovery::{FinishRecoveryError, adopt_recovered_log, finish_recovery};
+pub(crate) use membership::probe;
 pub use membership::remote::RemoteClient;
 pub(crate) use membership::remote::access_of;
+pub use orders::{CALL_WAIT, ONE_MOVE, SUSPECT_WAIT};
 pub(crate) use peers::link_calls::are_small_saves;
 #[cfg(feature = "simulation")]
 pub(crate) use peers::links::{DOWN_MAX, replaced};

@@ -1,7 +1,6 @@
 //! The async runtime for openraft: tokio, with real or simulated randomness.
 
-use crate::convention::clock::random;
-use crate::task::boxed;
+use crate::{clock::random, task::boxed};
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use rand_core::RngCore;
 use std::{future::Future, time::Duration};

@@ -74,13 +74,13 @@ const STANDS_STILL: Duration = Duration::from_secs(5);
 impl ConventionCore {
     /// Records that the controller and the router are making progress.
     pub(crate) fn serves(&self) {
-        self.served.store(crate::convention::now().as_nanos(), Ordering::Relaxed);
+        self.served.store(crate::clock::now().as_nanos(), Ordering::Relaxed);
     }
 
     /// Returns whether the controller or the router is stalled, which makes this host's actors unreachable.
     pub(crate) fn stands_still(&self) -> bool {
         let served = self.served.load(Ordering::Relaxed);
-        served != 0 && crate::convention::now().since(Time::from_nanos(served)) > STANDS_STILL
+        served != 0 && crate::clock::now().since(Time::from_nanos(served)) > STANDS_STILL
     }
 
     /// Returns whether the incarnation may be alive, as far as this agent knows.
@@ -136,6 +136,6 @@ impl ConventionCore {
     /// Returns whether a leader has recently renewed this agent's lease. Knowing a leader is not enough, because without a quorum every
     /// agent remembers the last leader indefinitely, including that leader.
     pub(crate) fn is_led(&self) -> bool {
-        self.lease.borrow().pause_at > crate::convention::now()
+        self.lease.borrow().pause_at > crate::clock::now()
     }
 }

@@ -1,15 +1,14 @@
 //! Runs an agent's cluster layer in a simulation. It uses no thread and no port, and no file except the identity record in the data
 //! directory.
 
-use crate::convention::{
-    handle::ConventionHandle,
-    membership::admission,
-    start::{ConventionStart, build, form, identity, other},
-    tasks,
-};
 use crate::{
-    config::AgentConfig,
-    convention::ConventionStartError,
+    convention::{
+        ConventionConfig, ConventionStartError,
+        handle::ConventionHandle,
+        membership::admission,
+        start::{ConventionStart, build, form, identity, other},
+        tasks,
+    },
     identity::{Belonging, DataDir, KnownPeer},
     medium::{Medium, SimulatedDisk},
     task::boxed,
@@ -46,7 +45,7 @@ pub struct SimulatedMachine {
 /// # Errors
 /// See [`ConventionStartError`].
 pub async fn start_simulated(
-    config: &AgentConfig,
+    config: &ConventionConfig,
     simulated: SimulatedMachine,
 ) -> Result<ConventionHandle, ConventionStartError> {
     let SimulatedMachine { network, disk, states, key } = simulated;

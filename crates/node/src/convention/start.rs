@@ -1,35 +1,36 @@
 //! Starts an agent's cluster layer. The agent forms a new convention (cluster), joins one, or resumes its existing membership.
 
-use crate::convention::{
-    clock::{random, wall},
-    error::ConventionStartError,
-    handle::ConventionHandle,
-    health::{gossip::GossipView, missing::MissingLinks},
-    log::{
-        copies::DirectoryCopies,
-        fork::ForkCheck,
-        leader::Leading,
-        leadership::LeadershipView,
-        lease::Lease,
-        lineage::LineageCheck,
-        proposals::{Proposal, Proposals},
-        raft,
-        store::Medium,
-    },
-    membership::{
-        accept::Entrance,
-        admission::{JoinDesk, authority},
-        joining,
-        remote::ClientDesk,
-    },
-    peers::{connections::PeerConnections, server::Server},
-    shared::ConventionCore,
-    tasks,
-};
 use crate::{
-    config::AgentConfig,
+    clock::{random, wall},
+    convention::{
+        ConventionConfig,
+        error::ConventionStartError,
+        finish_recovery,
+        handle::ConventionHandle,
+        health::{gossip::GossipView, missing::MissingLinks},
+        log::{
+            copies::DirectoryCopies,
+            fork::ForkCheck,
+            leader::Leading,
+            leadership::LeadershipView,
+            lease::Lease,
+            lineage::LineageCheck,
+            proposals::{Proposal, Proposals},
+            raft,
+            store::Medium,
+        },
+        membership::{
+            accept::Entrance,
+            admission::{JoinDesk, authority},
+            joining,
+            remote::ClientDesk,
+        },
+        peers::{connections::PeerConnections, server::Server},
+        probe::convention_at,
+        shared::ConventionCore,
+        tasks,
+    },
     identity::{Belonging, DataDir},
-    recovery::{convention_at, finish_recovery},
     task::boxed,
 };
 use odeon_protocol::{ConventionId, NodeId, directory::Role, limits::DIAL_BACKS_MAX};
@@ -66,7 +67,10 @@ const LAST_CALLS: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// See [`ConventionStartError`].
-pub async fn start(config: &AgentConfig, large: runtime::Handle) -> Result<ConventionHandle, ConventionStartError> {
+pub async fn start(
+    config: &ConventionConfig,
+    large: runtime::Handle,
+) -> Result<ConventionHandle, ConventionStartError> {
     let data = open_data(config)?;
     let (config, socket) = open_port(config.clone())?;
     let config = &config;
@@ -122,7 +126,7 @@ pub(super) fn other(error: &dyn std::fmt::Display) -> ConventionStartError {
 }
 
 /// Fails if all join addresses lead to another cluster. An address that is unreachable now is retried later.
-async fn check_ways_in(config: &AgentConfig, endpoint: &Endpoint) -> Result<(), ConventionStartError> {
+async fn check_ways_in(config: &ConventionConfig, endpoint: &Endpoint) -> Result<(), ConventionStartError> {
     let mut elsewhere = None;
     for way_in in &config.join {
         let looked = timeout(WAY_IN, async {
@@ -141,7 +145,7 @@ async fn check_ways_in(config: &AgentConfig, endpoint: &Endpoint) -> Result<(), 
 }
 
 /// Logs an error if another host formed a cluster at the same time, so that neither noticed the other.
-async fn look_for_another(config: AgentConfig, endpoint: Endpoint) {
+async fn look_for_another(config: ConventionConfig, endpoint: Endpoint) {
     sleep(2 * WAY_IN).await;
     if let Err(error) = check_ways_in(&config, &endpoint).await {
         tracing::error!(%error, "two separate clusters were formed. Use --bootstrap on only one host");
@@ -149,13 +153,13 @@ async fn look_for_another(config: AgentConfig, endpoint: Endpoint) {
 }
 
 /// Returns the address to advertise while joining.
-fn joins_as(config: &AgentConfig) -> String {
+fn joins_as(config: &ConventionConfig) -> String {
     config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string())
 }
 
 /// Binds the UDP port before joining, because a host whose port is in use must not become a member. If the default port is in use, a free
 /// port is chosen.
-fn open_port(mut config: AgentConfig) -> Result<(AgentConfig, UdpSocket), ConventionStartError> {
+fn open_port(mut config: ConventionConfig) -> Result<(ConventionConfig, UdpSocket), ConventionStartError> {
     let address = config.listen.address;
     let failed = |address, error: io::Error| ConventionStartError::Listen { address, why: error.to_string() };
     let socket = match (UdpSocket::bind(address), config.listen.fallback()) {
@@ -170,14 +174,14 @@ fn open_port(mut config: AgentConfig) -> Result<(AgentConfig, UdpSocket), Conven
     Ok((config, socket))
 }
 
-fn open_data(config: &AgentConfig) -> Result<DataDir, ConventionStartError> {
+fn open_data(config: &ConventionConfig) -> Result<DataDir, ConventionStartError> {
     let new_key = || NodeKey::create().map(|key| key.to_pem()).map_err(|error| error.to_string());
     Ok(DataDir::open(&config.data, &config.name, new_key)?)
 }
 
 /// Refuses to form a cluster if a token of an existing one is configured. Otherwise, losing the founder's data directory would split the
 /// cluster.
-fn no_convention_yet(config: &AgentConfig) -> Result<(), ConventionStartError> {
+fn no_convention_yet(config: &ConventionConfig) -> Result<(), ConventionStartError> {
     let of_another =
         |file: &Path| ConventionStartError::TokenOfAnother { file: file.to_owned(), data: config.data.clone() };
     if config.token.is_some() {
@@ -202,7 +206,7 @@ fn no_convention_yet(config: &AgentConfig) -> Result<(), ConventionStartError> {
 }
 
 /// Refuses to form a cluster if an agent responds at a join address. Does not wait for hosts that are down.
-async fn nobody_there(config: &AgentConfig) -> Result<(), ConventionStartError> {
+async fn nobody_there(config: &ConventionConfig) -> Result<(), ConventionStartError> {
     match convention_at(&config.join).await.map_err(|error| other(&error))? {
         Some((who, address)) => Err(ConventionStartError::Formed { who, address, data: config.data.clone() }),
         None => Ok(()),
@@ -251,7 +255,7 @@ pub(super) fn form(data: &DataDir, key: &NodeKey) -> Result<Belonging, Conventio
 
 /// What the convention's thread starts with.
 pub(super) struct ConventionStart {
-    pub(super) config: AgentConfig,
+    pub(super) config: ConventionConfig,
     pub(super) data: DataDir,
     pub(super) belonging: Belonging,
     pub(super) endpoint: Endpoint,

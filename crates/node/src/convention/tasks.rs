@@ -1,20 +1,19 @@
 //! The tasks that run on the convention's thread, from startup to shutdown.
 
-use crate::convention::{
-    ProposeError,
-    handle::BootEnd,
-    health::{facts, gossip, status},
-    log::{
-        compaction, elections, find_leader, follow, leader, lease,
-        proposals::{self, Proposal},
-        raft::RaftGroup,
-    },
-    membership::{certificates, token_out},
-    shared::ConventionCore,
-    wire::{ConventionReply, Request},
-};
 use crate::{
-    config::AgentConfig,
+    convention::{
+        ConventionConfig, ProposeError,
+        handle::BootEnd,
+        health::{facts, gossip, status},
+        log::{
+            compaction, elections, find_leader, follow, leader, lease,
+            proposals::{self, Proposal},
+            raft::RaftGroup,
+        },
+        membership::{certificates, token_out},
+        shared::ConventionCore,
+        wire::{ConventionReply, Request},
+    },
     identity::{Belonging, KnownPeer},
     task::{aside, boxed},
 };
@@ -49,7 +48,7 @@ const VOTE: Duration = Duration::from_secs(15);
 const HEARD: Duration = Duration::from_secs(3);
 
 /// Runs all tasks until the agent stops, and then shuts them down in order.
-pub(crate) async fn run(shared: Arc<ConventionCore>, config: AgentConfig, queue: mpsc::Receiver<Proposal>) {
+pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, queue: mpsc::Receiver<Proposal>) {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(proposals::run(shared.clone(), queue)));
     let (join_addresses, renews) = (config.join.clone(), config.join.clone());
@@ -236,7 +235,7 @@ async fn arrive(shared: Arc<ConventionCore>) {
     tracing::debug!(generation, "incarnation registered");
     tokio::spawn(boxed(follow_lease(shared.clone(), generation)));
     let mut lease = shared.lease.subscribe();
-    drop(lease.wait_for(|lease| lease.pause_at > crate::convention::now()).await);
+    drop(lease.wait_for(|lease| lease.pause_at > crate::clock::now()).await);
     tracing::debug!("lease acquired");
     let mut changes = shared.copies.changes();
     while shared.copies.read(|directory| directory.member(shared.me).is_none_or(|me| me.boot != shared.boot)) {

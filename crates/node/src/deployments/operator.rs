@@ -2,9 +2,9 @@
 
 use crate::{
     builds::BuildStore,
-    controller::refusal,
-    convention::{ConventionHandle, clock::unix_now},
-    stops::{PlannedStop, StopScope},
+    clock::unix_now,
+    convention::ConventionHandle,
+    host_query::{PlannedStop, StopScope},
 };
 use odeon_cluster::{
     HostView,
@@ -40,7 +40,7 @@ impl Operator {
         let is_voter =
             |directory: &Directory| directory.member(self.convention.me()).is_some_and(|me| me.role == Role::Voter);
         let text = "only a host that joined with a voter token may deploy. Run the command on such a host";
-        if self.convention.directory(is_voter) { Ok(()) } else { Err(refusal(Reason::NoHost, text)) }
+        if self.convention.directory(is_voter) { Ok(()) } else { Err(Refusal::new(Reason::NoHost, text)) }
     }
 
     /// Returns whether every host understands [`Command::Rollout`].
@@ -53,15 +53,17 @@ impl Operator {
 
     pub(crate) async fn upload(self, upload: Option<u32>, bytes: String) -> Result<Value, Refusal> {
         self.check_role()?;
-        let bytes = unhex(&bytes).ok_or_else(|| refusal(Reason::Protocol, "the upload is not a hexadecimal string"))?;
-        let upload = self.builds.append(upload, bytes.into()).await.map_err(|why| refusal(Reason::StartFailed, why))?;
+        let bytes =
+            unhex(&bytes).ok_or_else(|| Refusal::new(Reason::Protocol, "the upload is not a hexadecimal string"))?;
+        let upload =
+            self.builds.append(upload, bytes.into()).await.map_err(|why| Refusal::new(Reason::StartFailed, why))?;
         Ok(json!({ "upload": upload }))
     }
 
     pub(crate) async fn undeploy(self, name: String) -> Result<Value, Refusal> {
         self.check_role()?;
         if !self.convention.directory(|directory| directory.deployments().contains_key(&name)) {
-            return Err(refusal(
+            return Err(Refusal::new(
                 Reason::NoSuchActor,
                 format!("{name}: there is no such deployment. See `odeon deployments`"),
             ));
@@ -78,7 +80,7 @@ impl Operator {
         version: Option<u64>,
     ) -> Result<(Target, Option<String>), Refusal> {
         let Some(upload) = options.upload else { return Ok((version.map_or(Target::Previous, Target::Version), None)) };
-        let (build, platform) = self.builds.keep(upload).await.map_err(|why| refusal(Reason::StartFailed, why))?;
+        let (build, platform) = self.builds.keep(upload).await.map_err(|why| Refusal::new(Reason::StartFailed, why))?;
         if platform.python.is_some() {
             // Earlier agents refuse to store a bundle, and any host with a voter token has to.
             let voters = self.convention.voters().into_iter().collect();

@@ -1,7 +1,6 @@
 //! `odeon deployments`: what the directory declares, and what each host reports.
 
-use super::ask_hosts;
-use crate::{controller::refusal, convention::ConventionHandle};
+use crate::convention::ConventionHandle;
 use odeon_cluster::{Directory, rollout::HostStatus};
 use odeon_protocol::{
     Reason,
@@ -43,7 +42,7 @@ pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -
 pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>, Refusal> {
     // The directory is read first, so that the hosts' plans are at least as new as the stages in it.
     let directory = convention.directory(Directory::without_secrets);
-    let reports = ask_hosts(&convention, HostOrder::DeploymentReport, STATES_LEVEL).await;
+    let reports = convention.order_all(HostOrder::DeploymentReport, STATES_LEVEL).await;
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
@@ -78,7 +77,7 @@ fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) ->
 /// Returns the recent rollouts of a deployment, the oldest first.
 pub(crate) fn history(directory: &Directory, name: &str) -> Result<Vec<Rollout>, Refusal> {
     let unknown =
-        || refusal(Reason::NoSuchActor, format!("{name}: there is no such deployment. See `odeon deployments`"));
+        || Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such deployment. See `odeon deployments`"));
     let record = directory.deployments().get(name).ok_or_else(unknown)?;
     let without_history = || {
         let versions = record.previous.iter().chain(&record.current).cloned();

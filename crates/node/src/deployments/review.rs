@@ -2,8 +2,9 @@
 
 use super::report::HostPlan;
 use crate::{
+    clock::unix_millis,
     convention::ConventionHandle,
-    observe::unix_millis,
+    questions::WorkerQuestions,
     router::RouterHandle,
     states::StateKeeper,
     stops::{self, WorkerCheck},
@@ -23,9 +24,8 @@ use odeon_protocol::{
     state::StateSave,
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::{
-    sync::oneshot,
     task::yield_now,
     time::{Instant, timeout},
 };
@@ -35,35 +35,6 @@ const OLD_WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The scan lets other tasks run after this many names or states.
 const CHECKS_PER_TURN: usize = 256;
-
-/// The requests to workers that have not been answered. Clones share everything.
-#[derive(Clone, Default)]
-pub(crate) struct WorkerQuestions(Arc<Mutex<OpenQuestions>>);
-
-#[derive(Default)]
-struct OpenQuestions {
-    next: u64,
-    open: BTreeMap<(WorkerId, u64), oneshot::Sender<ToAgent>>,
-}
-
-impl WorkerQuestions {
-    pub(crate) fn answered(&self, worker: WorkerId, request: u64, answer: ToAgent) {
-        if let Some(asker) = self.0.lock().open.remove(&(worker, request)) {
-            // The caller may have timed out.
-            drop(asker.send(answer));
-        }
-    }
-
-    /// Returns the number for a new request, and the receiver of its answer.
-    pub(crate) fn open(&self, worker: WorkerId) -> (u64, oneshot::Receiver<ToAgent>) {
-        let ((asker, answer), mut questions) = (oneshot::channel(), self.0.lock());
-        questions.open.retain(|_, asker| !asker.is_closed());
-        questions.next += 1;
-        let request = questions.next;
-        questions.open.insert((worker, request), asker);
-        (request, answer)
-    }
-}
 
 /// What the latest review of a deployment shows to operators.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 //! [`odeon_cluster::rollout::start`].
 
 use super::review::check_page;
-use crate::{convention::clock::unix_now, identity, observe::Observer};
+use crate::{clock::unix_now, identity, observe::Observer};
 use odeon_cluster::{
     Directory, Liveness,
     rollout::{

@@ -24,13 +24,14 @@ mod workflows;
 
 use crate::{
     config::AgentConfig,
-    controller::{Controller, Placement, refusal},
+    controller::{ControllerHandle, Placement},
     convention::ConventionHandle,
-    event::{Continuation, ControllerEvent},
     inner_client,
-    metrics::{Metrics, render_store},
-    observe::{prometheus, traces::Tracer},
-    queue::Queue,
+    observe::{
+        metrics::{Metrics, render_store},
+        prometheus,
+        traces::Tracer,
+    },
 };
 use axum::{
     Json, Router,
@@ -44,7 +45,7 @@ use guard::AccessRules;
 pub(crate) use guard::token;
 use odeon_protocol::{
     Address, Reason,
-    api::{Health, ListKind, StateStore, Status},
+    api::{Health, ListKind, StateStore},
     control::{Refusal, Spec},
     operator::OperatorCommand,
 };
@@ -64,10 +65,20 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 struct HttpState {
     convention: ConventionHandle,
     gateway: Arc<JsonClient>,
-    events: Arc<Queue<ControllerEvent>>,
+    controller: ControllerHandle,
     metrics: Arc<Metrics>,
     tracer: Tracer,
     streams: live::EventStreams,
+}
+
+/// The parts of the agent that the HTTP interface uses.
+pub(crate) struct HttpParts {
+    pub(crate) controller: ControllerHandle,
+    pub(crate) convention: ConventionHandle,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tracer: Tracer,
+    /// Cancelled to stop serving.
+    pub(crate) stop: CancellationToken,
 }
 
 /// Binds the listener. If the default port is in use, a free port is used instead.
@@ -87,20 +98,22 @@ pub(crate) async fn bind(config: &AgentConfig) -> io::Result<Option<TcpListener>
     }
 }
 
-/// Serves until `stop` is cancelled. `token` is the required bearer token, and `socket` is the gateway's link to its agent.
+/// Serves until the agent stops. `token` is the required bearer token, and `socket` is the gateway's link to its agent.
 pub(crate) async fn serve(
-    (config, token): (&AgentConfig, Option<String>),
+    config: &AgentConfig,
+    token: Option<String>,
     listener: TcpListener,
     socket: Socket,
-    (events, metrics, convention, tracer): (Arc<Queue<ControllerEvent>>, Arc<Metrics>, ConventionHandle, Tracer),
-    stop: CancellationToken,
+    parts: HttpParts,
 ) -> io::Result<()> {
+    let HttpParts { controller, convention, metrics, tracer, stop } = parts;
     let advertised =
         config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
     let gateway = Arc::new(inner_client::connect(socket, "http").await?);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
-    let routes = routes(Arc::new(HttpState { convention, gateway, events, metrics: metrics.clone(), tracer, streams }));
+    let routes =
+        routes(Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams }));
     let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);
     connections::serve(listener, Arc::new(pipeline), stop).await;
     Ok(())
@@ -150,8 +163,7 @@ const OBSERVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 async fn metrics(State(shared): State<Arc<HttpState>>) -> Response {
     // Prometheus scrapes every host, so none asks the others for their problems.
-    let status =
-        shared.on_controller::<Status>(|controller, reply| controller.status(false, |status| reply(Ok(status))));
+    let status = async { reply_of(shared.controller.local_status()).await };
     let observed = async { tokio::join!(shared.get::<Health>(OperatorCommand::Health), status) };
     // The counters are most useful when the controller is stalled, so they do not wait for it for long.
     let (health, status) =
@@ -181,36 +193,21 @@ impl HttpState {
 
     async fn admin(&self, command: OperatorCommand) -> Result<Value, HttpError> {
         let author = format!("an HTTP client of {}", self.convention.name());
-        self.on_controller(move |controller, reply| controller.admin(command, |_| author, reply)).await
+        reply_of(self.controller.operate(command, author)).await
     }
 
     async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, HttpError> {
         let answer = serde_json::from_value(self.admin(command).await?);
-        Ok(answer.map_err(|error| refusal(Reason::Protocol, error.to_string()))?)
-    }
-
-    /// Runs `work` on the controller, and waits for its result.
-    async fn on_controller<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Controller, Box<dyn FnOnce(Result<T, Refusal>) + Send>) + Send + 'static,
-    ) -> Result<T, HttpError> {
-        let (sender, answer) = oneshot::channel();
-        // The request may be dropped before its answer comes.
-        let reply = Box::new(move |result| drop(sender.send(result)));
-        self.events.push(ControllerEvent::Done(Continuation(Box::new(move |controller| work(controller, reply)))));
-        said(answer).await
+        Ok(answer.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?)
     }
 
     async fn create(&self, spec: Spec) -> Result<Placement, HttpError> {
-        let (sender, answer) = oneshot::channel();
-        let create = move |controller: &mut Controller| controller.create_for_http(spec, sender);
-        self.events.push(ControllerEvent::Done(Continuation(Box::new(create))));
-        said(answer).await
+        reply_of(self.controller.create(spec)).await
     }
 }
 
 /// Waits for the controller's reply.
-async fn said<T>(answer: oneshot::Receiver<Result<T, Refusal>>) -> Result<T, HttpError> {
+async fn reply_of<T>(answer: oneshot::Receiver<Result<T, Refusal>>) -> Result<T, HttpError> {
     let gone = || Refusal { reason: Reason::Unreachable, text: "the agent is stopping".to_owned() };
     Ok(answer.await.unwrap_or_else(|_| Err(gone()))?)
 }

@@ -7,7 +7,7 @@ use super::{
     error::HttpError,
     guard::AccessRules,
 };
-use crate::metrics::Metrics;
+use crate::observe::metrics::Metrics;
 use axum::{
     Router,
     body::Body,

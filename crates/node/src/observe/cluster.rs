@@ -1,7 +1,10 @@
 //! Collects the answers of all hosts, and combines them.
 
-use super::{Answers, HostProblems, HostQuery, Observer, activity::HostStats, events, journal, stats, unix_millis};
-use crate::{controller::refusal, workflows::WakeErrors};
+use super::{Answers, HostQuery, Observer, activity::HostStats, events, journal, stats};
+use crate::{
+    clock::unix_millis,
+    host_query::{HostProblems, WakeErrors},
+};
 use odeon_cluster::{problems::host::stuck_handler, rollout::start::SchemaRecords};
 use odeon_protocol::{
     Reason,
@@ -102,11 +105,11 @@ impl Observer {
         match name.filter(|_| unique.is_empty()) {
             None => Ok(unique.into_values().collect()),
             Some(name) if missing.is_empty() => {
-                Err(refusal(Reason::NoSuchType, format!("no worker has the actor type {name}. See `odeon types`")))
+                Err(Refusal::new(Reason::NoSuchType, format!("no worker has the actor type {name}. See `odeon types`")))
             }
             Some(name) => {
                 let text = format!("{name} is unknown to the hosts that responded. {} did not", missing.join(", "));
-                Err(refusal(Reason::NoSuchType, text))
+                Err(Refusal::new(Reason::NoSuchType, text))
             }
         }
     }

@@ -2,10 +2,8 @@
 //!
 //! The file has one JSON object per line. It is not synced, and a line that cannot be parsed is skipped.
 
-use super::{
-    journal::{self, Journal},
-    unix_millis,
-};
+use super::journal::{self, Journal};
+use crate::clock::unix_millis;
 use odeon_protocol::{
     api::{Event, EventKind, RecentQuery},
     limits::PROBLEMS_PER_KIND_MAX,

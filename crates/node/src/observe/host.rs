@@ -1,6 +1,6 @@
 //! Answers the queries that need this host's workers.
 
-use crate::{deployments::review::WorkerQuestions, router::RouterHandle};
+use crate::{questions::WorkerQuestions, router::RouterHandle};
 use odeon_protocol::{
     Serial, WorkerId,
     activity::WorkerQuery,

@@ -1,7 +1,7 @@
 //! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
 
 use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
-use crate::{controller::refusal, states::KnownName};
+use crate::states::KnownName;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     api::{ActorDetail, ActorStatus, WorkflowDetail},
@@ -20,19 +20,19 @@ const STATE_SHOWN_BYTES: usize = 256 << 10;
 
 impl Observer {
     pub(crate) async fn inspect(self, target: String) -> Result<ActorDetail, Refusal> {
-        match target.parse().map_err(|error| refusal(Reason::NoSuchActor, format!("{target}: {error}")))? {
+        match target.parse().map_err(|error| Refusal::new(Reason::NoSuchActor, format!("{target}: {error}")))? {
             Address::Named { name, .. } => self.inspect_name(&name).await,
-            Address::Troupe(_) => Err(refusal(Reason::Unsupported, format!("{target} is {A_TROUPE}"))),
+            Address::Troupe(_) => Err(Refusal::new(Reason::Unsupported, format!("{target} is {A_TROUPE}"))),
             Address::Direct(place) => {
                 let is_member = self.convention.hosts().iter().any(|host| host.node == place.node);
                 match self.ask_host(place.node, &target, Some(place)).await {
                     Ok(detail) if !detail.address.is_empty() => Ok(detail),
                     Ok(ActorDetail { notes, .. }) if !notes.is_empty() => {
                         let text = format!("{target}: no actor with this address was found, but {}", notes.join(". "));
-                        Err(refusal(Reason::NoSuchActor, text))
+                        Err(Refusal::new(Reason::NoSuchActor, text))
                     }
-                    Err(why) if is_member => Err(refusal(Reason::Unreachable, why)),
-                    _ => Err(refusal(Reason::NoSuchActor, format!("{target}: no actor has this address"))),
+                    Err(why) if is_member => Err(Refusal::new(Reason::Unreachable, why)),
+                    _ => Err(Refusal::new(Reason::NoSuchActor, format!("{target}: no actor has this address"))),
                 }
             }
         }
@@ -59,7 +59,7 @@ impl Observer {
             None => self.states.look_up(name).await?,
         };
         let unknown =
-            || refusal(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
+            || Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
         let known = known.ok_or_else(unknown)?;
         let live = async {
             match &known {
@@ -110,7 +110,7 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
     }
     match WorkflowRecord::of_state(&state.0) {
         Ok(record) => {
-            detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record, super::unix_millis()))
+            detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record, crate::clock::unix_millis()))
         }
         Err(why) => detail.notes.push(why.to_string()),
     }

@@ -1,6 +1,6 @@
 //! A bounded list of recent entries, and the agent's recent log lines.
 
-use super::unix_millis;
+use crate::clock::unix_millis;
 use odeon_protocol::{
     api::{LogLevel, LogLine, RecentQuery},
     limits::PAGE_ENTRIES_MAX,

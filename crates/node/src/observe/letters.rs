@@ -1,6 +1,7 @@
 //! Records dead letters for the dashboard. Publishing them costs the senders time, so this happens only while somebody is looking.
 
-use super::{journal::Journal, unix_millis};
+use super::journal::Journal;
+use crate::clock::unix_millis;
 use odeon_protocol::{DeadLetter, Time, api::DeadLetterRow, frame::Codec};
 use std::time::Duration;
 

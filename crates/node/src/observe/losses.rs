@@ -1,7 +1,7 @@
 //! Passes the losses of a stopping agent to another host, because status and events come only from the hosts that are up.
 
 use super::events::{EventLog, event};
-use crate::{controller::send_order, convention::ConventionHandle};
+use crate::convention::ConventionHandle;
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     api::EventKind,
@@ -29,7 +29,7 @@ pub(crate) async fn hand_over(log: &EventLog, convention: &ConventionHandle) {
     let mut hosts = convention.hosts();
     hosts.retain(|host| host.node != convention.me() && host.liveness == Liveness::Up && has_level(host.node));
     for host in hosts.iter().take(HOSTS_TRIED) {
-        let sent = send_order(convention, host.node, HostOrder::RecordLosses(losses.clone()));
+        let sent = convention.order(host.node, HostOrder::RecordLosses(losses.clone()));
         if let Ok(Ok(_)) = timeout(ANSWER_TIMEOUT, sent).await {
             return;
         }

@@ -6,6 +6,7 @@
 //! | `inspect`, `names` | do the same for one actor, and for a page of global names |
 //! | `host` | answers for this host, by asking its workers |
 //! | `activity`, `stats`, `prometheus` | the figures of this host's handlers, their sum over the hosts, and their metrics |
+//! | `metrics` | the agent's counters, and the text of `/metrics` |
 //! | `journal`, `events`, `letters` | this host's recent log lines, events and dead letters |
 //! | `resources` | this host's processors, memory and disk |
 //! | `traces` | samples and exports OpenTelemetry spans |
@@ -21,6 +22,7 @@ mod inspect;
 mod journal;
 pub(crate) mod letters;
 pub(crate) mod losses;
+pub(crate) mod metrics;
 mod names;
 pub(crate) mod prometheus;
 pub(crate) mod resources;
@@ -31,63 +33,20 @@ pub use journal::RecentLog;
 pub use traces::OtlpEndpoint;
 
 use crate::{
-    controller::send_order,
-    convention::{ConventionHandle, clock},
+    convention::{ConventionHandle, SUSPECT_WAIT},
+    host_query::HostQuery,
     states::StateKeeper,
     task::boxed,
 };
 use odeon_cluster::Liveness;
-use odeon_protocol::{
-    Direct, NodeId,
-    api::{HostResources, ListQuery, Problem, RecentQuery},
-    level::QUERIES_LEVEL,
-    peer::HostOrder,
-};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use odeon_protocol::{NodeId, level::QUERIES_LEVEL, peer::HostOrder};
+use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// A host that takes longer is left out, so that an answer takes less than a second even when a host has just died.
 const HOST_WAIT: Duration = Duration::from_millis(750);
-/// A host that gossip suspects is probably dead. It is still asked, because it may only be slow.
-pub(crate) const SUSPECT_WAIT: Duration = Duration::from_millis(200);
-
-/// The part of a question that each host answers by itself.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum HostQuery {
-    Stats,
-    Logs(RecentQuery),
-    Events(RecentQuery),
-    Actors(ListQuery),
-    Troupes,
-    Types,
-    DescribeTypes(Option<String>),
-    /// The details of the instance at `place`, and the failures of `actor`.
-    Inspect {
-        actor: String,
-        place: Option<Direct>,
-    },
-    /// Which of these instances are deactivated.
-    Deactivated(Vec<Direct>),
-    /// The recorded schemas of these types.
-    Schemas(Vec<String>),
-    /// Answered by [`HostProblems`].
-    Problems,
-    /// Why the host could not wake some actors.
-    WakeErrors,
-    /// The actors that would lose changes by this stop.
-    Stop(crate::stops::PlannedStop),
-}
-
-/// One host's part of the status.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct HostProblems {
-    pub(crate) problems: Vec<Problem>,
-    pub(crate) resources: HostResources,
-}
 
 /// The answers of the hosts to one query.
 pub(crate) struct Answers<T> {
@@ -122,7 +81,7 @@ impl Observer {
             let level = convention.directory(|directory| directory.member(node).map_or(0, |member| member.level));
             let can_answer = node == convention.me() || host.liveness != Liveness::Down && level >= QUERIES_LEVEL;
             let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { HOST_WAIT };
-            let answer = async move { timeout(within, send_order(&convention, node, order)).await.ok()?.ok() };
+            let answer = async move { timeout(within, convention.order(node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
         });
         let (asked, mut answers) = (asked.collect::<Vec<_>>(), Vec::new());
@@ -138,9 +97,4 @@ impl Observer {
         }
         Answers { given, missing }
     }
-}
-
-/// Returns the milliseconds since 1970.
-pub(crate) fn unix_millis() -> u64 {
-    clock::wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -3,7 +3,6 @@
 //! Deactivated and archived actors are `dormant`, and archived ones have no host.
 
 use super::{HOST_WAIT, HostQuery, Observer};
-use crate::deployments::ask_hosts;
 use odeon_cluster::directory::{Directory, NameRecord, NameState};
 use odeon_protocol::{
     Direct,
@@ -35,7 +34,7 @@ impl Observer {
     pub(crate) async fn all_names(self) -> Result<Vec<NameRow>, Refusal> {
         let mut deactivated = BTreeSet::new();
         if self.convention.directory(Directory::level) >= TIERS_LEVEL {
-            let answers = ask_hosts(&self.convention, HostOrder::ListDeactivated, TIERS_LEVEL).await;
+            let answers = self.convention.order_all(HostOrder::ListDeactivated, TIERS_LEVEL).await;
             deactivated
                 .extend(answers.iter().flat_map(|answer| Vec::<Direct>::deserialize(answer).unwrap_or_default()));
         }

@@ -1,7 +1,7 @@
 //! Renders the figures of this host's handlers, its problems and its resources as Prometheus metrics.
 
 use super::activity::HostActivity;
-use crate::metrics::label;
+use crate::observe::metrics::label;
 use odeon_protocol::{
     activity::HandlerActivity,
     api::{HostResources, Problem, Severity},

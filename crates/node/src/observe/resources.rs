@@ -1,6 +1,6 @@
 //! Samples the use of this host's processors, memory and data directory.
 
-use crate::{convention::ConventionHandle, metrics::Metrics, reserve, task::aside};
+use crate::{convention::ConventionHandle, observe::metrics::Metrics, reserve, task::aside};
 use odeon_protocol::{api::HostResources, simulated};
 use std::{
     fs,
@@ -31,11 +31,6 @@ pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>, convention: Con
         (*metrics.resources.lock(), earlier) = (resources, ticks);
         sleep(INTERVAL).await;
     }
-}
-
-/// Returns how many processes the kernel has killed for lack of memory, on this machine or in one of its containers.
-pub(crate) fn oom_kills() -> Option<u64> {
-    simulated::wall_time().is_none().then(|| value_of(&text_of("/proc/vmstat"), "oom_kill"))?
 }
 
 fn text_of(path: &str) -> String {

@@ -1,7 +1,7 @@
 //! Begins traces at the HTTP interface, and exports this host's spans to an OpenTelemetry collector, as OTLP over HTTP with JSON.
 
 use crate::{
-    convention::clock::{random, wall},
+    clock::{random, wall},
     task::boxed,
 };
 use axum::{

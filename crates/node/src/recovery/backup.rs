@@ -1,8 +1,6 @@
-//! The name directory as it is stored in a backup, and the errors of backup files. `archive` defines the file format.
+//! The errors of backup files. `archive` defines the file format.
 
-use odeon_cluster::directory::Directory;
-use odeon_protocol::{ConventionId, NodeId, limits::BACKUP_BYTES_MAX};
-use serde::{Deserialize, Serialize};
+use odeon_protocol::limits::BACKUP_BYTES_MAX;
 use std::{io, path::PathBuf};
 
 /// The reason why a backup could not be written or read.
@@ -51,47 +49,4 @@ pub enum BackupError {
         /// What is wrong.
         why: String,
     },
-}
-
-/// The name directory with its secrets, and its position in the log. The name directory must remain the last field, because new fields are
-/// appended to it.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Backup {
-    pub(crate) convention: ConventionId,
-    /// Seconds since 1970.
-    pub(crate) taken: u64,
-    /// The host that wrote it.
-    pub(crate) host: String,
-    pub(crate) recovery: u64,
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-    /// The voters and standbys, which are the hosts that have a log.
-    pub(crate) nodes: Vec<NodeId>,
-    /// The trusted root certificates, in DER.
-    pub(crate) roots: Vec<Vec<u8>>,
-    /// The name directory, including its secrets.
-    pub(crate) directory: Directory,
-}
-
-impl std::fmt::Debug for Backup {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Backup")
-            .field("convention", &self.convention)
-            .field("index", &self.index)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Backup {
-    /// Returns the number of global names in the backup.
-    #[must_use]
-    pub fn names(&self) -> usize {
-        self.directory.names().len()
-    }
-
-    /// Returns the number of member hosts in the backup.
-    #[must_use]
-    pub fn hosts(&self) -> usize {
-        self.directory.hosts().count()
-    }
 }

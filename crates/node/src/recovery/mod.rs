@@ -14,7 +14,6 @@
 
 mod archive;
 mod backup;
-mod living;
 mod restore;
 #[cfg(feature = "simulation")]
 mod simulated;
@@ -22,8 +21,9 @@ mod survivor;
 mod take;
 mod unpack;
 
+pub use crate::convention::Backup;
 pub use crate::states::offline::StoredReplica;
-pub use backup::{Backup, BackupError};
+pub use backup::BackupError;
 pub use restore::{RestoreError, RestoreRequest, Restored, RestoredStates, restore};
 #[cfg(feature = "simulation")]
 pub use simulated::{recover_simulated, restore_simulated};
@@ -32,11 +32,9 @@ pub use unpack::BackupContents;
 
 #[cfg(feature = "simulation")]
 pub(crate) use archive::fuzz;
-pub(crate) use living::convention_at;
-pub(crate) use survivor::finish_recovery;
 pub(crate) use take::{BackupRequest, take_backup};
 
-use crate::{convention::clock::wall, identity, medium::Medium};
+use crate::{clock::wall, identity, medium::Medium};
 use std::{path::Path, time::UNIX_EPOCH};
 
 /// The files of a host that may be on a simulated disk.

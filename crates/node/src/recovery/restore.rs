@@ -3,15 +3,16 @@
 use super::{
     Backup, BackupContents, BackupError, HostFiles,
     archive::ArchiveReader,
-    later_than, living,
+    later_than,
     unpack::{StateTarget, unpack, verify},
 };
 use crate::{
-    PostgresUrl,
     builds::BuildStore,
-    convention::{clock::wall, log::store},
+    clock::wall,
+    convention::{log::store, probe},
     identity::{Belonging, DataDir, DataDirError, STATES, lock_empty},
     medium::Medium,
+    states::PostgresUrl,
 };
 use odeon_cluster::directory::{Denied, DirectoryRecovery, Joiner, Role};
 use odeon_protocol::{Boot, level::FEATURE_LEVEL};
@@ -122,8 +123,8 @@ pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u6
     let (backup, reader) = ArchiveReader::open(&request.file)?;
     let (authority, key) = (authority_of(&backup)?, NodeKey::create().map_err(|error| unusable(&error))?);
     if !request.force {
-        let asker = living::asker(key.clone(), &authority).map_err(|error| unusable(&error))?;
-        let mut living = living::living(&asker, &backup.directory, &backup.nodes).await;
+        let asker = probe::asker(key.clone(), &authority).map_err(|error| unusable(&error))?;
+        let mut living = probe::living(&asker, &backup.directory, &backup.nodes).await;
         living.retain(|host| {
             backup.nodes.contains(&host.node) || host.recovery.is_some_and(|recovery| recovery > backup.recovery)
         });
@@ -269,7 +270,7 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<store::Beginn
 pub(super) mod tests {
     use super::*;
     use crate::{
-        convention::clock::unix_now,
+        clock::unix_now,
         recovery::archive::{ArchiveWriter, Section},
     };
     use odeon_cluster::directory::{Command, Convention, Directory, Secret};

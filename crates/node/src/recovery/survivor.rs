@@ -5,9 +5,10 @@
 //! - **SV-2.** All leases of the old group have expired when the file is replaced, because this voter has confirmed none since its agent
 //!   stopped and leases expire on their own.
 
-use super::{HostFiles, StoredReplica, later_than, living};
+use super::{HostFiles, StoredReplica, later_than};
 use crate::{
-    convention::{authority, log::store, now},
+    clock::now,
+    convention::{FinishRecoveryError, adopt_recovered_log, authority, finish_recovery, log::store, probe},
     identity::{Belonging, DataDir, DataDirError},
     medium::Medium,
     states::offline,
@@ -182,11 +183,11 @@ impl Survivor {
     /// Refuses to recover if the other voters still form a quorum with this host, or if another host has already been recovered.
     async fn check_majority(&self) -> Result<(), RecoverError> {
         let Some(authority) = authority(&self.kept.directory) else { return Ok(()) };
-        let asker = living::asker(self.key.clone(), &authority);
+        let asker = probe::asker(self.key.clone(), &authority);
         let asker =
             asker.map_err(|error| RecoverError::Log(format!("the certificate authority is unusable: {error}")))?;
         let voters: Vec<NodeId> = self.kept.voters.iter().copied().collect();
-        let living = living::living(&asker, &self.kept.directory, &voters).await;
+        let living = probe::living(&asker, &self.kept.directory, &voters).await;
         if living.iter().any(|host| host.recovery.is_some_and(|recovery| recovery > self.goes_by())) {
             return Err(RecoverError::Superseded(self.data.path().to_owned()));
         }
@@ -206,7 +207,10 @@ impl Survivor {
         let opened = now();
         // Opening the file writes to it.
         let written = fs::metadata(data.directory_file()).and_then(|file| file.modified()).ok();
-        finish_recovery(&data)?;
+        finish_recovery(&data).map_err(|error| match error {
+            FinishRecoveryError::Log(error) => RecoverError::Log(error.to_string()),
+            FinishRecoveryError::Data(error) => RecoverError::Data(error),
+        })?;
         let no_voter = || RecoverError::NoVoter { path: path.to_owned(), host: data.host().to_owned() };
         let belonging = data.belonging().filter(|belonging| belonging.voter).ok_or_else(no_voter)?;
         if belonging.superseded && !force {
@@ -307,7 +311,7 @@ impl Survivor {
         fs::hard_link(self.data.directory_file(), &before)
             .map_err(io("failed to keep a copy of the old directory.redb"))?;
         new.replace(&self.files.log).map_err(io("failed to replace directory.redb"))?;
-        go_by_log(&self.data)?;
+        adopt_recovered_log(&self.data)?;
         Ok(Recovered { recovery: beginning.recovery, epoch: beginning.directory.epoch(), before })
     }
 
@@ -347,30 +351,8 @@ impl Survivor {
     }
 }
 
-/// Completes a recovery that was interrupted, for example by a power cut, after the new log replaced the old one.
-/// The identity record then still describes the old log, and may mark this host as superseded.
-///
-/// # Errors
-/// Fails if the log cannot be read or the identity record cannot be written.
-pub(crate) fn finish_recovery(data: &DataDir) -> Result<(), RecoverError> {
-    let Some(belonging) = data.belonging().filter(|belonging| belonging.superseded) else { return Ok(()) };
-    if data.directory_file().exists() && read_log(&HostFiles::of(data.path()).log)?.recovery > belonging.recovery {
-        go_by_log(data)?;
-    }
-    Ok(())
-}
-
 fn read_log(log: &Medium) -> Result<store::VoterFile, RecoverError> {
     store::VoterFile::read(log).map_err(|error| RecoverError::Log(error.to_string()))
-}
-
-/// Updates the identity record after a recovery. Clearing the peers stops the agent from searching for the lost hosts.
-fn go_by_log(data: &DataDir) -> Result<(), DataDirError> {
-    data.update(|belonging| {
-        if let Some(belonging) = belonging {
-            (belonging.superseded, belonging.raft, belonging.peers) = (false, true, Vec::new());
-        }
-    })
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     builds::BuildStore,
-    controller::refusal,
     convention::ConventionHandle,
     states::{Progress, StateCut, StateKeeper},
     task::aside,
@@ -30,7 +29,8 @@ pub(crate) async fn take_backup(
     progress: &Progress,
 ) -> Result<BackupReport, Refusal> {
     let BackupRequest { file, force, without_states } = request;
-    let directory = || async { convention.backup().await.map_err(|why| refusal(Reason::NoQuorum, why.to_string())) };
+    let directory =
+        || async { convention.backup().await.map_err(|why| Refusal::new(Reason::NoQuorum, why.to_string())) };
     // This refuses on a host that is no voter, before any replica is paused.
     directory().await?;
     let path = file.clone();
@@ -38,7 +38,9 @@ pub(crate) async fn take_backup(
     // The states of a store that awaits an import would be taken for complete.
     let cut = match without_states || states.is_unused() || states.awaits_import() {
         true => None,
-        false => Some(states.cut().await.map_err(|why| refusal(Reason::NoQuorum, format!("backup failed: {why}")))?),
+        false => {
+            Some(states.cut().await.map_err(|why| Refusal::new(Reason::NoQuorum, format!("backup failed: {why}")))?)
+        }
     };
     // The directory is taken after the states, so that it has their names.
     let (backup, fresh) = directory().await?;
@@ -77,7 +79,7 @@ async fn write_states(output: &mut Output, mut cut: StateCut, progress: &Progres
     let (total, mut count) = (cut.states().map(|total| format!(" of {total}")).unwrap_or_default(), 0);
     loop {
         let page =
-            cut.next_page().await.map_err(|why| refusal(Reason::Unreachable, format!("backup failed: {why}")))?;
+            cut.next_page().await.map_err(|why| Refusal::new(Reason::Unreachable, format!("backup failed: {why}")))?;
         if page.is_empty() {
             return Ok(count);
         }
@@ -92,7 +94,7 @@ async fn write_build(output: &mut Output, builds: &BuildStore, build: BuildId) -
     while offset < build.bytes {
         let chunk = builds.chunk(build, offset).await.filter(|chunk| !chunk.0.is_empty());
         let chunk =
-            chunk.ok_or_else(|| refusal(Reason::Failed, format!("backup failed: cannot read build {build}")))?;
+            chunk.ok_or_else(|| Refusal::new(Reason::Failed, format!("backup failed: cannot read build {build}")))?;
         offset += chunk.0.len() as u64;
         output.write(Section::Build(build, chunk)).await?;
     }
@@ -119,9 +121,9 @@ impl Output {
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, Refusal> {
-    aside(work).await.ok_or_else(stopping)?.map_err(|error| refusal(Reason::Protocol, error.to_string()))
+    aside(work).await.ok_or_else(stopping)?.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))
 }
 
 fn stopping() -> Refusal {
-    refusal(Reason::Unreachable, "the agent is stopping")
+    Refusal::new(Reason::Unreachable, "the agent is stopping")
 }

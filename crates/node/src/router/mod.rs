@@ -17,26 +17,31 @@ mod asks;
 mod back;
 mod bounced;
 mod budget;
+mod event;
 mod forward;
 #[cfg(test)]
 mod forward_tests;
 mod handed;
 mod holds;
+mod metrics;
 mod pace;
 mod table;
 mod troupes;
 mod written_off;
 
-use crate::{convention::NameSet, event::ControllerEvent, metrics::Metrics, queue::Queue, task::boxed};
+use crate::{queue::Sender, task::boxed};
 pub(crate) use back::Why;
 use bytes::{Bytes, BytesMut};
+pub(crate) use event::RouterEvent;
 pub(crate) use forward::{Router, SaveSink, WorkerSave};
+pub(crate) use metrics::{ByReason, RouterMetrics};
 use odeon_cluster::topics::TopicTable;
-use odeon_protocol::limits::{HELD_BYTES, UNREAD_BYTES};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,
     control::FromAgent,
     frame::{Class, Extension, Header, Kind, write},
+    limits::{HELD_BYTES, UNREAD_BYTES},
+    simulated::RandomState,
 };
 use odeon_transport::{
     busy_poll,
@@ -48,7 +53,14 @@ use odeon_transport::{
 pub(crate) use pace::PacedRequest;
 use pace::{Pace, Paced};
 use parking_lot::Mutex;
-use std::{collections::BTreeSet, future::Future, io, sync::Arc, thread, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    future::Future,
+    io,
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 pub(crate) use table::NamePlace;
 use tokio::{runtime, sync::Notify, time};
 use tokio_util::sync::CancellationToken;
@@ -89,7 +101,7 @@ pub(crate) struct RouterHandle {
     runtime: runtime::Handle,
     /// The same runtime as `runtime`, or `None` in a simulation.
     lender: Option<LendingRuntime>,
-    events: Arc<Queue<ControllerEvent>>,
+    events: Sender<RouterEvent>,
     me: Direct,
 }
 
@@ -166,7 +178,7 @@ impl RouterHandle {
         thread: &Thread,
         (node, boot): (NodeId, Boot),
         peers: Arc<dyn PeerFrames>,
-        (events, metrics): (Arc<Queue<ControllerEvent>>, Arc<Metrics>),
+        (events, metrics): (Sender<RouterEvent>, Arc<RouterMetrics>),
     ) -> Self {
         let me = Direct { node, boot, serial: Serial(0) };
         let state = Arc::new(Mutex::new(Router::new(me, peers, events.clone(), metrics)));
@@ -198,10 +210,10 @@ impl RouterHandle {
         self.spawn(async move {
             let why = serve(&state, (process, pace), socket, (&outbox, gate), &deaf).await;
             let mut router = state.lock();
-            router.now = crate::convention::now();
+            router.now = crate::clock::now();
             router.lost(id, outbox.take_unsent());
             drop(router);
-            events.push(ControllerEvent::Closed { process: id, why });
+            events.push(RouterEvent::Closed { process: id, why });
         });
     }
 
@@ -245,7 +257,7 @@ impl RouterHandle {
         self.with(|router| router.control_all(message));
     }
 
-    /// Sets whether any host has a listener for dead letters. See [`ControllerEvent::CameBack`].
+    /// Sets whether any host has a listener for dead letters. See [`RouterEvent::CameBack`].
     pub(crate) fn want_letters(&self, wanted: bool) {
         self.with(|router| router.want_letters(wanted));
     }
@@ -353,7 +365,7 @@ impl RouterHandle {
     }
 
     /// Returns the address and epoch of each of these names that the router knows.
-    pub(crate) fn names(&self, of: &NameSet) -> Vec<(Arc<str>, NamePlace)> {
+    pub(crate) fn names(&self, of: &HashSet<Arc<str>, RandomState>) -> Vec<(Arc<str>, NamePlace)> {
         let known = |router: &Router, name: &Arc<str>| Some((name.clone(), router.table.name(name)?));
         self.with(|router| of.iter().filter_map(|name| known(router, name)).collect())
     }
@@ -431,7 +443,7 @@ impl RouterHandle {
 
     fn with<T>(&self, change: impl FnOnce(&mut Router) -> T) -> T {
         let mut router = self.state.lock();
-        router.now = crate::convention::now();
+        router.now = crate::clock::now();
         change(&mut router)
     }
 
@@ -490,7 +502,7 @@ async fn read(
     let reading = read_frames(reader, inlet, |mut frames| {
         busy_poll::runtime_worked();
         let mut router = state.lock();
-        router.now = crate::convention::now();
+        router.now = crate::clock::now();
         if process.is_remote {
             router.refuse_pickles(process.id, &mut frames);
         }

@@ -2,11 +2,8 @@
 
 use super::{StateKeeper, observe};
 use crate::{
-    controller::refusal,
-    convention::{
-        ProposeError,
-        clock::{unix_now, wall},
-    },
+    clock::{unix_now, wall},
+    convention::ProposeError,
 };
 use odeon_cluster::{
     directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
@@ -59,7 +56,7 @@ impl StateKeeper {
     async fn request(&self, request: StateRequest) -> Result<StateOutcome, Refusal> {
         let (reply, outcome) = oneshot::channel();
         self.ask(request, Box::new(|result| drop(reply.send(result))));
-        outcome.await.unwrap_or_else(|_| Err(refusal(Reason::Unreachable, "the agent is stopping")))
+        outcome.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent is stopping")))
     }
 
     /// Returns the latest save of a name, which may be a tombstone. It fences no instance.
@@ -110,7 +107,7 @@ impl StateKeeper {
         }
         if self.has_replicas() && !self.convention.supports(DUE_INDEX_LEVEL) {
             let text = "dormant actors are not woken for their reminders until every host has been upgraded";
-            return Err(refusal(Reason::Unsupported, text));
+            return Err(Refusal::new(Reason::Unsupported, text));
         }
         self.backend.due_page(after, until).await
     }
@@ -119,7 +116,10 @@ impl StateKeeper {
         if let Some(state) = self.read(name.into()).await?.and_then(|save| save.state) {
             return Ok(json!({ "state": hex(&state.0) }));
         }
-        Err(refusal(Reason::NoSuchActor, format!("{name}: no state is stored under this name. See `odeon state list`")))
+        Err(Refusal::new(
+            Reason::NoSuchActor,
+            format!("{name}: no state is stored under this name. See `odeon state list`"),
+        ))
     }
 
     /// Returns an epoch above that of every instance so far, or `None` while some hosts run the previous release.
@@ -214,19 +214,19 @@ impl StateKeeper {
     /// Stores a state for the next instance of a name.
     pub(crate) async fn import(&self, import: Import) -> Result<Value, Refusal> {
         let Import { name, type_name, state, declaration, replace } = import;
-        check_name(&name).map_err(|error| refusal(Reason::Protocol, error.to_string()))?;
+        check_name(&name).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?;
         if state.0.is_empty() {
-            return Err(refusal(Reason::TooBig, format!("{name}: its state is empty")));
+            return Err(Refusal::new(Reason::TooBig, format!("{name}: its state is empty")));
         }
-        check_state_size(&state.0).map_err(|error| refusal(Reason::TooBig, format!("{name}: {error}")))?;
+        check_state_size(&state.0).map_err(|error| Refusal::new(Reason::TooBig, format!("{name}: {error}")))?;
         let held = || {
             let text = format!("{name}: an actor holds this name. Stop it first, or use --replace");
-            refusal(Reason::Taken, text)
+            Refusal::new(Reason::Taken, text)
         };
         let mut record = self.record_without_idle_holder(&name).await?;
         if let Some(has) = record.as_ref().map(|record| &record.declaration.type_name).filter(|has| **has != type_name)
         {
-            return Err(refusal(
+            return Err(Refusal::new(
                 Reason::Taken,
                 format!("{name} has the type {has}, but the imported state is for the type {type_name}"),
             ));
@@ -256,7 +256,7 @@ impl StateKeeper {
                 return Ok(json!({ "imported": name, "named": true }));
             }
         }
-        Err(refusal(
+        Err(Refusal::new(
             Reason::Taken,
             format!("{name}: its actor keeps restarting during the import. Stop its senders first"),
         ))
@@ -269,7 +269,7 @@ impl StateKeeper {
         _ = self.convention.call(holder.node, end, SETTLE_WAIT).await;
         while self.convention.linear_read_name(name).await?.is_some_and(|record| record.holder == Some(holder)) {
             if began.elapsed() >= SETTLE_WAIT {
-                return Err(refusal(
+                return Err(Refusal::new(
                     Reason::Deadline,
                     format!("{name}: the state was imported, but its old actor has not stopped"),
                 ));
@@ -292,7 +292,7 @@ impl StateKeeper {
     /// Accepts one host's replica as the whole store, unless the store is intact.
     pub(crate) async fn adopt(&self, node: NodeId) -> Result<Value, Refusal> {
         let host = self.convention.host_name(node);
-        let refuse = |why: String| Err(refusal(Reason::NoHost, why));
+        let refuse = |why: String| Err(Refusal::new(Reason::NoHost, why));
         if !self.has_replicas() {
             return refuse("the built-in state store is not in use, so there is no replica to adopt".to_owned());
         }
@@ -329,7 +329,7 @@ impl StateKeeper {
         let began = Instant::now();
         while !observe::status(&self.convention).await.available {
             if began.elapsed() >= SETTLE_WAIT {
-                return Err(refusal(
+                return Err(Refusal::new(
                     Reason::Deadline,
                     "the change was made, but the store is not available yet. Run `odeon doctor`",
                 ));

@@ -2,9 +2,8 @@
 
 use super::StateKeeper;
 use crate::{
-    controller::send_order,
     convention::{NameLookup, ProposeError},
-    metrics::Metrics,
+    states::StoreMetrics,
     task::boxed,
 };
 use odeon_cluster::{
@@ -55,7 +54,7 @@ impl StateKeeper {
             return Ok(record);
         };
         // If its host is unreachable, the name keeps its holder.
-        _ = send_order(&self.convention, holder.node, HostOrder::ReleaseDeactivated(name.clone())).await;
+        _ = self.convention.order(holder.node, HostOrder::ReleaseDeactivated(name.clone())).await;
         self.convention.linear_read_name(name).await
     }
 
@@ -91,14 +90,14 @@ impl StateKeeper {
     /// Starts the task that archives dormant records while this agent leads and there are more than `dormant_max`.
     ///
     /// Records become dormant through a stop, a drain, an import or an older worker. Deactivated actors are archived by their hosts.
-    pub(crate) fn start_archiving(&self, dormant_max: usize, metrics: Arc<Metrics>) {
+    pub(crate) fn start_archiving(&self, dormant_max: usize, metrics: Arc<StoreMetrics>) {
         let keeper = self.clone();
         tokio::spawn(boxed(async move {
             _ = keeper.stopped.run_until_cancelled(keeper.archive_surplus(dormant_max, &metrics)).await;
         }));
     }
 
-    async fn archive_surplus(&self, dormant_max: usize, metrics: &Metrics) {
+    async fn archive_surplus(&self, dormant_max: usize, metrics: &StoreMetrics) {
         let (mut after, mut archived_in_pass) = (None::<Arc<str>>, 0);
         loop {
             let surplus = self.convention.directory(Directory::dormant_count).saturating_sub(dormant_max);

@@ -6,9 +6,10 @@
 
 use super::{StateKeeper, backend::StateBackend, observe};
 use crate::{
-    convention::{ProposeError, are_small_saves, now},
-    metrics::Metrics,
+    clock::now,
+    convention::{ProposeError, are_small_saves},
     router::{RouterHandle, WorkerSave},
+    states::StoreMetrics,
     task::boxed,
 };
 use odeon_cluster::states::{
@@ -82,7 +83,7 @@ impl StoreView {
 pub(super) struct ClientDriver {
     pub(super) keeper: StateKeeper,
     pub(super) router: RouterHandle,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<StoreMetrics>,
     pub(super) main_runtime: runtime::Handle,
     pub(super) view: StoreView,
 }

@@ -1,10 +1,7 @@
 //! A consistent cut of the built-in store, for a backup: snapshots of several replicas, merged page by page.
 
 use super::observe;
-use crate::{
-    convention::{ConventionHandle, clock::random},
-    task::boxed,
-};
+use crate::{clock::random, convention::ConventionHandle, task::boxed};
 use odeon_cluster::states::{
     ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateSave, merged, sources_needed,
 };

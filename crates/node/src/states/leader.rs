@@ -1,7 +1,10 @@
 //! While this agent leads, it moves the replicas to the hosts that [`ReplicaPlanner`] chooses, and begins purges.
 
 use super::observe;
-use crate::convention::{ConventionHandle, clock::unix_now, now};
+use crate::{
+    clock::{now, unix_now},
+    convention::ConventionHandle,
+};
 use odeon_cluster::{
     directory::{Command, Directory, Role},
     states::{Candidate, ReplicaCommand, ReplicaPlanner, purge},

@@ -24,6 +24,7 @@ mod cut;
 mod engine;
 mod handover;
 mod leader;
+mod metrics;
 mod observe;
 pub(crate) mod offline;
 mod postgres;
@@ -35,6 +36,7 @@ pub(crate) use admin::Import;
 pub(crate) use archive::KnownName;
 pub(crate) use backend::StateCut;
 pub(crate) use client::StateReplyTo;
+pub(crate) use metrics::{KeptStates, StoreMetrics};
 pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
 pub(crate) use postgres::PostgresRestore;
 pub use postgres::PostgresUrl;
@@ -42,7 +44,6 @@ pub(crate) use progress::{Operations, Progress};
 
 use crate::{
     convention::ConventionHandle,
-    metrics::Metrics,
     queue::Queue,
     router::{RouterHandle, WorkerSave},
     task::boxed,
@@ -89,7 +90,7 @@ impl StateKeeper {
     pub(crate) async fn start(
         convention: &ConventionHandle,
         router: &RouterHandle,
-        metrics: &Arc<Metrics>,
+        metrics: &Arc<StoreMetrics>,
         url: Option<&PostgresUrl>,
     ) -> Result<Self, String> {
         let backend = match url {
@@ -112,7 +113,7 @@ impl StateKeeper {
         Ok(keeper)
     }
 
-    fn start_client(&self, router: RouterHandle, metrics: Arc<Metrics>) {
+    fn start_client(&self, router: RouterHandle, metrics: Arc<StoreMetrics>) {
         let (asked, view, main_runtime) = (self.asked.clone(), StoreView::of(self), runtime::Handle::current());
         router.pass_saves_to(Box::new(move |save| asked.push(ClientMessage::Save(save))));
         let client =

@@ -2,7 +2,7 @@
 
 use super::WorkerLaunch;
 use crate::builds::interpreter;
-use odeon_protocol::ExitCause;
+use odeon_protocol::{ExitCause, simulated};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{fs::File, io, path::Path};
 
@@ -51,6 +51,13 @@ pub(super) fn of_end(launch: &WorkerLaunch, cause: &ExitCause, has_started: bool
         ". It has {} run out of memory, because --memory limits it to {size}",
         if is_signal { "probably" } else { "possibly" }
     )
+}
+
+/// Returns how many processes the kernel has killed for lack of memory since the machine started.
+pub(super) fn oom_kills() -> Option<u64> {
+    // A simulated run must not depend on the real machine.
+    let counters = simulated::wall_time().is_none().then(|| std::fs::read_to_string("/proc/vmstat"))?.ok()?;
+    counters.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
 }
 
 #[cfg(test)]

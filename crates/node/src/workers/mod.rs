@@ -5,20 +5,17 @@
 
 mod backoff;
 mod causes;
+mod event;
 mod launch;
 pub(crate) mod listeners;
 pub(crate) mod output;
 mod process;
 mod spawner;
 
-use crate::{
-    event::{ControllerEvent, HelloAnswer, ProcessGreeting, ProcessHello},
-    observe::resources::oom_kills,
-    queue::Queue,
-    router,
-    task::boxed,
-};
+use crate::{queue::Sender, router, task::boxed};
 use backoff::Backoff;
+use causes::oom_kills;
+pub(crate) use event::{HelloAnswer, ProcessGreeting, ProcessHello, WorkerEvent};
 pub(crate) use launch::{BundleLaunch, WorkerLaunch};
 use odeon_protocol::{
     ExitCause, PROTOCOL_VERSION, WorkerId,
@@ -61,14 +58,14 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct Kit {
     pub(crate) spawner: Spawner,
     pub(crate) router: router::RouterHandle,
-    pub(crate) events: Arc<Queue<ControllerEvent>>,
+    pub(crate) events: Sender<WorkerEvent>,
     pub(crate) ids: Arc<AtomicU32>,
     /// Set once the agent admits no more processes, so that remote clients try another host.
     pub(crate) is_closed: Arc<AtomicBool>,
 }
 
 impl Kit {
-    pub(crate) fn new(spawner: Spawner, router: router::RouterHandle, events: Arc<Queue<ControllerEvent>>) -> Self {
+    pub(crate) fn new(spawner: Spawner, router: router::RouterHandle, events: Sender<WorkerEvent>) -> Self {
         Self { spawner, router, events, ids: Arc::new(AtomicU32::new(1)), is_closed: Arc::default() }
     }
 
@@ -153,7 +150,7 @@ impl UnitTask {
             let ran = self.admitted.map_or(Duration::ZERO, |admitted| admitted.elapsed());
             let wait = if self.after == Some(UnitOrder::Restart) { Duration::ZERO } else { backoff.after(ran) };
             if for_good || !self.rest(why, wait).await {
-                self.kit.events.push(ControllerEvent::UnitEnded { unit: self.unit });
+                self.kit.events.push(WorkerEvent::UnitEnded { unit: self.unit });
                 return;
             }
         }
@@ -164,7 +161,7 @@ impl UnitTask {
         if !wait.is_zero() {
             info!(worker = self.launch.name, "restarting the worker in {} ms", wait.as_millis());
         }
-        self.kit.events.push(ControllerEvent::UnitWaits { unit: self.unit, why });
+        self.kit.events.push(WorkerEvent::UnitWaits { unit: self.unit, why });
         let until = Instant::now() + wait;
         loop {
             tokio::select! {
@@ -189,7 +186,7 @@ impl UnitTask {
         })?;
         let pid = process.pid();
         let build = process.build();
-        self.kit.events.push(ControllerEvent::UnitStarted { unit: self.unit, worker: id, pid, build });
+        self.kit.events.push(WorkerEvent::UnitStarted { unit: self.unit, worker: id, pid, build });
         let admitted = self.admit(id, &mut process).await;
         let end = match &admitted {
             Ok(()) => {
@@ -203,7 +200,7 @@ impl UnitTask {
         };
         process.rest_of_output().await;
         let (asked, cause) = (end.asked, end.cause.clone());
-        self.kit.events.push(ControllerEvent::ProcessEnded {
+        self.kit.events.push(WorkerEvent::ProcessEnded {
             unit: self.unit,
             worker: id,
             admitted: admitted.is_ok(),
@@ -303,7 +300,7 @@ impl UnitTask {
         if !process.is_stopped() {
             if since.take().is_some() {
                 info!(worker = self.launch.name, "worker resumed");
-                self.kit.events.push(ControllerEvent::UnitStopped { unit: self.unit, why: None });
+                self.kit.events.push(WorkerEvent::UnitStopped { unit: self.unit, why: None });
             }
         } else if let Some(since) = since {
             if since.elapsed() >= STOPPED_FOR {
@@ -323,7 +320,7 @@ impl UnitTask {
                 STOPPED_FOR.as_secs()
             );
             warn!(worker = self.launch.name, "{why}");
-            self.kit.events.push(ControllerEvent::UnitStopped { unit: self.unit, why: Some(why) });
+            self.kit.events.push(WorkerEvent::UnitStopped { unit: self.unit, why: Some(why) });
         }
     }
 }
@@ -367,7 +364,7 @@ async fn admit(
 ) -> Result<(), String> {
     let process = router::LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
     let (reply, answer) = oneshot::channel();
-    kit.events.push(ControllerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
+    kit.events.push(WorkerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
     let HelloAnswer { welcome, name, descriptors, is_staged } = match admission {
         Ok(admission) => admission,
@@ -389,8 +386,8 @@ async fn admit(
         Err(_) => Err("it is not reading from its socket".to_owned()),
     };
     // The controller has already admitted the process, and there is no link that would report its exit.
-    sent.inspect_err(|_| kit.events.push(ControllerEvent::Closed { process: id, why: None }))?;
-    kit.router.attach((process, &name), socket, &blocks, || kit.events.push(ControllerEvent::Admitted { process: id }));
+    sent.inspect_err(|_| kit.events.push(WorkerEvent::NotWelcomed { process: id }))?;
+    kit.router.attach((process, &name), socket, &blocks, || kit.events.push(WorkerEvent::Admitted { process: id }));
     Ok(())
 }
 

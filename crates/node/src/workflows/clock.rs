@@ -2,7 +2,8 @@
 
 use super::Workflows;
 use crate::{
-    convention::{ConventionHandle, clock::wall, now},
+    clock::{now, wall},
+    convention::ConventionHandle,
     task::boxed,
 };
 use odeon_cluster::{

@@ -4,7 +4,6 @@
 //! its type no longer exists. With `force`, the deliveries are discarded.
 
 use super::Workflows;
-use crate::controller::refusal;
 use odeon_cluster::{
     directory::NameRecord,
     workflow::{WorkflowRecord, WorkflowRequest},
@@ -27,9 +26,12 @@ impl Workflows {
         let name = match target.parse() {
             Ok(Address::Named { name, .. }) => name,
             Ok(_) => {
-                return Err(refusal(Reason::Unsupported, format!("{target} has no global name, so stop it instead")));
+                return Err(Refusal::new(
+                    Reason::Unsupported,
+                    format!("{target} has no global name, so stop it instead"),
+                ));
             }
-            Err(error) => return Err(refusal(Reason::Protocol, format!("{target}: {error}"))),
+            Err(error) => return Err(Refusal::new(Reason::Protocol, format!("{target}: {error}"))),
         };
         let (began, mut has_existed) = (Instant::now(), false);
         let request = if force { WorkflowRequest::ForceDelete } else { WorkflowRequest::Delete };
@@ -55,7 +57,7 @@ impl Workflows {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(refusal(
+        Err(Refusal::new(
             Reason::Deadline,
             format!("{name} was not deleted, because it keeps running. Stop its senders first"),
         ))
@@ -77,7 +79,7 @@ impl Workflows {
             return Ok(true);
         };
         match failure.reason {
-            Reason::Deadline => Err(refusal(
+            Reason::Deadline => Err(Refusal::new(
                 Reason::Deadline,
                 format!(
                     "{name} is still handling messages or finishing its deliveries, and is deleted after that. See \
@@ -85,11 +87,11 @@ impl Workflows {
                 ),
             )),
             // A returned delivery has cancelled the deletion.
-            Reason::Failed => Err(refusal(failure.reason, failure.text)),
+            Reason::Failed => Err(Refusal::new(failure.reason, failure.text)),
             // Its worker is too old for the request.
             Reason::Unsupported if !has_deliveries => self.stop(name).await,
             Reason::Unsupported | Reason::StartFailed | Reason::NoSuchType | Reason::NoHost if has_deliveries => {
-                Err(refusal(
+                Err(Refusal::new(
                     failure.reason,
                     format!(
                         "{name} has to finish its deliveries first, but cannot run: {failure}. To delete it and lose them, run \
@@ -105,7 +107,7 @@ impl Workflows {
         let end =
             ToAgent::End { target: Address::named(name.clone(), false), kill: false, sender: Direct::NONE, flow: 0 };
         let sent = self.client().await.and_then(|client| client.notify(&end));
-        sent.map(|()| false).map_err(|failure| refusal(failure.reason, failure.text))
+        sent.map(|()| false).map_err(|failure| Refusal::new(failure.reason, failure.text))
     }
 
     /// Waits until the instance that has deleted its state has given up its name. A new actor may have the name by then.

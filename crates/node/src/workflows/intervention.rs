@@ -1,7 +1,6 @@
 //! Passes an operator's request about a delivery or a reminder to its actor.
 
 use super::Workflows;
-use crate::controller::refusal;
 use odeon_protocol::{
     Reason,
     address::check_name,
@@ -13,25 +12,25 @@ use serde_json::{Value, json};
 
 impl Workflows {
     pub(crate) async fn intervene(self, name: String, intervention: Intervention) -> Result<Value, Refusal> {
-        check_name(&name).map_err(|error| refusal(Reason::NoSuchActor, error.to_string()))?;
+        check_name(&name).map_err(|error| Refusal::new(Reason::NoSuchActor, error.to_string()))?;
         let request = WorkflowRequest::Intervene(intervention);
         let Err(failure) = self.ask(&name.as_str().into(), false, &request, DELETE_WAIT).await else {
             return Ok(json!({ "done": true }));
         };
         Err(match failure.reason {
-            Reason::Decode => refusal(
+            Reason::Decode => Refusal::new(
                 Reason::Unsupported,
                 format!(
                     "{name} runs in a worker that was built with an earlier version of Odeon. Rebuild and deploy it"
                 ),
             ),
-            Reason::Deadline => refusal(
+            Reason::Deadline => Refusal::new(
                 Reason::Deadline,
                 format!(
                     "{name} or its receiver has not responded, and the request may still take effect. See `odeon inspect {name}`"
                 ),
             ),
-            Reason::StartFailed | Reason::NoSuchType | Reason::NoHost => refusal(
+            Reason::StartFailed | Reason::NoSuchType | Reason::NoHost => Refusal::new(
                 failure.reason,
                 format!(
                     "{name} has to run for this, but cannot: {failure}. Deploy a version that starts, or remove the actor \
@@ -39,14 +38,14 @@ impl Workflows {
                 ),
             ),
             // Otherwise it would look like the error for a delivery that has already finished.
-            Reason::ActorStopped => refusal(
+            Reason::ActorStopped => Refusal::new(
                 Reason::Failed,
                 format!(
                     "{failure}. If its `returned` hook has failed, the delivery was not returned and is still being retried. \
                      See `odeon logs --actor {name}`"
                 ),
             ),
-            reason => refusal(reason, failure.text),
+            reason => Refusal::new(reason, failure.text),
         })
     }
 }

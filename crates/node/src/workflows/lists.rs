@@ -1,7 +1,7 @@
 //! Lists the keys of a type, the reminders and the deliveries, a page at a time. No list wakes an actor.
 
-use super::{WakeErrors, Workflows};
-use crate::{controller::refusal, observe::Observer, task::boxed};
+use super::Workflows;
+use crate::{host_query::WakeErrors, observe::Observer, task::boxed};
 use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Reason,
@@ -136,6 +136,6 @@ impl Workflows {
 fn parse_position(position: &str) -> Result<DueEntry, Refusal> {
     let entry = position.split_once(' ').and_then(|(due, name)| Some((due.parse().ok()?, name.into())));
     entry.ok_or_else(|| {
-        refusal(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
+        Refusal::new(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
     })
 }

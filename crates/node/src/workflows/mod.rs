@@ -16,10 +16,9 @@ mod lists;
 mod waker;
 mod watch;
 
-pub(crate) use watch::WakeErrors;
-
 use crate::{
-    convention::ConventionHandle, inner_client, metrics::Metrics, states::StateKeeper, task::boxed, workers::Kit,
+    convention::ConventionHandle, inner_client, observe::metrics::Metrics, states::StateKeeper, task::boxed,
+    workers::Kit,
 };
 use odeon_cluster::problems::Watchlist;
 use odeon_protocol::{

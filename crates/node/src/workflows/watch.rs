@@ -1,22 +1,15 @@
 //! Reads the saved states of the actors on the [`Watchlist`](odeon_cluster::problems::Watchlist).
 
 use super::Workflows;
+use crate::host_query::WakeErrors;
 use odeon_protocol::{
     activity::Activity,
     api::{Problem, ProblemKind},
-    workflow::UnixMillis,
 };
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// When and why the last wake of each actor has failed.
-pub(crate) type WakeErrors = BTreeMap<Arc<str>, (UnixMillis, String)>;
 
 impl Workflows {
     /// Takes the suspects in a worker's report.

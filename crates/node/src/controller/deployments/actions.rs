@@ -5,16 +5,14 @@ use super::{
     units::{configured_with, family_of},
 };
 use crate::{
+    clock::now,
     config::WorkerCommand,
     controller::{
         ActorRecord, Controller,
         processes::{UnitState, WorkerUnit},
     },
-    convention::{ConventionHandle, now},
-    deployments::{
-        ask_hosts,
-        review::{Review, Reviewed},
-    },
+    convention::ConventionHandle,
+    deployments::review::{Review, Reviewed},
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
     workflows::Workflows,
 };
@@ -49,7 +47,7 @@ const POISONED_WAIT: Duration = Duration::from_secs(2);
 /// retried in that time, so the saved states are consulted too.
 async fn known_failures(convention: ConventionHandle, workflows: Workflows, deployment: String) -> Vec<FailureMark> {
     let (answers, poisoned) = tokio::join!(
-        ask_hosts(&convention, HostOrder::Failures(deployment), ROLLOUTS_LEVEL),
+        convention.order_all(HostOrder::Failures(deployment), ROLLOUTS_LEVEL),
         timeout(POISONED_WAIT, workflows.poisoned_actors())
     );
     let remembered = answers.iter().flat_map(|answer| Vec::<FailureMark>::deserialize(answer).unwrap_or_default());

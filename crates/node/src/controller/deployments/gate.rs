@@ -1,11 +1,6 @@
 //! Connects the [`BuildGate`](odeon_cluster::rollout::start::BuildGate) to the workers that no deployment has started.
 
-use crate::{
-    controller::{Controller, refusal},
-    convention::clock::unix_now,
-    deployments::schemas::WorkerReview,
-    observe::events::event,
-};
+use crate::{clock::unix_now, controller::Controller, deployments::schemas::WorkerReview, observe::events::event};
 use odeon_cluster::rollout::{
     WorkerSchema,
     start::{Admission, Verdict},
@@ -115,6 +110,6 @@ impl Controller {
     pub(in crate::controller) fn refused_load(&self, process: WorkerId, name: &str) -> Option<Refusal> {
         let (_, record) = self.records.of_name(name).next()?;
         let Admission::Refused(why) = self.deployments.gate.admission(process, &record.type_name) else { return None };
-        Some(refusal(Reason::StartFailed, with_remedy(why)))
+        Some(Refusal::new(Reason::StartFailed, with_remedy(why)))
     }
 }

@@ -10,12 +10,13 @@ pub(super) use units::Service;
 use super::{ActorRecord, Controller, Parts, go_on};
 use crate::{
     builds::Fetches,
-    convention::now,
+    clock::now,
+    controller::event::ControllerEvent,
     deployments::{
         report::{PLANS, host_entry},
-        review::{ReviewState, WorkerQuestions},
+        review::ReviewState,
     },
-    event::ControllerEvent,
+    questions::WorkerQuestions,
     queue::Queue,
     stops,
     task::boxed,

@@ -2,11 +2,10 @@
 
 use super::{ClientProcess, EMBEDDED, Said, UnitState, WorkerProcess};
 use crate::{
+    clock::now,
     controller::{Controller, types::Types},
-    convention::now,
-    event::{HelloAnswer, ProcessGreeting, ProcessHello},
     observe::events::event,
-    workers::{Build, DEPLOYED_BUILD},
+    workers::{Build, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello},
 };
 use odeon_cluster::{
     names::NameEvent,

@@ -94,7 +94,8 @@ impl Controller {
     /// Returns this host's message counts, except for those of running workers.
     pub(in crate::controller) fn message_totals(&self) -> Value {
         let metrics = &self.parts.metrics;
-        let returned: Map<_, _> = metrics.returned_for.all().map(|(reason, count)| word(reason, count)).collect();
+        let returned: Map<_, _> =
+            metrics.router.returned_for.all().map(|(reason, count)| word(reason, count)).collect();
         let mut ended = ended_to_json(&self.messages.ended);
         ended.insert("processes".to_owned(), self.messages.processes.into());
         ended.insert("last".to_owned(), self.messages.last.iter().cloned().collect());
@@ -102,8 +103,8 @@ impl Controller {
             "clients": to_json(&self.clients_counts()),
             "ended": ended,
             "agent": {
-                "client_messages": metrics.client_messages.get(),
-                "held": metrics.held.get(),
+                "client_messages": metrics.router.client_messages.get(),
+                "held": metrics.router.held.get(),
                 "returned": returned,
             },
         })

@@ -2,8 +2,8 @@
 
 use super::{UnitState, WorkerUnit};
 use crate::{
+    clock::now,
     controller::{Controller, deployments::Service},
-    convention::now,
     workers::{self, Build, Kit, UnitOrder, WorkerLaunch},
 };
 use odeon_cluster::{

@@ -4,7 +4,7 @@
 //! of all members, and replaces the members that were lost.
 
 use super::IDLE_MEMBERS_WAIT;
-use crate::controller::{CALL_WAIT, Controller, admin::AdminReply, go_on, refusal};
+use crate::controller::{CALL_WAIT, Controller, admin::AdminReply, go_on};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     Direct, Reason,
@@ -29,15 +29,16 @@ impl Controller {
             None => reply(Err(no_such_troupe(troupe))),
             Some(..LIVE_LEVEL) => {
                 let text = format!("the troupe's host {} runs an older Odeon release", self.host_name(troupe.node));
-                reply(Err(refusal(Reason::Unsupported, text)));
+                reply(Err(Refusal::new(Reason::Unsupported, text)));
             }
             Some(_) => self.answer(reply, async move {
                 match convention.call(troupe.node, PeerRequest::TroupeMembers(troupe), CALL_WAIT).await? {
                     PeerReply::Troupe { members, .. } => Ok(members),
                     PeerReply::Refused(why) => Err(why),
-                    other => {
-                        Err(refusal(Reason::Protocol, format!("unexpected reply from the troupe's host: {other:?}")))
-                    }
+                    other => Err(Refusal::new(
+                        Reason::Protocol,
+                        format!("unexpected reply from the troupe's host: {other:?}"),
+                    )),
                 }
             }),
         }
@@ -64,11 +65,11 @@ impl Controller {
         let mut members = kept.places();
         members
             .retain(|member| member.node == self.me() || self.parts.convention.liveness(member.node) != Liveness::Down);
-        let none = || refusal(Reason::Unreachable, format!("odeon:troupe/{troupe} has no reachable member"));
+        let none = || Refusal::new(Reason::Unreachable, format!("odeon:troupe/{troupe} has no reachable member"));
         if members.is_empty() { Err(kept.rests().unwrap_or_else(none)) } else { Ok(members) }
     }
 }
 
 fn no_such_troupe(troupe: Direct) -> Refusal {
-    refusal(Reason::NoSuchActor, format!("odeon:troupe/{troupe}: there is no such troupe"))
+    Refusal::new(Reason::NoSuchActor, format!("odeon:troupe/{troupe}: there is no such troupe"))
 }

@@ -3,7 +3,7 @@
 mod members;
 mod routing;
 
-use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish, refusal};
+use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish};
 use crate::router::Why;
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
@@ -196,7 +196,7 @@ impl Controller {
     /// Adds a member if there is room, and calls `then`.
     fn grow(&mut self, serial: Serial, then: Grown) {
         let Some(troupe) = self.troupes.kept.get_mut(&serial) else {
-            return then(self, Err(refusal(Reason::NoSuchActor, "the troupe was stopped")));
+            return then(self, Err(Refusal::new(Reason::NoSuchActor, "the troupe was stopped")));
         };
         if let Some(why) = troupe.rests() {
             let outcome = if troupe.members.is_empty() { Err(why) } else { Ok(()) };
@@ -213,7 +213,9 @@ impl Controller {
                 let added = controller.member_added(serial, result);
                 then(controller, added);
             };
-            events.push(crate::event::ControllerEvent::Done(crate::event::Continuation(Box::new(go_on))));
+            events.push(crate::controller::event::ControllerEvent::Done(crate::controller::event::Continuation(
+                Box::new(go_on),
+            )));
         });
         let reply = self.notice_away(&spec, reply);
         self.place_member(spec, BTreeSet::new(), reply);
@@ -240,7 +242,7 @@ impl Controller {
             if let Ok(placement) = result {
                 self.parts.router.signal(placement.place, None, &encode(&Signal::Stop));
             }
-            return Err(refusal(Reason::ActorStopped, "the troupe was stopped"));
+            return Err(Refusal::new(Reason::ActorStopped, "the troupe was stopped"));
         };
         let placement = troupe.created(result)?;
         troupe.members.push(MemberRecord { place: placement.place, used: Instant::now() });
@@ -264,7 +266,7 @@ impl Controller {
     pub(super) fn member_failed(&mut self, troupe: Direct, why: &str) {
         let is_here = self.is_here(troupe);
         let Some(kept) = self.troupes.kept.get_mut(&troupe.serial).filter(|_| is_here) else { return };
-        kept.rests = Some((Instant::now() + START_REST, refusal(Reason::StartFailed, why)));
+        kept.rests = Some((Instant::now() + START_REST, Refusal::new(Reason::StartFailed, why)));
         self.publish_troupe(troupe.serial);
         self.later(START_REST, move |controller| controller.publish_troupe(troupe.serial));
     }
@@ -344,7 +346,7 @@ impl Controller {
             let why = Why::not_run(Reason::Fenced, "the troupe's host lost its lease");
             self.parts.router.troupe_missing(self.place(serial), &why);
             if let Some(name) = kept.name {
-                let why = refusal(Reason::Fenced, format!("{name}: this host lost its lease"));
+                let why = Refusal::new(Reason::Fenced, format!("{name}: this host lost its lease"));
                 self.on_name(NameEvent::TroupeDropped { name, why });
             }
         }
@@ -374,7 +376,7 @@ impl TroupeRecord {
         let has_ended = |placement: &Placement| self.early.contains(&placement.place);
         let result = match result {
             Ok(placement) if has_ended(&placement) => {
-                Err(refusal(Reason::StartFailed, "the new member exited immediately. See its worker's output"))
+                Err(Refusal::new(Reason::StartFailed, "the new member exited immediately. See its worker's output"))
             }
             result => result,
         };

@@ -4,7 +4,7 @@
 
 use super::IDLE_MEMBERS_WAIT;
 use crate::{
-    controller::{CALL_WAIT, Controller, refusal},
+    controller::{CALL_WAIT, Controller},
     convention::CallError,
     router::Why,
 };
@@ -60,7 +60,9 @@ impl Controller {
                     return;
                 }
                 Ok(PeerReply::Refused(why)) => why,
-                Ok(other) => refusal(Reason::Protocol, format!("unexpected reply from the troupe's host: {other:?}")),
+                Ok(other) => {
+                    Refusal::new(Reason::Protocol, format!("unexpected reply from the troupe's host: {other:?}"))
+                }
                 Err(CallError::Refused(why)) => why,
                 Err(error) if !controller.is_dead(troupe.node, troupe.boot) => {
                     if !known.is_empty() {
@@ -113,7 +115,7 @@ impl Controller {
         self.note_used(troupe.serial, used);
         let known = self.is_troupe_here(troupe);
         if !known {
-            return reply(PeerReply::Refused(refusal(
+            return reply(PeerReply::Refused(Refusal::new(
                 Reason::NoSuchActor,
                 format!("odeon:troupe/{troupe}: there is no such troupe"),
             )));
@@ -121,7 +123,7 @@ impl Controller {
         let serial = troupe.serial;
         let answer = move |controller: &mut Self, grown: Result<(), Refusal>| {
             let Some(kept) = controller.troupes.kept.get(&serial) else {
-                return reply(PeerReply::Refused(refusal(Reason::ActorStopped, "the troupe was stopped")));
+                return reply(PeerReply::Refused(Refusal::new(Reason::ActorStopped, "the troupe was stopped")));
             };
             match grown {
                 Err(why) if kept.members.is_empty() => reply(PeerReply::Refused(why)),

@@ -6,18 +6,18 @@
 //!
 //! [`DIAL_BACKS_MAX`]: odeon_protocol::limits::DIAL_BACKS_MAX
 
-use crate::convention::{
-    clock::wall,
-    health::{
-        missing,
-        status::{self, HostRole, HostState, HostStatus},
-    },
-    log::fork,
-    shared::ConventionCore,
-    wire::{About, ConventionReply, Request},
-};
 use crate::{
-    doctor::{CertificateReport, ClockReport, DialBack, DoctorFacts, HostReport, Silence, SocketReport},
+    clock::wall,
+    convention::{
+        health::{
+            missing,
+            report::{CertificateReport, ClockReport, DialBack, DoctorFacts, HostReport, Silence, SocketReport},
+            status::{self, HostRole, HostState, HostStatus},
+        },
+        log::fork,
+        shared::ConventionCore,
+        wire::{About, ConventionReply, Request},
+    },
     task::boxed,
 };
 use odeon_cluster::directory::Standing;

@@ -4,8 +4,11 @@
 //! facts is announced to all peers immediately, and peers that are behind then fetch it. Changes of load are announced only in small
 //! clusters.
 
-use crate::convention::{clock::random, health::missing, now, shared::ConventionCore};
-use crate::task::boxed;
+use crate::{
+    clock::{now, random},
+    convention::{health::missing, shared::ConventionCore},
+    task::boxed,
+};
 use odeon_cluster::{
     anti_entropy::{Digest, Facts, FactsDelta, Hint},
     gossip::Datagram,

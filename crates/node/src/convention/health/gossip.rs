@@ -1,6 +1,9 @@
 //! Drives the failure detector: runs its timers and sends its datagrams over the control connections.
 
-use crate::convention::{clock::random, health::facts, now, shared::ConventionCore};
+use crate::{
+    clock::{now, random},
+    convention::{health::facts, shared::ConventionCore},
+};
 use bytes::Bytes;
 use odeon_cluster::{
     gossip::{Datagram, Gossip},

@@ -4,4 +4,5 @@ pub(crate) mod doctor;
 pub(crate) mod facts;
 pub(crate) mod gossip;
 pub(crate) mod missing;
+pub(crate) mod report;
 pub(crate) mod status;

@@ -1,8 +1,52 @@
 //! Backs up the name directory while the agent runs.
 
-use crate::convention::{clock::unix_now, shared::ConventionCore};
-use crate::recovery::Backup;
-use odeon_protocol::NodeId;
+use crate::{clock::unix_now, convention::shared::ConventionCore};
+use odeon_cluster::directory::Directory;
+use odeon_protocol::{ConventionId, NodeId};
+use serde::{Deserialize, Serialize};
+
+/// The name directory with its secrets, and its position in the log. The name directory must remain the last field, because new fields are
+/// appended to it.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Backup {
+    pub(crate) convention: ConventionId,
+    /// Seconds since 1970.
+    pub(crate) taken: u64,
+    /// The host that wrote it.
+    pub(crate) host: String,
+    pub(crate) recovery: u64,
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    /// The voters and standbys, which are the hosts that have a log.
+    pub(crate) nodes: Vec<NodeId>,
+    /// The trusted root certificates, in DER.
+    pub(crate) roots: Vec<Vec<u8>>,
+    /// The name directory, including its secrets.
+    pub(crate) directory: Directory,
+}
+
+impl std::fmt::Debug for Backup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backup")
+            .field("convention", &self.convention)
+            .field("index", &self.index)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Backup {
+    /// Returns the number of global names in the backup.
+    #[must_use]
+    pub fn names(&self) -> usize {
+        self.directory.names().len()
+    }
+
+    /// Returns the number of member hosts in the backup.
+    #[must_use]
+    pub fn hosts(&self) -> usize {
+        self.directory.hosts().count()
+    }
+}
 
 /// The error when this host cannot take a backup because it is not a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,10 +1,10 @@
 //! Confirms with a quorum that this agent is still the leader. One round serves all callers that asked before it began.
 
-use crate::convention::{
+use crate::{
     clock::now,
-    log::{pulse, raft::RaftGroup, store::TypeConfig},
+    convention::log::{pulse, raft::RaftGroup, store::TypeConfig},
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::lease::TIMING;
 use odeon_protocol::{NodeId, Time};
 use openraft::error::{CheckIsLeaderError, RaftError};

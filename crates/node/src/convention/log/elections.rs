@@ -1,6 +1,6 @@
 //! Decides whether Raft may stand for election when it misses the leader.
 
-use crate::convention::{now, shared::ConventionCore};
+use crate::{clock::now, convention::shared::ConventionCore};
 use odeon_cluster::lease::TIMING;
 use odeon_protocol::planted::{self, Fault};
 use std::{sync::Arc, time::Duration};

@@ -5,14 +5,15 @@
 //! - **LD-3.** Time during which the leader itself could not reach a quorum does not count towards declaring a host dead.
 //! - **LD-4.** Once the leader has proposed to end a lease, it no longer renews it, however long the proposal takes to commit.
 
-use crate::convention::{
-    clock::random,
-    error::CallError,
-    log::{proposals, raft::RaftGroup, voters},
-    now,
-    shared::ConventionCore,
+use crate::{
+    clock::{now, random},
+    convention::{
+        error::CallError,
+        log::{proposals, raft::RaftGroup, voters},
+        shared::ConventionCore,
+    },
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::{
     HostView,
     directory::{Command, Directory, NameRecord, Standing},

@@ -3,14 +3,16 @@
 //! A renewal is sent every 250 ms in its own task, whether or not the previous one got a reply. [`odeon_cluster::lease`] interprets the
 //! replies.
 
-use crate::convention::{
-    handle::BootEnd,
-    now,
-    peers::relay::{self, Unanswered},
-    shared::ConventionCore,
-    wire::ConventionReply,
+use crate::{
+    clock::now,
+    convention::{
+        handle::BootEnd,
+        peers::relay::{self, Unanswered},
+        shared::ConventionCore,
+        wire::ConventionReply,
+    },
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::lease::{LeaseHolder, RenewalAnswer, TIMING};
 use odeon_protocol::{
     NodeId, Time,
@@ -24,7 +26,7 @@ const RENEWAL: Duration = Duration::from_millis(1800);
 /// The agent searches for another leader after this long without a confirmed renewal.
 const SEEK_AFTER: Duration = Duration::from_millis(500);
 
-/// The lease that allows this host's named actors to run. Times are on the clock of [`crate::convention::now`].
+/// The lease that allows this host's named actors to run. Times are on the clock of [`crate::clock::now`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
     /// The generation that claims must carry, or 0 before the first lease.

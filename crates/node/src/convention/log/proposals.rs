@@ -10,15 +10,17 @@
 //! - **P-5.** Commands above the name directory's feature level form batches of their own, and are appended only after the directory
 //!   has raised its level. They are never sent to a leader that could not decode them.
 
-use crate::convention::{
+use crate::{
     clock::now,
-    error::ProposeError,
-    log::{group_commit::append_alone, raft::RaftGroup, store::bytes_of},
-    peers::relay::{self, Unanswered},
-    shared::ConventionCore,
-    wire::ConventionReply,
+    convention::{
+        error::ProposeError,
+        log::{group_commit::append_alone, raft::RaftGroup, store::bytes_of},
+        peers::relay::{self, Unanswered},
+        shared::ConventionCore,
+        wire::ConventionReply,
+    },
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::{
     directory::{Answer, Command, Denied, Directory, NameRecord},
     lease::TIMING,

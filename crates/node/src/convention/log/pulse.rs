@@ -3,13 +3,15 @@
 //! A voter accepts a pulse if its persisted vote is for the sender's term. It grants another vote only after persisting it, so a quorum of
 //! acceptances proves that no later leader was elected before the round began.
 
-use crate::convention::{
-    log::{raft::RaftGroup, store::Vote},
-    now,
-    runtime::ANSWER_WAIT,
-    wire::{ConventionReply, Request},
+use crate::{
+    clock::now,
+    convention::{
+        log::{raft::RaftGroup, store::Vote},
+        runtime::ANSWER_WAIT,
+        wire::{ConventionReply, Request},
+    },
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_protocol::{
     NodeId,
     level::PULSES_LEVEL,

@@ -3,15 +3,17 @@
 //! The Raft client never dials. It uses the peer's existing control connection and fails immediately if there is none, so a dead voter
 //! never delays a round among the others. The heartbeat interval and the election timeouts are also set here.
 
-use crate::convention::{
+use crate::{
     clock::{now, random},
-    log::{
-        group_commit::GroupCommit,
-        store::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
+    convention::{
+        log::{
+            group_commit::GroupCommit,
+            store::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
+        },
+        peers::connections::PeerConnections,
+        runtime::{ANSWER_WAIT, WRITE_WAIT},
+        wire::{ConventionReply, Request},
     },
-    peers::connections::PeerConnections,
-    runtime::{ANSWER_WAIT, WRITE_WAIT},
-    wire::{ConventionReply, Request},
 };
 use odeon_cluster::{lease::TIMING, slow_disks::DiskPacing};
 use odeon_protocol::{NodeId, limits::CONTROL_BYTES_MAX};

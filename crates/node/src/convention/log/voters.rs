@@ -1,7 +1,10 @@
 //! Changes the set of voters and standbys while this agent is the leader. [`odeon_cluster::voters`] decides the steps, and this module
 //! executes them one at a time.
 
-use crate::convention::{log::raft::RaftGroup, now, shared::ConventionCore, wire::Request};
+use crate::{
+    clock::now,
+    convention::{log::raft::RaftGroup, shared::ConventionCore, wire::Request},
+};
 use odeon_cluster::{
     directory::Role,
     host::HostView,

@@ -2,12 +2,14 @@
 //!
 //! Any agent accepts a join request. Only the leader verifies the proof, commits the new member to the log and signs its key.
 
-use crate::convention::{
+use crate::{
     clock::{unix_now, wall},
-    shared::ConventionCore,
-    wire::{ConventionReply, Request},
+    convention::{
+        shared::ConventionCore,
+        wire::{ConventionReply, Request},
+    },
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::directory::{Answer, Command, Denied, Directory, Joiner, Member, Role, Standing, TokenId};
 use odeon_transport::{
     BoxFuture,

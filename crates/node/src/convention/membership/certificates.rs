@@ -3,14 +3,16 @@
 //! An agent that has the CA key signs the new certificate itself, and other agents ask a voter. A certificate can also be invalid, because
 //! it has expired or was issued while a clock was ahead. The agent then renews it through the join protocol with its known key.
 
-use crate::convention::{
+use crate::{
     clock::wall,
-    handle::BootEnd,
-    membership::{admission::authority, joining},
-    shared::ConventionCore,
-    wire::{ConventionReply, Request},
+    convention::{
+        handle::BootEnd,
+        membership::{admission::authority, joining},
+        shared::ConventionCore,
+        wire::{ConventionReply, Request},
+    },
+    task::aside,
 };
-use crate::task::aside;
 use odeon_protocol::directory::{Denied, Role};
 use odeon_transport::{
     join::{JoinError, Refused},

@@ -1,8 +1,7 @@
 //! Joins a convention (cluster) through any of the given addresses, and retries until it succeeds or fails permanently.
 
-use crate::convention::{error::ConventionStartError, start::text_of};
 use crate::{
-    config::AgentConfig,
+    convention::{ConventionConfig, error::ConventionStartError, start::text_of},
     identity::{Belonging, DataDir, KnownPeer, WAITS},
 };
 use odeon_protocol::{directory::Role, level::JoinDetails};
@@ -37,7 +36,7 @@ pub(in crate::convention) const NO_WITNESS: &str = "a witness must be able to vo
 
 /// Joins according to `config`, and stores the membership in the data directory.
 pub(crate) async fn enter(
-    config: &AgentConfig,
+    config: &ConventionConfig,
     data: &DataDir,
     key: &NodeKey,
     address: &str,
@@ -69,7 +68,7 @@ pub(crate) async fn enter(
 }
 
 async fn by_token(
-    config: &AgentConfig,
+    config: &ConventionConfig,
     (data, key, address): (&DataDir, &NodeKey, &str),
     token: &JoinToken,
     waits: &mut JoinWaits,
@@ -203,7 +202,7 @@ async fn ask_around<'a>(
 
 /// Returns the token to join with. `over` is a token that was rejected, with the reason, and is not returned again.
 async fn token(
-    config: &AgentConfig,
+    config: &ConventionConfig,
     over: Option<&(JoinToken, String)>,
     waits: &mut JoinWaits,
 ) -> Result<JoinToken, ConventionStartError> {
@@ -270,7 +269,19 @@ mod tests {
         let data = DataDir::open(dir.path(), "h1", || Ok(key.to_pem())).unwrap();
         let authority = Authority::create(odeon_protocol::ConventionId(7), std::time::SystemTime::now()).unwrap();
         let token = JoinToken::create(Role::Member, Pin::of(authority.certificate())).unwrap().to_string();
-        let config = AgentConfig { witness: true, token: Some(token), ..AgentConfig::new("h1", dir.path()) };
+        let config = ConventionConfig {
+            name: "h1".into(),
+            data: dir.path().into(),
+            listen: crate::convention::Bind::asked(([127, 0, 0, 1], 7400).into()),
+            advertise: None,
+            bootstrap: false,
+            join: Vec::new(),
+            token: Some(token),
+            token_file: None,
+            token_out: Vec::new(),
+            witness: true,
+            feature_level: odeon_protocol::level::FEATURE_LEVEL,
+        };
         let entered = timeout(ATTEMPT, enter(&config, &data, &key, "h1:7400")).await;
         let refused = entered.expect("no address is asked").unwrap_err().to_string();
         assert!(refused.contains("witness") && refused.contains("--role voter"), "{refused}");

@@ -2,8 +2,10 @@
 
 pub(crate) mod accept;
 pub(crate) mod admission;
+pub(crate) mod after_recovery;
 pub(crate) mod certificates;
 pub(crate) mod joining;
+pub(crate) mod probe;
 pub(crate) mod recovered;
 pub(crate) mod remote;
 pub(crate) mod token_out;

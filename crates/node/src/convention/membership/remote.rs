@@ -4,8 +4,8 @@
 //! leader. The token's role and expiry come from the local view of the name directory.
 
 use crate::{
+    clock::unix_now,
     convention::{
-        clock::unix_now,
         shared::ConventionCore,
         wire::{ConventionReply, Request},
     },

@@ -1,8 +1,11 @@
 //! Keeps a valid join token in a file with mode 0600, which several agents may share. The file is replaced atomically after half of the
 //! token's lifetime, or when the token is revoked or removed.
 
-use crate::convention::{clock::unix_now, membership::tokens, shared::ConventionCore, start::kept_in};
-use crate::identity::replace;
+use crate::{
+    clock::unix_now,
+    convention::{membership::tokens, shared::ConventionCore, start::kept_in},
+    identity::replace,
+};
 use odeon_cluster::directory::Role;
 use odeon_transport::join::JoinToken;
 use std::{

@@ -1,6 +1,9 @@
 //! Creates tokens on the agent that receives the request. The name directory stores only values derived from the secret.
 
-use crate::convention::{clock::unix_now, error::ProposeError, shared::ConventionCore};
+use crate::{
+    clock::unix_now,
+    convention::{error::ProposeError, shared::ConventionCore},
+};
 use odeon_cluster::directory::{Command, Denied, Role, Secret, Token};
 use odeon_transport::{
     join::JoinToken,

@@ -143,12 +143,12 @@ impl LinkCalls {
     }
 
     fn admit(&self, from: NodeId, frame: &Frame) -> Result<(PeerRequest, OwnedSemaphorePermit), Refusal> {
-        let refusal = |reason, text: &str| Refusal { reason, text: text.to_owned() };
         let request = (frame.bytes().len() <= LARGE_FRAME_BYTES).then(|| decode_known(frame.body_slice()).ok());
         let request = request.flatten().filter(may_use_link);
-        let request = request.ok_or_else(|| refusal(Reason::Protocol, "this request is not valid on a data link"))?;
+        let request =
+            request.ok_or_else(|| Refusal::new(Reason::Protocol, "this request is not valid on a data link"))?;
         let serving = self.state.lock().peers.entry(from).or_default().serving.clone();
-        let busy = |_| refusal(Reason::Unreachable, "the agent is busy with too many requests from this host");
+        let busy = |_| Refusal::new(Reason::Unreachable, "the agent is busy with too many requests from this host");
         Ok((request, serving.try_acquire_owned().map_err(busy)?))
     }
 

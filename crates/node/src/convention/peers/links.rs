@@ -9,15 +9,15 @@
 //! - **LI-3.** A dead incarnation never gets another connection, because its lanes and their record of received frames are discarded.
 //! - **LI-4.** Frames that arrive before the router has started wait for it.
 
-use crate::convention::{
+use crate::{
     clock::wall,
-    peers::{
+    convention::peers::{
         connections::PeerConnections,
         link_calls::{self, IncomingCall, LinkCalls, OpenCall},
         service::PeerService,
     },
+    task::boxed,
 };
-use crate::task::boxed;
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     Boot, NodeId,

@@ -1,21 +1,21 @@
 //! Handles requests from other agents, and those that this agent sends to itself.
 
-use crate::convention::membership::remote;
-use crate::convention::{
-    clock::wall,
-    handle::BootEnd,
-    health::{doctor, gossip},
-    log::{follow, fork, lineage, proposals, pulse, store::level_of},
-    membership::{
-        admission::{self, authority, seen_address},
-        recovered,
+use crate::{
+    clock::{now, wall},
+    convention::{
+        handle::BootEnd,
+        health::{doctor, gossip},
+        log::{follow, fork, lineage, proposals, pulse, store::level_of},
+        membership::{
+            admission::{self, authority, seen_address},
+            recovered, remote,
+        },
+        peers::{connections::Home, relay, service::Answering},
+        shared::ConventionCore,
+        wire::{ConventionReply, Request},
     },
-    now,
-    peers::{connections::Home, relay, service::Answering},
-    shared::ConventionCore,
-    wire::{ConventionReply, Request},
+    task::boxed,
 };
-use crate::task::boxed;
 use odeon_cluster::{
     directory::{Command, Directory, Draft, Member, Role, Standing},
     lease::TIMING,

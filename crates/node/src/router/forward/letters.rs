@@ -1,7 +1,7 @@
 //! Reports returned messages as dead letters while any host has a listener.
 
 use super::Router;
-use crate::{event::ControllerEvent, router::back};
+use crate::router::{RouterEvent, back};
 use odeon_cluster::RateLimit;
 use odeon_protocol::{
     WorkerId,
@@ -24,7 +24,7 @@ impl Router {
         }
         let Some(missed) = self.letters.as_mut().and_then(|rate| rate.pass(self.now)) else { return };
         if let Ok(frame) = back::read(bytes) {
-            self.events.push(ControllerEvent::CameBack { frame: Box::new(frame), missed });
+            self.events.push(RouterEvent::CameBack { frame: Box::new(frame), missed });
         }
     }
 

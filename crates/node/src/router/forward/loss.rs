@@ -1,13 +1,11 @@
 //! Handles the loss of processes and hosts. Open asks to them fail. Undelivered messages are returned or go to the name's next holder.
 
 use super::{HoldTurn, Router, ask_key, members::is_own_fence, name_of};
-use crate::{
-    event::ControllerEvent,
-    router::{
-        asks::{LostAsk, Towards},
-        back::Why,
-        written_off::message_of,
-    },
+use crate::router::{
+    RouterEvent,
+    asks::{LostAsk, Towards},
+    back::Why,
+    written_off::message_of,
 };
 use bytes::BytesMut;
 use odeon_protocol::{
@@ -52,7 +50,7 @@ impl Router {
         self.members_lost(is_lost, true);
         self.told.values_mut().for_each(|(_, processes)| processes.retain(|told| *told != id));
         if !blocks.is_empty() {
-            self.events.push(ControllerEvent::Lost { process: id, blocks });
+            self.events.push(RouterEvent::Lost { process: id, blocks });
         }
     }
 
@@ -189,7 +187,7 @@ impl Router {
     pub(super) fn answer_dropped(&mut self, node: NodeId) {
         self.metrics.answers_dropped.add(1);
         if self.overfull.insert(node) {
-            self.events.push(ControllerEvent::AnswersDropped { node });
+            self.events.push(RouterEvent::AnswersDropped { node });
         }
     }
 

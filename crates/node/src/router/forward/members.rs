@@ -5,14 +5,12 @@
 //! - **TR-2.** If the troupe that held a name is gone, messages for that name are routed by name again.
 
 use super::{FrameOrigin, HoldTurn, Router, body_of, mutable};
-use crate::{
-    event::ControllerEvent,
-    router::{
-        back::{self, BOUNCES_MAX, Why},
-        holds::HoldOutcome,
-        table::Route,
-        troupes::Pick,
-    },
+use crate::router::{
+    RouterEvent,
+    back::{self, BOUNCES_MAX, Why},
+    holds::HoldOutcome,
+    table::Route,
+    troupes::Pick,
 };
 use bytes::BytesMut;
 use odeon_protocol::{
@@ -25,7 +23,7 @@ impl Router {
         let Ok((header, _)) = Header::read(&frame) else { return };
         if header.kind == Kind::Signal {
             if let Ok(body) = body_of(frame) {
-                self.events.push(ControllerEvent::TroupeSignal { troupe, body });
+                self.events.push(RouterEvent::TroupeSignal { troupe, body });
             }
             return;
         }
@@ -41,7 +39,7 @@ impl Router {
         match self.troupes.pick(troupe, &header, self.now) {
             Pick::Member { member, wants_more } => {
                 if wants_more {
-                    self.events.push(ControllerEvent::TroupeBusy { troupe });
+                    self.events.push(RouterEvent::TroupeBusy { troupe });
                 }
                 let Some(frame) = through(troupe, (header, member), frame) else { return };
                 let Ok((header, _)) = Header::read(&frame) else { return };
@@ -70,7 +68,7 @@ impl Router {
     fn wait_for_members(&mut self, troupe: Direct, came_back: bool, frame: BytesMut) {
         let (name, starts) = (troupe_name(troupe), false);
         match self.holds.push(&name, (frame, Direct::NONE), (came_back, starts), self.now) {
-            Ok(HoldOutcome::Ask) => self.events.push(ControllerEvent::TroupeMissed { troupe }),
+            Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::TroupeMissed { troupe }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {
                 let text = format!("{name}: too many messages are waiting for names and troupes to be resolved");

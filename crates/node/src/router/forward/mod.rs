@@ -34,7 +34,10 @@ use super::{
     troupes::TroupeRoutes,
     written_off::{MessageKey, WrittenOff},
 };
-use crate::{event::ControllerEvent, metrics::Metrics, queue::Queue};
+use crate::{
+    queue::Sender,
+    router::{RouterEvent, RouterMetrics},
+};
 use bytes::{Bytes, BytesMut};
 use odeon_cluster::{RateLimit, topics::TopicTable};
 use odeon_protocol::{
@@ -146,16 +149,16 @@ pub(crate) struct Router {
     letters: Option<RateLimit>,
     /// Takes saves directly, once the state client has started.
     pub(in crate::router) saves: Option<SaveSink>,
-    events: Arc<Queue<ControllerEvent>>,
-    metrics: Arc<Metrics>,
+    events: Sender<RouterEvent>,
+    metrics: Arc<RouterMetrics>,
 }
 
 impl Router {
     pub(crate) fn new(
         me: Direct,
         peers: Arc<dyn PeerFrames>,
-        events: Arc<Queue<ControllerEvent>>,
-        metrics: Arc<Metrics>,
+        events: Sender<RouterEvent>,
+        metrics: Arc<RouterMetrics>,
     ) -> Self {
         Self {
             table: RoutingTable::new(me.node, me.boot),
@@ -224,7 +227,7 @@ impl Router {
                 let (bytes, body) = (frame.len(), body_of(frame)?);
                 if !self.pass_save(from, &body) {
                     let waits = self.processes.get(&from).map(|process| process.pace.one_more(bytes));
-                    self.events.push(ControllerEvent::Control { process: from, body, waits });
+                    self.events.push(RouterEvent::Control { process: from, body, waits });
                 }
             } else if self.table.owns(from, header.from) {
                 self.count_from_process(&header, 1);

@@ -1,13 +1,11 @@
 //! Routes messages for global names. Holds them while a name has no address, and sends the address to processes once it is known.
 
 use super::{FrameOrigin, HoldTurn, Router};
-use crate::{
-    event::ControllerEvent,
-    router::{
-        back::{self, Why},
-        holds::{HeldFrame, HoldOutcome},
-        table::{NamePlace, Route},
-    },
+use crate::router::{
+    RouterEvent,
+    back::{self, Why},
+    holds::{HeldFrame, HoldOutcome},
+    table::{NamePlace, Route},
 };
 use bytes::BytesMut;
 use odeon_protocol::{
@@ -36,7 +34,7 @@ impl Router {
         let starts = header.has(flags::STARTS) && header.kind != Kind::Signal
             || header.has(flags::FENCE) && self.holds.starts(name);
         match self.holds.push(name, (frame, was), (turn == HoldTurn::First, starts), self.now) {
-            Ok(HoldOutcome::Ask) => self.events.push(ControllerEvent::Missed { name: name.into(), starts, stale }),
+            Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::Missed { name: name.into(), starts, stale }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {
                 let text = format!("{name}: too many messages are waiting for names to be resolved or actors to start");
@@ -155,7 +153,7 @@ impl Router {
         self.holds.drop_first_signals(name);
         if self.holds.has(name) {
             let starts = self.holds.starts(name);
-            self.events.push(ControllerEvent::Missed { name: name.into(), starts, stale: false });
+            self.events.push(RouterEvent::Missed { name: name.into(), starts, stale: false });
         }
     }
 

@@ -51,7 +51,7 @@ async fn answers_that_find_no_room_are_counted_and_told_of_once() {
         world.take(W1, &Frame::new(header, &[], &[]));
     }
     let told = world.events.take_now();
-    assert_eq!(told.iter().filter(|event| matches!(event, ControllerEvent::AnswersDropped { node: FAR })).count(), 1);
+    assert_eq!(told.iter().filter(|event| matches!(event, RouterEvent::AnswersDropped { node: FAR })).count(), 1);
     assert_eq!(world.metrics.answers_dropped.get(), 3);
 }
 

@@ -13,7 +13,10 @@ use super::{
     forward::Router,
     table::NamePlace,
 };
-use crate::{event::ControllerEvent, metrics::Metrics, queue::Queue};
+use crate::{
+    queue::{Queue, Sender},
+    router::{RouterEvent, RouterMetrics},
+};
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,
@@ -76,8 +79,8 @@ impl PeerFrames for Sent {
 struct World {
     router: Router,
     peers: Arc<Sent>,
-    events: Arc<Queue<ControllerEvent>>,
-    metrics: Arc<Metrics>,
+    events: Arc<Queue<RouterEvent>>,
+    metrics: Arc<RouterMetrics>,
     outboxes: Vec<Outbox>,
 }
 
@@ -89,8 +92,8 @@ impl World {
     /// Creates a router with two workers, which lease blocks 2 and 3.
     fn new() -> Self {
         let (peers, events) = (Arc::new(Sent::default()), Arc::new(Queue::default()));
-        let metrics = Arc::new(Metrics::default());
-        let mut router = Router::new(at(ME, 0, 0), peers.clone(), events.clone(), metrics.clone());
+        let metrics = Arc::new(RouterMetrics::default());
+        let mut router = Router::new(at(ME, 0, 0), peers.clone(), Sender::new(&events), metrics.clone());
         let outboxes: Vec<_> = [(W1, 2), (W2, 3)]
             .map(|(worker, block)| {
                 let outbox = Outbox::default();
@@ -128,7 +131,7 @@ impl World {
     }
 
     async fn missed(&self) -> usize {
-        self.events.take().await.iter().filter(|event| matches!(event, ControllerEvent::Missed { .. })).count()
+        self.events.take().await.iter().filter(|event| matches!(event, RouterEvent::Missed { .. })).count()
     }
 }
 
@@ -384,7 +387,7 @@ async fn a_fence_that_comes_back_is_no_letter_and_counts_as_no_message() {
     let fence = Frame::new(Header { flags: flags::FENCE, ..tell.header }, &[], &[]);
     world.take(W1, &fence);
     let letters = |world: &World| {
-        world.events.take_now().iter().filter(|event| matches!(event, ControllerEvent::CameBack { .. })).count()
+        world.events.take_now().iter().filter(|event| matches!(event, RouterEvent::CameBack { .. })).count()
     };
     assert_eq!((letters(&world), world.metrics.returned.get()), (0, 0));
     world.take(W1, &tell);

@@ -35,7 +35,8 @@ async fn outcome(prepare: fn(&mut World), is_far: bool, batches: Vec<Vec<BytesMu
     for batch in batches {
         if is_far { world.router.take_from_peer(FAR, batch) } else { world.router.take(W1, batch).unwrap() }
     }
-    let Metrics { frames_from_processes, frames_from_peers, frames_to_peers, client_messages, .. } = &*world.metrics;
+    let RouterMetrics { frames_from_processes, frames_from_peers, frames_to_peers, client_messages, .. } =
+        &*world.metrics;
     let counts = [frames_from_processes, frames_from_peers, frames_to_peers, client_messages].map(|count| count.get());
     let sent = (world.out(W1).await, world.out(W2).await, world.far());
     (format!("{counts:?} {:?} {sent:?}", world.router.waiting()), *world.peers.runs.lock())

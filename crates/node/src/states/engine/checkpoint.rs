@@ -5,7 +5,7 @@ use super::{
     file::{FileMeta, StateFile},
     layers::Layer,
 };
-use crate::{convention::now, medium::Medium};
+use crate::{clock::now, medium::Medium};
 use odeon_protocol::Time;
 use std::{
     sync::Arc,

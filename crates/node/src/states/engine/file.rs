@@ -18,7 +18,7 @@ use super::{
     record::{Body, Entry, Head},
 };
 use crate::{
-    convention::clock::{random, unix_now},
+    clock::{random, unix_now},
     medium::Medium,
 };
 use odeon_cluster::states::{Condition, CopyRecord, ReplicaMark, SaveId, StateBytes, StateSave};

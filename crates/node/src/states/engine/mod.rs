@@ -30,7 +30,7 @@ pub(crate) use error::EngineError;
 pub(crate) use layers::{Snapshot, StatePage};
 pub(crate) use totals::Totals;
 
-use crate::{convention::clock::unix_now, medium::Medium};
+use crate::{clock::unix_now, medium::Medium};
 use batch::Frame;
 use checkpoint::Checkpoints;
 use file::{FileMeta, StateFile};

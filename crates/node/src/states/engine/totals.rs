@@ -4,7 +4,7 @@ use super::{
     Outcome, Snapshot,
     record::{Body, Head},
 };
-use crate::metrics::KeptStates;
+use crate::states::KeptStates;
 use odeon_cluster::states::digest_of;
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 

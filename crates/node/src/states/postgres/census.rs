@@ -9,7 +9,7 @@ use super::{
     session::{Isolation, Session},
     tables::number,
 };
-use crate::metrics::{KeptStates, Metrics};
+use crate::states::{KeptStates, StoreMetrics};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_postgres::{Row, types::Type};
@@ -36,10 +36,10 @@ const PURGE: &str = "
         FOR UPDATE SKIP LOCKED)";
 
 /// Runs until it is aborted. The metrics are absent while the database cannot be read.
-pub(super) async fn run(database: Arc<Database>, metrics: Arc<Metrics>) {
+pub(super) async fn run(database: Arc<Database>, metrics: Arc<StoreMetrics>) {
     loop {
         let counted = scan(&database).await.inspect_err(|fault| tracing::debug!("cannot count the states: {fault}"));
-        metrics.states.set(counted.unwrap_or_default());
+        *metrics.states.lock() = counted.unwrap_or_default();
         sleep(BETWEEN_SCANS).await;
     }
 }

@@ -9,7 +9,7 @@ use super::{
     tls::SslMode,
     url::Server,
 };
-use crate::{convention::clock::random, task::aside};
+use crate::{clock::random, task::aside};
 use rustls::pki_types::ServerName;
 use tokio_postgres::{
     NoTls,

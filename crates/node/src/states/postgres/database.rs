@@ -13,7 +13,7 @@ use super::{
     session::{Isolation, STATEMENT_LIMIT, Session},
     tables::{self, StoreRow},
 };
-use crate::convention::{ConventionHandle, clock::random};
+use crate::{clock::random, convention::ConventionHandle};
 use odeon_cluster::states::StateDatabase;
 use odeon_protocol::{directory::Command, limits::DIAL_BYTES_MAX};
 use parking_lot::Mutex;

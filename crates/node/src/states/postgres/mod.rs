@@ -24,7 +24,7 @@ mod url;
 pub(crate) use backup::{PostgresRestore, PostgresSnapshot};
 pub use url::PostgresUrl;
 
-use crate::{convention::ConventionHandle, metrics::Metrics, task::boxed};
+use crate::{convention::ConventionHandle, states::StoreMetrics, task::boxed};
 use database::Database;
 use fault::Outcome;
 use odeon_cluster::states::{ListedState, StateReply, StateRequest};
@@ -52,7 +52,7 @@ impl PostgresStore {
     pub(super) async fn open(
         url: PostgresUrl,
         convention: ConventionHandle,
-        metrics: Arc<Metrics>,
+        metrics: Arc<StoreMetrics>,
     ) -> Result<Arc<Self>, String> {
         url.settings.tls.warn_of_missing_roots();
         let database = Arc::new(Database::new(url, convention));

@@ -6,7 +6,7 @@ use super::{
     fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
 };
-use crate::convention::clock::random;
+use crate::clock::random;
 use odeon_cluster::states::{ListedState, SaveId, StateSave};
 use odeon_protocol::limits::STATE_PAGE_BYTES;
 use std::collections::BTreeMap;

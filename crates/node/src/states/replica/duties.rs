@@ -5,7 +5,7 @@ use super::{
     local::{LocalReplica, MergeTarget},
     merge::merge,
 };
-use crate::{convention::now, states::observe};
+use crate::{clock::now, states::observe};
 use odeon_cluster::{
     directory::{Command, Directory},
     states::{Condition, Duty, ReplicaMark, ReplicaReport, ReplicaView, sources_needed},

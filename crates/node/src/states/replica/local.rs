@@ -2,11 +2,13 @@
 
 use super::tombstone_cutoff;
 use crate::{
-    convention::now,
+    clock::now,
     medium::Medium,
-    metrics::Metrics,
     reserve,
-    states::engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
+    states::{
+        StoreMetrics,
+        engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
+    },
 };
 use odeon_cluster::states::{
     Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, StateAnswers,
@@ -69,7 +71,7 @@ pub(super) struct LocalReplica {
     medium: Medium,
     me: NodeId,
     convention: ConventionId,
-    metrics: Arc<Metrics>,
+    metrics: Arc<StoreMetrics>,
     engine: Option<Engine>,
     view: ReplicaView,
     /// Whether the mark has followed `view`.
@@ -104,7 +106,7 @@ fn guarded<T>(work: impl FnOnce() -> Result<T, EngineError>) -> Result<T, Engine
 }
 
 impl LocalReplica {
-    pub(super) fn new(medium: Medium, me: NodeId, convention: ConventionId, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(medium: Medium, me: NodeId, convention: ConventionId, metrics: Arc<StoreMetrics>) -> Self {
         Self {
             medium,
             me,
@@ -308,7 +310,7 @@ impl LocalReplica {
                 "this host's state replica has lost data, because {loss}. It will be refilled from the others"
             );
         }
-        self.metrics.states.set(engine.totals().by_type.clone());
+        *self.metrics.states.lock() = engine.totals().by_type.clone();
         (self.fault, self.is_current, self.opening, self.openings) = (None, false, None, self.openings + 1);
         self.purge = None;
         Ok(self.engine.insert(engine).mark())
@@ -326,7 +328,7 @@ impl LocalReplica {
         let outcome = guarded(|| work(engine));
         if engine.totals().digest != digest {
             self.changed_at = now();
-            self.metrics.states.set(engine.totals().by_type.clone());
+            *self.metrics.states.lock() = engine.totals().by_type.clone();
         }
         outcome.map_err(|error| self.fail(&error))
     }

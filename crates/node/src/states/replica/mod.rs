@@ -17,8 +17,9 @@ mod pause;
 mod writer;
 
 use crate::{
-    convention::{ConventionHandle, clock::unix_now, now},
-    metrics::Metrics,
+    clock::{now, unix_now},
+    convention::ConventionHandle,
+    states::StoreMetrics,
     task::boxed,
 };
 use duties::CatchUp;
@@ -55,7 +56,7 @@ pub(super) struct Replica {
 
 impl Replica {
     /// Starts the replica's tasks. They end with [`Self::stop`].
-    pub(super) fn start(convention: &ConventionHandle, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(super) fn start(convention: &ConventionHandle, metrics: Arc<StoreMetrics>) -> Arc<Self> {
         let local = LocalReplica::new(convention.states_medium(), convention.me(), convention.id(), metrics);
         let replica = Arc::new(Self {
             convention: convention.clone(),

@@ -3,7 +3,7 @@
 //! All requests that are waiting go into one commit, and are answered after its fsync.
 
 use super::local::{LocalReplica, Requests, Summary};
-use crate::{convention::now, medium::Medium, queue::Queue, task::boxed};
+use crate::{clock::now, medium::Medium, queue::Queue, task::boxed};
 use odeon_cluster::states::{StateAnswers, StateReply, StateRequest};
 use odeon_protocol::Time;
 use parking_lot::Mutex;

@@ -75,7 +75,7 @@ fn advice(error: &redb::Error) -> &'static str {
 
 /// The reason why the name directory file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     /// redb refused it.
     #[error("cannot use the name directory file {}: {source}. {}", path.display(), advice(source))]
     File {

@@ -16,7 +16,8 @@ mod writer;
 
 pub(crate) use crate::medium::Medium;
 pub(crate) use committed::EntryMark;
-pub(crate) use file::{OpenError, level_of};
+pub use file::OpenError;
+pub(crate) use file::level_of;
 pub(crate) use log::{RaftLog, open};
 pub(crate) use machine::SharedMachine;
 pub(crate) use rebuild::{Beginning, VoterFile};

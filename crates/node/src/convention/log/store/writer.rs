@@ -9,7 +9,7 @@ use super::{
     pending::PendingWrites,
 };
 use crate::{
-    convention::now,
+    clock::now,
     medium::{Medium, SimulatedDisk},
     queue::Queue,
     task::boxed,

@@ -8,17 +8,19 @@
 
 mod dials;
 
-use crate::convention::{
+use crate::{
     clock::wall,
-    error::CallError,
-    health::facts::HostFacts,
-    peers::{
-        links::PeerLinks,
-        service::{Answering, PeerService},
+    convention::{
+        error::CallError,
+        health::facts::HostFacts,
+        peers::{
+            links::PeerLinks,
+            service::{Answering, PeerService},
+        },
+        wire::{ConventionReply, Request},
     },
-    wire::{ConventionReply, Request},
+    task::boxed,
 };
-use crate::task::boxed;
 use bytes::Bytes;
 use odeon_protocol::{
     Boot, NodeId,

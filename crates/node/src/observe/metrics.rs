@@ -1,142 +1,58 @@
 //! The agent's counters, as `/metrics` shows them.
 
 use crate::{
+    counter::Sample,
+    metrics,
     observe::activity::HostActivity,
-    states::{ReplicaStatus, StoreStatus},
+    router::{ByReason, RouterMetrics},
+    states::{KeptStates, ReplicaStatus, StoreMetrics, StoreStatus},
 };
-use odeon_protocol::{Counts, Reason, state::UnsavedStates};
+use odeon_protocol::{Counts, state::UnsavedStates};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
 };
 
-/// The value of a counter or a gauge.
-#[derive(Debug, Default)]
-pub(crate) struct Number(AtomicU64);
-
-impl Number {
-    pub(crate) fn add(&self, by: u64) {
-        self.0.fetch_add(by, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set(&self, to: u64) {
-        self.0.store(to, Ordering::Relaxed);
-    }
-
-    /// Raises the value to a total that was computed elsewhere. It never decreases.
-    pub(crate) fn raise(&self, to: u64) {
-        self.0.fetch_max(to, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+impl Metrics {
+    /// Renders the metrics of all layers in the Prometheus text format.
+    pub(crate) fn render(&self) -> String {
+        let mut text = String::new();
+        for sample in [self.router.samples(), self.samples(), self.store.samples()].concat() {
+            render_sample(&mut text, sample);
+        }
+        render_returned(&mut text, &self.router.returned_for);
+        render_kept(&mut text, &self.store.states.lock());
+        render_unsaved(&mut text, &self.unsaved.lock());
+        text
     }
 }
 
-macro_rules! metrics {
-    ($($(#[doc = $help:literal])+ $kind:ident $name:ident),* $(,)?) => {
-        /// Everything that is counted.
-        #[derive(Debug, Default)]
-        pub(crate) struct Metrics {
-            $($(#[doc = $help])+ pub(crate) $name: Number,)*
-            /// The messages that this agent returned, by reason.
-            pub(crate) returned_for: ByReason,
-            /// The states of durable actors that this host keeps, by the actors' type.
-            pub(crate) states: StatesByType,
-            /// Durable actors of this host whose saves fail.
-            pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
-            /// The figures of the handlers of this host's workers.
-            pub(crate) activity: Mutex<HostActivity>,
-            /// The last sample of this host's resources.
-            pub(crate) resources: Mutex<odeon_protocol::api::HostResources>,
-            /// Whether the agent has been ready since its start.
-            pub(crate) has_started: AtomicBool,
-        }
-
-        impl Metrics {
-            /// Renders the metrics in the Prometheus text format.
-            pub(crate) fn render(&self) -> String {
-                let mut text = String::new();
-                $(metric(&mut text, stringify!($kind), stringify!($name), concat!($($help),+), &self.$name);)*
-                self.returned_for.render(&mut text);
-                self.states.render(&mut text);
-                render_unsaved(&mut text, &self.unsaved.lock());
-                text
-            }
-        }
-    };
-}
-
-fn metric(text: &mut String, kind: &str, name: &str, help: &str, number: &Number) {
+fn render_sample(text: &mut String, Sample { kind, name, help, value }: Sample) {
     let suffix = if kind == "counter" { "_total" } else { "" };
-    let (help, number) = (help.trim(), number.get());
     // Writing to a String does not fail.
     let _ = writeln!(
         text,
-        "# HELP odeon_{name}{suffix} {help}\n# TYPE odeon_{name}{suffix} {kind}\nodeon_{name}{suffix} {number}"
+        "# HELP odeon_{name}{suffix} {help}\n# TYPE odeon_{name}{suffix} {kind}\nodeon_{name}{suffix} {value}"
     );
 }
 
-/// A number for each reason.
-#[derive(Debug, Default)]
-pub(crate) struct ByReason([Number; Reason::ALL.len()]);
-
-impl ByReason {
-    pub(crate) fn add(&self, reason: Reason) {
-        self.of(reason).add(1);
-    }
-
-    /// Returns the reasons whose count is not zero.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (Reason, u64)> {
-        let all = Reason::ALL.into_iter().map(|reason| (reason, self.of(reason).get()));
-        all.filter(|(_, count)| *count > 0)
-    }
-
-    fn of(&self, reason: Reason) -> &Number {
-        &self.0[usize::from(reason as u16) - 1]
-    }
-
-    fn render(&self, text: &mut String) {
-        text.push_str(
-            "# HELP odeon_returned_for_total Messages that this agent returned to their senders, by reason.\n",
-        );
-        text.push_str("# TYPE odeon_returned_for_total counter\n");
-        for (reason, count) in self.all() {
-            // As above.
-            let _ = writeln!(text, "odeon_returned_for_total{{reason=\"{}\"}} {count}", reason.word());
-        }
+fn render_returned(text: &mut String, returned: &ByReason) {
+    text.push_str("# HELP odeon_returned_for_total Messages that this agent returned to their senders, by reason.\n");
+    text.push_str("# TYPE odeon_returned_for_total counter\n");
+    for (reason, count) in returned.all() {
+        // As above.
+        let _ = writeln!(text, "odeon_returned_for_total{{reason=\"{}\"}} {count}", reason.word());
     }
 }
 
-/// States of one type.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeptStates {
-    pub(crate) count: u64,
-    pub(crate) bytes: u64,
-}
-
-/// Kept states, by the type of their actors.
-#[derive(Debug, Default)]
-pub(crate) struct StatesByType(Mutex<BTreeMap<Arc<str>, KeptStates>>);
-
-impl StatesByType {
-    pub(crate) fn set(&self, kept: BTreeMap<Arc<str>, KeptStates>) {
-        *self.0.lock() = kept;
-    }
-
-    fn render(&self, text: &mut String) {
-        let kept = self.0.lock();
-        let mut metric = |name: &str, help: &str, of: fn(&KeptStates) -> u64| {
-            by_type(text, name, help, kept.iter().map(|(type_name, kept)| (&**type_name, of(kept))));
-        };
-        metric("states", "States in this host's replica, or in Postgres, by actor type.", |kept| kept.count);
-        metric("state_bytes", "Size of the stored states in bytes, by actor type.", |kept| kept.bytes);
-    }
+fn render_kept(text: &mut String, kept: &BTreeMap<Arc<str>, KeptStates>) {
+    let mut metric = |name: &str, help: &str, of: fn(&KeptStates) -> u64| {
+        by_type(text, name, help, kept.iter().map(|(type_name, kept)| (&**type_name, of(kept))));
+    };
+    metric("states", "States in this host's replica, or in Postgres, by actor type.", |kept| kept.count);
+    metric("state_bytes", "Size of the stored states in bytes, by actor type.", |kept| kept.bytes);
 }
 
 fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
@@ -150,7 +66,7 @@ fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
 
 /// Renders the observed condition of the built-in state store.
 pub(crate) fn render_store(text: &mut String, store: &StoreStatus) {
-    let mut gauge = |name: &str, help: &str, value: u64| metric(text, "gauge", name, help, &Number(value.into()));
+    let mut gauge = |name, help, value: u64| render_sample(text, Sample { kind: "gauge", name, help, value });
     gauge("states_available", "1 if durable actors can start and save.", store.available.into());
     gauge("states_may_lose", "Hosts that can be lost now without losing a committed save.", store.may_lose as u64);
     let mut gauge = |name: &str, help: &str, of: fn(&ReplicaStatus) -> Option<u64>| {
@@ -206,14 +122,19 @@ impl Metrics {
 }
 
 metrics! {
-    /// Frames received from this host's workers and clients.
-    counter frames_from_processes,
-    /// Frames received from other agents.
-    counter frames_from_peers,
-    /// Frames sent to other agents.
-    counter frames_to_peers,
-    /// Messages that this agent returned to their senders.
-    counter returned,
+    /// Everything that the agent counts.
+    pub(crate) struct Metrics {
+        pub(crate) router: Arc<RouterMetrics>,
+        pub(crate) store: Arc<StoreMetrics>,
+        /// Durable actors of this host whose saves fail.
+        pub(crate) unsaved: Mutex<Vec<UnsavedStates>>,
+        /// The figures of the handlers of this host's workers.
+        pub(crate) activity: Mutex<HostActivity>,
+        /// The last sample of this host's resources.
+        pub(crate) resources: Mutex<odeon_protocol::api::HostResources>,
+        /// Whether the agent has been ready since its start.
+        pub(crate) has_started: AtomicBool,
+    }
     /// Messages from this host's processes to other processes that were accepted for delivery.
     counter messages_accepted,
     /// Accepted messages that the receiver finished or replied to.
@@ -238,20 +159,8 @@ metrics! {
     counter messages_given_back,
     /// Received messages that are queued or being handled.
     gauge messages_waiting,
-    /// Tells from the CLI and the HTTP API. They do not count as accepted.
-    counter client_messages,
-    /// Replies and returned messages whose recipient no longer exists.
-    counter dead_letters,
     /// Dead letters that a listener missed because its queue was full.
     counter letters_missed,
-    /// Replies, reports and returned messages that were dropped because the queue to their host was full.
-    counter answers_dropped,
-    /// Messages that this host's processes have published to topics.
-    counter publications,
-    /// Copies of published messages that were dropped because the queue to a process or host was full.
-    counter publications_dropped,
-    /// Frames rejected because they named a false sender, or because another agent sent an invalid frame.
-    counter refused,
     /// Worker processes that exited without being asked to.
     counter workers_lost,
     /// Worker processes started.
@@ -266,16 +175,6 @@ metrics! {
     gauge actors_deactivated,
     /// Deactivated actors that were reactivated without a new grant.
     counter actors_reactivated,
-    /// Durable actors whose records this host has asked the name directory to remove, so that only their states remain.
-    counter actors_archived,
-    /// Successful saves of this host's durable actors.
-    counter states_saved,
-    /// Saves that failed. A later save includes their changes.
-    counter states_not_saved,
-    /// Saved states that were loaded when a durable actor started on this host.
-    counter states_loaded,
-    /// Age in seconds of the oldest save or load that is still in flight.
-    gauge states_waiting_seconds,
     /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
     counter actors_woken,
     /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Take the maximum over all hosts.
@@ -290,12 +189,6 @@ metrics! {
     gauge clients,
     /// Actors that this agent has started on this host. Anonymous actors that a worker creates locally are not included.
     gauge records,
-    /// Asks that passed through this agent and have no reply yet.
-    gauge asks_open,
-    /// Messages that are buffered while the actor of a global name is located or started.
-    gauge held,
-    /// Bytes that are buffered while the actor of a global name is located or started.
-    gauge held_bytes,
     /// Times that a host was suspected of being down.
     counter suspicions,
     /// Hosts that this agent considers up.
@@ -309,22 +202,23 @@ metrics! {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use odeon_protocol::Reason;
 
     #[test]
     fn counters_and_gauges_have_help_and_kind() {
         let metrics = Metrics::default();
-        metrics.returned.add(3);
+        metrics.router.returned.add(3);
         metrics.ready.set(1);
         let text = metrics.render();
         assert!(text.contains("# TYPE odeon_returned_total counter\nodeon_returned_total 3\n"), "{text}");
         assert!(text.contains("# TYPE odeon_ready gauge\nodeon_ready 1\n"), "{text}");
-        metrics.returned_for.add(Reason::NoSuchActor);
-        metrics.returned_for.add(Reason::Taken);
-        metrics.returned_for.add(Reason::Taken);
+        metrics.router.returned_for.add(Reason::NoSuchActor);
+        metrics.router.returned_for.add(Reason::Taken);
+        metrics.router.returned_for.add(Reason::Taken);
         let text = metrics.render();
         assert!(text.contains("\nodeon_returned_for_total{reason=\"no_such_actor\"} 1\n"), "{text}");
         assert!(text.ends_with("odeon_returned_for_total{reason=\"name_taken\"} 2\n"), "{text}");
-        metrics.states.set([("poll.question".into(), KeptStates { count: 2, bytes: 300 })].into());
+        *metrics.store.states.lock() = [("poll.question".into(), KeptStates { count: 2, bytes: 300 })].into();
         let text = metrics.render();
         assert!(text.contains("\nodeon_states{type=\"poll.question\"} 2\n"), "{text}");
         assert!(text.ends_with("odeon_state_bytes{type=\"poll.question\"} 300\n"), "{text}");
@@ -333,7 +227,7 @@ mod tests {
     #[test]
     fn a_label_has_only_the_escapes_that_prometheus_knows() {
         let metrics = Metrics::default();
-        metrics.states.set([("cafe\u{301}\t\"\\\n".into(), KeptStates { count: 2, bytes: 300 })].into());
+        *metrics.store.states.lock() = [("cafe\u{301}\t\"\\\n".into(), KeptStates { count: 2, bytes: 300 })].into();
         let text = metrics.render();
         assert!(text.contains("\nodeon_states{type=\"cafe\u{301}\t\\\"\\\\\\n\"} 2\n"), "{text}");
     }
@@ -346,6 +240,6 @@ mod tests {
         // A message that was numbered and then refused is no longer among them.
         metrics.set_messages(&counts(4, 0), &counts(4, 1));
         let all = [&metrics.messages_accepted, &metrics.messages_unknown, &metrics.messages_outstanding];
-        assert_eq!(all.map(Number::get), [9, 1, 0]);
+        assert_eq!(all.map(|number| number.get()), [9, 1, 0]);
     }
 }

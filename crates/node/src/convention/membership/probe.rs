@@ -1,7 +1,7 @@
 //! Finds out which hosts are still reachable. This check runs before a new Raft group shuts them out, and before a second cluster is formed
 //! next to theirs.
 
-use crate::convention::clock::{random, wall};
+use crate::clock::{random, wall};
 use odeon_cluster::directory::{Directory, Member, Standing};
 use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
 use odeon_transport::{
@@ -23,12 +23,12 @@ const ASKED_MAX: usize = 64;
 
 /// A reachable host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Living {
-    pub(super) node: NodeId,
+pub(crate) struct Living {
+    pub(crate) node: NodeId,
     name: String,
     address: String,
     /// The recovery that the host belongs to, if it reports one.
-    pub(super) recovery: Option<u64>,
+    pub(crate) recovery: Option<u64>,
 }
 
 impl fmt::Display for Living {
@@ -38,13 +38,13 @@ impl fmt::Display for Living {
 }
 
 /// Creates the identity for the probes. It gets a new certificate, because that of a stopped agent may have expired.
-pub(super) fn asker(key: NodeKey, authority: &Authority) -> Result<Arc<Identity>, TlsError> {
+pub(crate) fn asker(key: NodeKey, authority: &Authority) -> Result<Arc<Identity>, TlsError> {
     let leaf = authority.issue(key.public(), Role::Voter, wall())?;
     Identity::new(key, leaf, vec![authority.certificate().clone()])
 }
 
 /// Probes the hosts in the name directory, starting with `first`. This takes at most three seconds and does not affect them.
-pub(super) async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeId]) -> Vec<Living> {
+pub(crate) async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeId]) -> Vec<Living> {
     let me = asker.node();
     let mut hosts: Vec<&Member> =
         directory.hosts().filter(|host| host.node != me && host.standing == Standing::In).collect();

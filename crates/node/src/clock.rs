@@ -23,6 +23,11 @@ pub(crate) fn unix_now() -> u64 {
     wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
+/// Returns the milliseconds since the Unix epoch.
+pub(crate) fn unix_millis() -> u64 {
+    wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
 /// Returns a random number. Do not use it for secrets.
 pub(crate) fn random() -> u64 {
     simulated::random().unwrap_or_else(rand::random)

@@ -1,0 +1,73 @@
+//! The interface through which the rest of the agent reaches the controller.
+
+use super::{Controller, ControllerEvent, Placement, go_on, undo_creation};
+use crate::{
+    queue::{Queue, Sender},
+    router::RouterEvent,
+    workers::WorkerEvent,
+};
+use odeon_cluster::capability;
+use odeon_protocol::{
+    api::Status,
+    control::{Refusal, Spec},
+    operator::OperatorCommand,
+};
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// Receives the result of a request. It is closed without a result if the controller stops first.
+pub(crate) type Pending<T> = oneshot::Receiver<Result<T, Refusal>>;
+
+/// Queues requests for the controller. It exists before the controller does, because the router and the workers report to it.
+#[derive(Clone, Default)]
+pub(crate) struct ControllerHandle {
+    pub(super) events: Arc<Queue<ControllerEvent>>,
+}
+
+impl ControllerHandle {
+    pub(crate) fn router_events(&self) -> Sender<RouterEvent> {
+        Sender::new(&self.events)
+    }
+
+    pub(crate) fn worker_events(&self) -> Sender<WorkerEvent> {
+        Sender::new(&self.events)
+    }
+
+    /// Executes an operator's command. An event names its `author` if it changes something.
+    pub(crate) fn operate(&self, command: OperatorCommand, author: String) -> Pending<Value> {
+        let (reply, result) = oneshot::channel();
+        // The caller may have stopped waiting.
+        self.run(move |controller| controller.admin(command, |_| author, Box::new(|done| drop(reply.send(done)))));
+        result
+    }
+
+    /// Returns the status with only this host's problems.
+    pub(crate) fn local_status(&self) -> Pending<Status> {
+        let (reply, result) = oneshot::channel();
+        self.run(move |controller| controller.status(false, |status| drop(reply.send(Ok(status)))));
+        result
+    }
+
+    /// Creates an actor. An anonymous actor is stopped again if the caller has stopped waiting.
+    pub(crate) fn create(&self, spec: Spec) -> Pending<Placement> {
+        let ((reply, result), events) = (oneshot::channel(), self.events.clone());
+        let reply = move |created| {
+            if let Err(Ok(unclaimed)) = reply.send(created) {
+                undo_creation(&events, &unclaimed);
+            }
+        };
+        self.run(move |controller| controller.create(spec, Box::new(reply)));
+        result
+    }
+
+    /// Applies the capabilities of a reloaded configuration.
+    pub(crate) fn configure_capabilities(&self, configured: capability::Map) {
+        self.run(move |controller| controller.configure_capabilities(configured));
+    }
+
+    /// Runs `work` on the controller's loop.
+    pub(crate) fn run(&self, work: impl FnOnce(&mut Controller) + Send + 'static) {
+        go_on(&self.events, |controller, ()| work(controller), ());
+    }
+}

@@ -1,0 +1,71 @@
+//! The queries that agents send each other as JSON, in a [`HostOrder::Query`](odeon_protocol::peer::HostOrder::Query).
+
+use odeon_protocol::{
+    Direct,
+    api::{HostResources, ListQuery, Problem, RecentQuery},
+    workflow::UnixMillis,
+};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The part of a question that each host answers by itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HostQuery {
+    Stats,
+    Logs(RecentQuery),
+    Events(RecentQuery),
+    Actors(ListQuery),
+    Troupes,
+    Types,
+    DescribeTypes(Option<String>),
+    /// The details of the instance at `place`, and the failures of `actor`.
+    Inspect {
+        actor: String,
+        place: Option<Direct>,
+    },
+    /// Which of these instances are deactivated.
+    Deactivated(Vec<Direct>),
+    /// The recorded schemas of these types.
+    Schemas(Vec<String>),
+    /// Answered by [`HostProblems`].
+    Problems,
+    /// Why the host could not wake some actors.
+    WakeErrors,
+    /// The actors that would lose changes by this stop.
+    Stop(PlannedStop),
+}
+
+/// One host's part of the status.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HostProblems {
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) resources: HostResources,
+}
+
+/// When and why the last wake of each actor has failed.
+pub(crate) type WakeErrors = BTreeMap<Arc<str>, (UnixMillis, String)>;
+
+/// The actors that a command stops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StopScope {
+    Actor(Arc<str>),
+    Instance(Direct),
+    /// A worker of the host that is asked, by the id that `odeon workers` shows.
+    Worker(String),
+    Host(String),
+    /// A deployment, and the number of the rollout that replaces its workers. There is none if it is removed.
+    Deployment(String, Option<u64>),
+}
+
+/// One planned stop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PlannedStop {
+    pub(crate) scope: StopScope,
+    pub(crate) discards_unsaved: bool,
+    /// Whether the actors stop right after the check, and cannot wait until they can be saved.
+    #[serde(default)]
+    pub(crate) is_final: bool,
+}
