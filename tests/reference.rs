@@ -155,8 +155,8 @@ fn every_environment_variable_is_documented() {
 const METRICS_FILES: [&str; 4] = [
     "crates/node/src/observe/metrics.rs",
     "crates/node/src/observe/prometheus.rs",
-    "crates/node/src/router/metrics.rs",
-    "crates/node/src/states/metrics.rs",
+    "crates/router/src/metrics.rs",
+    "crates/store/src/metrics.rs",
 ];
 
 /// Returns the exported metrics, as `name type`.

@@ -14,12 +14,28 @@ use std::{
 ///
 /// The arrows that are absent matter most: `cluster` decides without doing, `odeon` does not know `node`, and `node`
 /// knows no user type. A new crate or a new arrow needs a decision record.
-const ARROWS: [(&str, &[&str]); 16] = [
+const ARROWS: [(&str, &[&str]); 20] = [
     ("odeon-protocol", &[]),
     ("odeon-macros", &[]),
     ("odeon-cluster", &["odeon-protocol"]),
     ("odeon-transport", &["odeon-protocol"]),
-    ("odeon-node", &["odeon-protocol", "odeon-cluster", "odeon-transport"]),
+    ("odeon-sys", &["odeon-protocol"]),
+    ("odeon-convention", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-sys"]),
+    // Only its simulation uses the convention.
+    ("odeon-router", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-sys", "odeon-convention"]),
+    ("odeon-store", &["odeon-protocol", "odeon-cluster", "odeon-sys", "odeon-convention", "odeon-router"]),
+    (
+        "odeon-node",
+        &[
+            "odeon-protocol",
+            "odeon-cluster",
+            "odeon-transport",
+            "odeon-sys",
+            "odeon-convention",
+            "odeon-router",
+            "odeon-store",
+        ],
+    ),
     ("odeon", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-macros"]),
     ("odeon-python", &["odeon"]),
     ("chat", &["odeon"]),
@@ -147,7 +163,7 @@ fn users_compile_no_test_support_and_no_sqlite() {
 fn the_agent_enables_tls_1_2_for_postgres_itself() {
     let tree = features_of("odeon-node");
     let rustls = tree.lines().find(|line| line.starts_with("rustls ")).unwrap();
-    assert!(rustls.contains("tls12"), "enable `tls12` in crates/node/Cargo.toml: {rustls}");
+    assert!(rustls.contains("tls12"), "enable `tls12` in crates/store/Cargo.toml: {rustls}");
 }
 
 #[test]

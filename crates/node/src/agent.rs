@@ -5,7 +5,6 @@ use crate::{
     clients,
     config::{AgentConfig, ConfigError},
     controller::{AgentPeerService, Controller, ControllerHandle, Parts},
-    convention,
     deployments::schemas::SchemaFile,
     end::AgentEnd,
     http,
@@ -15,14 +14,15 @@ use crate::{
         metrics::Metrics,
         traces::Tracer,
     },
-    router,
-    states::StateKeeper,
-    task::boxed,
     workers::{self, Kit, Spawner},
     workflows::Workflows,
 };
 use odeon_cluster::{capability, lease::TIMING};
+use odeon_convention::{ConventionHandle, ConventionStartError, SimulatedMachine};
 use odeon_protocol::{Reason, control::Refusal, operator::OperatorCommand};
+use odeon_router::{RouterHandle, RouterThread};
+use odeon_store::StateKeeper;
+use odeon_sys::task::boxed;
 use odeon_transport::socket::Socket;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -47,7 +47,7 @@ pub enum StartError {
     Config(#[from] ConfigError),
     /// The agent could not form, join or rejoin its convention (cluster).
     #[error(transparent)]
-    Convention(#[from] convention::ConventionStartError),
+    Convention(#[from] ConventionStartError),
     /// The Unix socket for clients could not be opened.
     #[error("cannot open the client socket: {0}")]
     Socket(io::Error),
@@ -93,7 +93,7 @@ pub struct Agent {
 struct EmbeddedHandle {
     kit: Kit,
     controller: ControllerHandle,
-    convention: convention::ConventionHandle,
+    convention: ConventionHandle,
 }
 
 impl std::fmt::Debug for EmbeddedHandle {
@@ -117,7 +117,7 @@ impl Agent {
     /// See [`StartError`].
     pub async fn start_with_interpreters(config: AgentConfig, interpreters: Interpreters) -> Result<Self, StartError> {
         config.validate()?;
-        let thread = router::Thread::start()?;
+        let thread = RouterThread::start()?;
         let convention = join(&thread, &config).await?;
         let spawner = Spawner::start(config.data.clone())?;
         let cores = available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
@@ -128,26 +128,27 @@ impl Agent {
     ///
     /// # Errors
     /// See [`ConventionStartError`].
+    #[cfg(feature = "simulation")]
     #[doc(hidden)]
     pub async fn start_simulated(
         config: AgentConfig,
-        simulated: convention::SimulatedMachine,
+        simulated: SimulatedMachine,
         spawn: workers::SpawnSimulated,
     ) -> Result<Self, StartError> {
-        let convention = convention::start_simulated(&config.convention(), simulated).await?;
+        let convention = odeon_convention::start_simulated(&config.convention(), simulated).await?;
         let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());
         let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false };
-        Self::assemble(config, router::Thread::current(), convention, machine).await
+        Self::assemble(config, RouterThread::current(), convention, machine).await
     }
 
     async fn assemble(
         config: AgentConfig,
-        thread: router::Thread,
-        convention: convention::ConventionHandle,
+        thread: RouterThread,
+        convention: ConventionHandle,
         machine: AgentMachine,
     ) -> Result<Self, StartError> {
         let (controller_handle, metrics) = (ControllerHandle::default(), Arc::new(Metrics::default()));
-        let router = router::RouterHandle::new(
+        let router = RouterHandle::new(
             &thread,
             (convention.me(), convention.boot()),
             Arc::new(Backlog::new(convention.clone(), thread.runtime().clone())),
@@ -284,7 +285,7 @@ impl Agent {
 
     /// Returns the handle to the convention (cluster), for programs that embed an agent.
     #[must_use]
-    pub fn convention(&self) -> &convention::ConventionHandle {
+    pub fn convention(&self) -> &ConventionHandle {
         &self.handle.convention
     }
 
@@ -332,7 +333,7 @@ struct AgentMachine {
 /// The parts that are needed to open the client socket and the HTTP interface.
 struct LocalInterfaces<'a> {
     config: &'a Arc<AgentConfig>,
-    thread: &'a router::Thread,
+    thread: &'a RouterThread,
     handle: &'a EmbeddedHandle,
     metrics: &'a Arc<Metrics>,
     tracer: &'a Tracer,
@@ -374,8 +375,8 @@ impl LocalInterfaces<'_> {
 }
 
 async fn keep_states(
-    convention: &convention::ConventionHandle,
-    router: &router::RouterHandle,
+    convention: &ConventionHandle,
+    router: &RouterHandle,
     metrics: &Arc<Metrics>,
     config: &AgentConfig,
 ) -> Result<StateKeeper, StartError> {
@@ -387,20 +388,20 @@ async fn keep_states(
 }
 
 /// Joins the cluster on the router's thread, because that thread must own the data connections.
-async fn join(thread: &router::Thread, config: &AgentConfig) -> Result<convention::ConventionHandle, StartError> {
+async fn join(thread: &RouterThread, config: &AgentConfig) -> Result<ConventionHandle, StartError> {
     let (config, large) = (config.convention(), thread.large().clone());
-    let started = thread.runtime().spawn(boxed(async move { convention::start(&config, large).await }));
+    let started = thread.runtime().spawn(boxed(async move { odeon_convention::start(&config, large).await }));
     Ok(started.await.map_err(io::Error::other)??)
 }
 
 /// Runs the controller until it exits, and then shuts down the rest of the agent.
 async fn finish(
     controller: Controller,
-    convention: convention::ConventionHandle,
+    convention: ConventionHandle,
     states: &StateKeeper,
     socket: PathBuf,
 ) -> Result<(), AgentEnd> {
-    let begun = crate::clock::now();
+    let begun = odeon_sys::clock::now();
     let how = controller.run().await;
     crate::observe::losses::hand_over(&how.event_log, &convention).await;
     states.stop().await;
@@ -414,13 +415,13 @@ async fn finish(
     info!("stopped");
     match how.ended {
         // It is too early to have been declared dead for being unreachable, so another agent has replaced this one.
-        Err(AgentEnd::BootOver) if crate::clock::now().since(begun) < TIMING.dead => Err(AgentEnd::Replaced),
+        Err(AgentEnd::BootOver) if odeon_sys::clock::now().since(begun) < TIMING.dead => Err(AgentEnd::Replaced),
         ended => ended,
     }
 }
 
 /// Leaves the cluster, and returns when the host can be switched off.
-async fn leave(convention: &convention::ConventionHandle) -> Result<(), Refusal> {
+async fn leave(convention: &ConventionHandle) -> Result<(), Refusal> {
     convention.leave().await.inspect_err(|error| {
         warn!(%error, "failed to notify the cluster that this host is leaving; evict it from another host");
     })?;
@@ -433,7 +434,7 @@ async fn leave(convention: &convention::ConventionHandle) -> Result<(), Refusal>
 
 /// Reports `ready` once the host has joined the cluster, its workers are registered and its state replica has caught up.
 fn watch_ready(
-    convention: &convention::ConventionHandle,
+    convention: &ConventionHandle,
     states: StateKeeper,
     mut waits_for: watch::Receiver<Option<String>>,
     metrics: Arc<Metrics>,

@@ -1,10 +1,8 @@
 //! The Unix socket for clients. Any user who can open it has operator rights. A client's protocol error closes only its own connection.
 
-use crate::{
-    task::boxed,
-    workers::{self, Kit, ProcessGreeting},
-};
+use crate::workers::{self, Kit, ProcessGreeting};
 use odeon_protocol::limits::CLIENTS_MAX;
+use odeon_sys::task::boxed;
 use odeon_transport::unix;
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::{net::UnixListener, sync::Semaphore, time};

@@ -1,8 +1,8 @@
 //! The agent's configuration. It is plain data that is validated once, at startup.
 
-pub use crate::convention::Bind;
-use crate::convention::ConventionConfig;
 use odeon_cluster::tiers::TierLimits;
+pub use odeon_convention::Bind;
+use odeon_convention::ConventionConfig;
 use odeon_protocol::{
     control::Value,
     level::FEATURE_LEVEL,
@@ -68,7 +68,7 @@ pub struct AgentConfig {
     pub worker_listen: BTreeMap<String, String>,
     /// The database that stores the states of durable actors. If it is `None`, the built-in store is used. It must be the same on every
     /// host.
-    pub state: Option<crate::states::PostgresUrl>,
+    pub state: Option<odeon_store::PostgresUrl>,
     /// Whether the host is a witness, which votes in the name directory's Raft group but runs no actors.
     pub witness: bool,
     /// Whether a worker may start although it seems to rename a stored field without `was`, which resets the value.
@@ -178,7 +178,8 @@ impl AgentConfig {
     }
 
     /// Returns the settings of the cluster layer.
-    pub(crate) fn convention(&self) -> ConventionConfig {
+    #[must_use]
+    pub fn convention(&self) -> ConventionConfig {
         ConventionConfig {
             name: self.name.clone(),
             data: self.data.clone(),

@@ -1,6 +1,6 @@
 //! The ways in which an agent ends by itself.
 
-use crate::convention;
+use odeon_convention::SUPERSEDED;
 
 /// The reason why an agent stopped without being asked to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,7 +12,7 @@ pub enum AgentEnd {
     )]
     NotMember,
     /// The name directory was recovered without this host's log.
-    #[error("{}", convention::SUPERSEDED)]
+    #[error("{}", SUPERSEDED)]
     Superseded,
     /// This host is the only voter, and its standby has a newer name directory.
     #[error(

@@ -1,25 +1,12 @@
 //! Entry points through which `tests/fuzz` calls this crate's decoders. No input may make them panic. They are not part of the public API.
 
-use crate::{
-    config::WorkerCommand,
-    convention::wire::{ConventionReply, FollowStep, Request},
-    http, recovery,
-};
-use odeon_protocol::fuzz::{Target, again};
+use crate::{config::WorkerCommand, http, recovery};
+use odeon_convention::fuzz::peer_message;
+use odeon_protocol::fuzz::Target;
 
 /// Every decoder.
 pub const TARGETS: &[Target] =
     &[("backup", backup), ("peer_message", peer_message), ("http", http::fuzz), ("worker_command", worker_command)];
-
-/// The first byte selects one of the three message types.
-fn peer_message(bytes: &[u8]) {
-    let Some((which, body)) = bytes.split_first() else { return };
-    match which % 3 {
-        0 => again::<Request>(body),
-        1 => again::<ConventionReply>(body),
-        _ => again::<FollowStep>(body),
-    }
-}
 
 /// Decodes the bytes both as a whole backup file and as the contents of one.
 fn backup(bytes: &[u8]) {

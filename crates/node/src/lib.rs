@@ -20,11 +20,8 @@
 mod agent;
 mod builds;
 mod clients;
-mod clock;
 pub mod config;
 mod controller;
-pub mod convention;
-mod counter;
 mod deployments;
 pub mod doctor;
 mod end;
@@ -33,22 +30,15 @@ mod end;
 pub mod fuzz;
 mod host_query;
 mod http;
-pub mod identity;
 mod inner_client;
 mod links;
-mod medium;
 mod observe;
 mod questions;
-mod queue;
 pub mod recovery;
-mod reserve;
-mod router;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
-pub mod simulation;
-mod states;
+pub use odeon_router::simulation;
 mod stops;
-mod task;
 mod topics;
 mod workers;
 mod workflows;
@@ -59,6 +49,7 @@ pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use end::AgentEnd;
 pub use observe::{OtlpEndpoint, RecentLog};
 pub use odeon_cluster::{capability, problems, requirement};
-pub use states::{PostgresUrl, ReplicaStatus, StoreStatus};
+pub use odeon_convention::{self as convention, identity};
+pub use odeon_store::{PostgresUrl, ReplicaStatus, StoreStatus};
 #[doc(hidden)]
 pub use workers::{SimulatedProcess, SpawnSimulated};

@@ -8,17 +8,15 @@
 //! - **LI-3.** Messages for an agent are refused once [`HELD_BYTES`] and one frame are buffered for it. All other frames are refused at
 //!   twice that amount, which means that the agent has stopped reading.
 
-use crate::{
-    convention::{self, Unsent},
-    router::PeerFrames,
-    task::boxed,
-};
 use bytes::{Bytes, BytesMut};
+use odeon_convention::{ConventionHandle, Unsent};
 use odeon_protocol::{
     NodeId, Reason,
     frame::{Kind, kind_of, order_of},
     limits::{HELD_BYTES, LARGE_FRAME_BYTES},
 };
+use odeon_router::PeerFrames;
+use odeon_sys::task::boxed;
 use odeon_transport::quic::{Undelivered, lane_of};
 use parking_lot::Mutex;
 use std::{
@@ -30,7 +28,7 @@ use tokio::runtime;
 /// Buffers frames for other agents while their lanes are full. See the module documentation.
 #[derive(Clone)]
 pub(crate) struct Backlog {
-    convention: convention::ConventionHandle,
+    convention: ConventionHandle,
     runtime: runtime::Handle,
     waiting: Arc<Mutex<BacklogQueues>>,
 }
@@ -70,7 +68,7 @@ impl BacklogQueues {
 }
 
 impl Backlog {
-    pub(crate) fn new(convention: convention::ConventionHandle, runtime: runtime::Handle) -> Self {
+    pub(crate) fn new(convention: ConventionHandle, runtime: runtime::Handle) -> Self {
         Self { convention, runtime, waiting: Arc::default() }
     }
 

@@ -6,12 +6,11 @@
 //! A stop without a move cannot be called off halfway. Instead, its actors reply only after their saves from the check onwards.
 
 use crate::{
-    convention::ConventionHandle,
     host_query::{HostQuery, PlannedStop, StopScope},
     observe::host::LocalWorkers,
-    task::boxed,
 };
 use odeon_cluster::{Directory, HostView, Liveness};
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, NodeId, Reason, Serial, WorkerId,
     activity::{Discard, WorkerQuery},
@@ -22,6 +21,7 @@ use odeon_protocol::{
     peer::HostOrder,
     state::UnsavedStates,
 };
+use odeon_sys::task::boxed;
 use serde::Deserialize;
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};

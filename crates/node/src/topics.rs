@@ -1,10 +1,10 @@
 //! Manages the subscriptions of this host's processes, and announces their topics to the other hosts. The router copies the publications.
 
-use crate::{convention::ConventionHandle, router::RouterHandle, task::boxed};
 use odeon_cluster::{
     Liveness,
     topics::{Announcer, TooManyTopics},
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Reason, WorkerId,
     control::{FromAgent, Refusal},
@@ -13,6 +13,8 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     topic::{TopicChanges, check_topic},
 };
+use odeon_router::RouterHandle;
+use odeon_sys::task::boxed;
 use parking_lot::Mutex;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};

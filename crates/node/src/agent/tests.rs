@@ -89,7 +89,7 @@ async fn what_ends_after_the_agent_keeps_no_port() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_that_is_rejected_while_it_starts_exits() {
-    use convention::BootEnd;
+    use odeon_convention::BootEnd;
     for (reason, expected) in [
         (BootEnd::Superseded, AgentEnd::Superseded),
         (BootEnd::NotMember, AgentEnd::NotMember),
@@ -99,7 +99,7 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
         (BootEnd::Failed, AgentEnd::Failed),
     ] {
         let (config, _dir) = settings();
-        let thread = router::Thread::start().unwrap();
+        let thread = RouterThread::start().unwrap();
         let convention = join(&thread, &config).await.unwrap();
         convention.end_incarnation(reason);
         let spawner = Spawner::start(config.data.clone()).unwrap();
@@ -143,7 +143,7 @@ async fn a_client_that_disconnects_makes_room_for_another() {
     agent.convention().ready().await;
     agent.convention().create_token(TokenRole::Client, Duration::from_secs(600), None).await.unwrap();
     let token = agent.convention().tokens().iter().find(|token| token.role == TokenRole::Client).unwrap().id;
-    let remote = convention::RemoteClient { token, access: Access::Client, from: ([127, 0, 0, 1], 0).into() };
+    let remote = odeon_convention::RemoteClient { token, access: Access::Client, from: ([127, 0, 0, 1], 0).into() };
     let mut clients = Vec::new();
     for (greeting, limit) in
         [(ProcessGreeting::Remote(remote), REMOTE_CLIENTS_MAX), (ProcessGreeting::Client, CLIENTS_MAX)]
@@ -228,7 +228,7 @@ async fn with_worker() -> Played {
         let _ = started.try_send((theirs, end));
         workers::SimulatedProcess { pid: 1, socket, kill: CancellationToken::new(), ended }
     }));
-    let thread = router::Thread::start().unwrap();
+    let thread = RouterThread::start().unwrap();
     let convention = join(&thread, &config).await.unwrap();
     let machine = AgentMachine {
         spawner: Spawner::Simulated(spawn),

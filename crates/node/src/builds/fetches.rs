@@ -1,9 +1,10 @@
 //! Fetches the builds that this host needs, and removes unused builds.
 
 use super::{BuildStore, Interpreters};
-use crate::{convention::ConventionHandle, task::boxed};
 use odeon_cluster::{Directory, rollout::BuildState};
+use odeon_convention::ConventionHandle;
 use odeon_protocol::deployment::BuildId;
+use odeon_sys::task::boxed;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,

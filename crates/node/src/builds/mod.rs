@@ -13,8 +13,8 @@ pub(crate) use elf::interpreter;
 pub(crate) use fetches::Fetches;
 pub use platform::Interpreters;
 
-use crate::{clock::random, convention::ConventionHandle};
 use odeon_cluster::Liveness;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId,
     deployment::BuildId,
@@ -22,6 +22,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     state::{StateBytes, hex},
 };
+use odeon_sys::clock::random;
 use platform::Platform;
 use std::{
     fs::{self, File},

@@ -7,14 +7,13 @@ use super::{
 };
 use crate::{
     config::WorkerCommand,
-    convention::ProposeError,
     deployments::{operator::Operator, report},
     host_query::PlannedStop,
     observe::commands::event_of,
     recovery::{BackupRequest, take_backup},
-    states::{KnownName, StateKeeper},
     workers::UnitOrder,
 };
+use odeon_convention::ProposeError;
 use odeon_protocol::{
     Address, Reason, WorkerId,
     access::Access,
@@ -25,6 +24,7 @@ use odeon_protocol::{
     operator::OperatorCommand,
     peer::HostOrder,
 };
+use odeon_store::{KnownName, StateKeeper};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{path::PathBuf, time::Duration};

@@ -122,7 +122,7 @@ impl Controller {
         let near = spec.near.map(|near| near.node);
         let (type_name, on) = (&spec.type_name, spec.on.as_deref());
         let wanted = PlacementQuery { type_name, requires: &requires, on, near, own: *own, not };
-        match placement::choose(&wanted, hosts, &self.recent, crate::clock::random()) {
+        match placement::choose(&wanted, hosts, &self.recent, odeon_sys::clock::random()) {
             Ok(host) => {
                 self.recent.placed(host.node, host.load_version);
                 Ok(host.node)

@@ -1,13 +1,14 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
 use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
-use crate::{convention::CallError, workers::UnitOrder};
+use crate::workers::UnitOrder;
 use odeon_cluster::{
     Requirement,
     names::{NameEvent, wait_of},
     requirement,
     rollout::{RolloutEvent, start::Admission},
 };
+use odeon_convention::CallError;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     address::check_name,

@@ -1,17 +1,12 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
 use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish};
-use crate::{
-    clock::now,
-    convention::{ConventionHandle, ONE_MOVE},
-    observe::losses,
-    states::{KnownName, StateKeeper},
-    stops,
-};
+use crate::{observe::losses, stops};
 use odeon_cluster::{
     evacuation::{MoveKind, MovePlan},
     names::by_key,
 };
+use odeon_convention::{ConventionHandle, ONE_MOVE};
 use odeon_protocol::{
     Address, NodeId, Reason, Serial,
     activity::Discard,
@@ -20,6 +15,8 @@ use odeon_protocol::{
     limits::DRAIN_NAMES_SHOWN,
     peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
 };
+use odeon_store::{KnownName, StateKeeper};
+use odeon_sys::clock::now;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,6 @@
 //! Tracks the lifecycle of actors as they start, stop, exit or are lost with their worker.
 
 use super::{ActorEnding, ActorRecord, Controller, CreationReply, StopCause, deployments::failure_of};
-use crate::{clock::now, router};
 use odeon_cluster::{
     names::{NameEvent, RestartCause, allows},
     rollout::RolloutEvent,
@@ -11,6 +10,8 @@ use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial, WorkerId,
     control::{OnStop, Refusal, Signal, WireCodec, encode},
 };
+use odeon_router::NOBODY;
+use odeon_sys::clock::now;
 use std::sync::Arc;
 
 impl Controller {
@@ -203,7 +204,7 @@ impl Controller {
 
     /// Stops or kills the actor or troupe at this address.
     pub(super) fn end(&mut self, target: &Address, kill: bool) {
-        self.end_behind(router::NOBODY, target, kill);
+        self.end_behind(NOBODY, target, kill);
     }
 
     /// Like `end`, but the signal travels like a message and follows everything that the sender has sent in the flow `behind`.

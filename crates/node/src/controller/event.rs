@@ -1,10 +1,11 @@
 //! The events that the controller handles. They all arrive through one ordered queue.
 
-use crate::{router::RouterEvent, workers::WorkerEvent};
+use crate::workers::WorkerEvent;
 use odeon_protocol::{
     NodeId,
     peer::{PeerReply, PeerRequest},
 };
+use odeon_router::RouterEvent;
 use std::fmt;
 use tokio::sync::oneshot;
 

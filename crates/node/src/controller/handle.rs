@@ -1,17 +1,15 @@
 //! The interface through which the rest of the agent reaches the controller.
 
 use super::{Controller, ControllerEvent, Placement, go_on, undo_creation};
-use crate::{
-    queue::{Queue, Sender},
-    router::RouterEvent,
-    workers::WorkerEvent,
-};
+use crate::workers::WorkerEvent;
 use odeon_cluster::capability;
 use odeon_protocol::{
     api::Status,
     control::{Refusal, Spec},
     operator::OperatorCommand,
 };
+use odeon_router::RouterEvent;
+use odeon_sys::queue::{Queue, Sender};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::oneshot;

@@ -10,7 +10,7 @@
 //! - **L-3.** Each dead letter carries the number of letters that were skipped for that listener since the previous one.
 
 use super::{CALL_WAIT, Controller};
-use crate::{clock::now, observe::letters::RecentLetters};
+use crate::observe::letters::RecentLetters;
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     DeadLetter, NodeId, WorkerId,
@@ -20,6 +20,7 @@ use odeon_protocol::{
     limits::DEAD_LETTERS_KEPT,
     peer::{PeerReply, PeerRequest},
 };
+use odeon_sys::clock::now;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The listeners, and the dead letters that are queued for other hosts.

@@ -1,8 +1,9 @@
 //! Describes this agent's view of the cluster: its status, hosts, actors, workers, types and links.
 
 use super::{CALL_WAIT, Controller, admin::AdminReply};
-use crate::{convention::HostState, doctor, task::boxed};
+use crate::doctor;
 use odeon_cluster::Liveness;
+use odeon_convention::HostState;
 use odeon_protocol::{
     Address, Boot, Direct, NodeId, Reason, WorkerId,
     api::{
@@ -13,6 +14,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     warnings::WithWarnings,
 };
+use odeon_sys::task::boxed;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
@@ -197,7 +199,7 @@ impl Controller {
                 let facts = doctor::DoctorFacts {
                     database: controller.parts.states.database(),
                     database_fault,
-                    schema_problems: controller.parts.schemas.records().problems(crate::clock::unix_now()),
+                    schema_problems: controller.parts.schemas.records().problems(odeon_sys::clock::unix_now()),
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,
                     set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
@@ -215,7 +217,7 @@ impl Controller {
         let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
         let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
         let looping =
-            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(crate::clock::now()));
+            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(odeon_sys::clock::now()));
         let waiting_for = match has_started {
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))

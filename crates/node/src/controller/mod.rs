@@ -50,14 +50,9 @@ mod watch;
 
 use crate::{
     config::AgentConfig,
-    convention::{self, CALL_WAIT, ProposeError},
     doctor,
     end::AgentEnd,
     observe::{events::EventLog, metrics::Metrics, traces::Tracer},
-    queue::Queue,
-    router::{self, RouterEvent},
-    states::{Operations, StateKeeper},
-    task::boxed,
     topics::HostTopics,
     workers::{self, WorkerEvent, listeners::Listeners},
 };
@@ -74,6 +69,7 @@ use odeon_cluster::{
     siblings::Siblings,
     tiers::Deactivated,
 };
+use odeon_convention::{BootEnd, CALL_WAIT, ConventionHandle, ProposeError};
 use odeon_protocol::{
     Address, Direct, NodeId, Serial, Time, WorkerId,
     access::Access,
@@ -81,6 +77,9 @@ use odeon_protocol::{
     control::{Placed, Policy, Refusal, ToAgent, WireCodec, decode},
     shape::strip_shape,
 };
+use odeon_router::{RouterEvent, RouterHandle};
+use odeon_store::{Operations, StateKeeper};
+use odeon_sys::{queue::Queue, task::boxed};
 pub(crate) use peers::AgentPeerService;
 use records::Records;
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
@@ -107,8 +106,8 @@ pub(crate) type CreationReply = Box<dyn FnOnce(Result<Placement, Refusal>) + Sen
 /// Everything that outlives the loop or is shared with it.
 pub(crate) struct Parts {
     pub(crate) config: Arc<AgentConfig>,
-    pub(crate) convention: convention::ConventionHandle,
-    pub(crate) router: router::RouterHandle,
+    pub(crate) convention: ConventionHandle,
+    pub(crate) router: RouterHandle,
     pub(crate) states: StateKeeper,
     pub(crate) workflows: crate::workflows::Workflows,
     pub(crate) builds: crate::builds::BuildStore,
@@ -264,7 +263,7 @@ impl Controller {
             parts.metrics.clone(),
             parts.convention.clone(),
         );
-        tokio::spawn(crate::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
+        tokio::spawn(odeon_sys::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(crate::observe::events::event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
@@ -335,13 +334,13 @@ impl Controller {
         events.close();
         let ended = match self.watched.over {
             // A host that is leaving does not rejoin.
-            Some(convention::BootEnd::BootOver) if self.leaving.is_none() => Err(AgentEnd::BootOver),
-            Some(convention::BootEnd::Failed) => Err(AgentEnd::Failed),
-            Some(convention::BootEnd::Superseded) => Err(AgentEnd::Superseded),
-            Some(convention::BootEnd::OldCopy) => Err(AgentEnd::OldCopy),
-            Some(convention::BootEnd::VoterIsOldCopy) => Err(AgentEnd::VoterIsOldCopy),
-            Some(convention::BootEnd::Forked) => Err(AgentEnd::Forked),
-            Some(convention::BootEnd::Outdated { has, needs }) => Err(AgentEnd::Outdated { has, needs }),
+            Some(BootEnd::BootOver) if self.leaving.is_none() => Err(AgentEnd::BootOver),
+            Some(BootEnd::Failed) => Err(AgentEnd::Failed),
+            Some(BootEnd::Superseded) => Err(AgentEnd::Superseded),
+            Some(BootEnd::OldCopy) => Err(AgentEnd::OldCopy),
+            Some(BootEnd::VoterIsOldCopy) => Err(AgentEnd::VoterIsOldCopy),
+            Some(BootEnd::Forked) => Err(AgentEnd::Forked),
+            Some(BootEnd::Outdated { has, needs }) => Err(AgentEnd::Outdated { has, needs }),
             Some(_) if self.leaving.is_none() => Err(AgentEnd::NotMember),
             _ => Ok(()),
         };

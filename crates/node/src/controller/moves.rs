@@ -1,7 +1,6 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
 use super::{ActorRecord, Controller, StopCause, choosing::Wish, go_on, processes::WorkerProcess};
-use crate::clock::now;
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
@@ -13,6 +12,7 @@ use odeon_protocol::{
     control::{Refusal, Signal, Spec, encode},
     peer::{Adoption, PeerReply, PeerRequest},
 };
+use odeon_sys::clock::now;
 use std::{collections::BTreeMap, mem, time::Duration};
 use tracing::warn;
 

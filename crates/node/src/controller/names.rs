@@ -1,22 +1,20 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
 use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
-use crate::{
-    convention::{CallError, ProposeError},
-    router::{NamePlace, Why},
-    states::KnownName,
-};
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Declaration, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
     tiers::archived_record,
 };
+use odeon_convention::{CallError, ProposeError};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     control::{FromAgent, Placed, Policy, Refusal, Spec},
     peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
 };
+use odeon_router::{NamePlace, Why};
+use odeon_store::KnownName;
 use std::{collections::VecDeque, sync::Arc};
 use tracing::{debug, info, warn};
 
@@ -49,12 +47,12 @@ impl HostNames {
 
     /// Returns whether the policy allows another restart after a failure, and records the restart.
     pub(super) fn may_restart(&mut self, name: &Arc<str>, record: &ActorRecord) -> bool {
-        self.machine.may_restart(name, record.policy.restart, crate::clock::now())
+        self.machine.may_restart(name, record.policy.restart, odeon_sys::clock::now())
     }
 
     /// Returns whether the actor has restarted recently enough to count towards its policy's limit.
     pub(super) fn has_restarted(&self, name: &str, record: &ActorRecord) -> bool {
-        self.machine.has_restarted(name, record.policy.restart, crate::clock::now())
+        self.machine.has_restarted(name, record.policy.restart, odeon_sys::clock::now())
     }
 }
 
@@ -63,7 +61,7 @@ impl Controller {
     pub(super) fn on_name(&mut self, event: NameEvent<CreationReply>) {
         // Take the state machine out, because it borrows the controller while it decides.
         let mut machine = std::mem::take(&mut self.names.machine);
-        let actions = machine.handle(self, crate::clock::now(), event);
+        let actions = machine.handle(self, odeon_sys::clock::now(), event);
         self.names.machine = machine;
         self.names.actions.extend(actions);
         if std::mem::replace(&mut self.names.acting, true) {
@@ -386,6 +384,6 @@ impl names::NameContext for Controller {
 
     fn is_alone(&self) -> bool {
         let lease = *self.parts.convention.lease().borrow();
-        lease.lost || lease.pause_at <= crate::clock::now()
+        lease.lost || lease.pause_at <= odeon_sys::clock::now()
     }
 }

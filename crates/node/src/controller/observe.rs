@@ -2,7 +2,6 @@
 
 use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges};
 use crate::{
-    clock::unix_millis,
     host_query::HostQuery,
     observe::{
         Observer,
@@ -20,6 +19,7 @@ use odeon_protocol::{
     control::Refusal,
     limits::PAGE_ENTRIES_MAX,
 };
+use odeon_sys::clock::unix_millis;
 use serde_json::json;
 
 /// The controller's part of the state of observation.

@@ -3,18 +3,18 @@
 use super::{Controller, CreationReply, Placement, undo_creation};
 use crate::{
     controller::event::ControllerEvent,
-    convention::{Answering, PeerService, RemoteClient},
-    router::{self, Why},
-    states::StateKeeper,
     workers::{Kit, ProcessGreeting, UnitOrder},
 };
 use bytes::BytesMut;
 use odeon_cluster::names::{NameEvent, wait_of};
+use odeon_convention::{Answering, PeerService, RemoteClient};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
     control::{FromAgent, Refusal, Spec},
     peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
+use odeon_router::{RouterHandle, Why};
+use odeon_store::StateKeeper;
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
 use std::sync::atomic::Ordering;
 use tokio::{sync::oneshot, time::Instant};
@@ -22,7 +22,7 @@ use tokio::{sync::oneshot, time::Instant};
 /// The interface through which the cluster layer calls the rest of the agent.
 pub(crate) struct AgentPeerService {
     pub(crate) controller: super::ControllerHandle,
-    pub(crate) router: router::RouterHandle,
+    pub(crate) router: RouterHandle,
     pub(crate) states: StateKeeper,
     pub(crate) kit: Kit,
 }

@@ -1,14 +1,13 @@
 //! Collects the observations for [`odeon_cluster::problems`], which turns them into the list of problems.
 
 use super::{Controller, processes::UnitState};
-use crate::{
-    clock::{unix_millis, unix_now},
-    host_query::HostProblems,
-    observe::Answers,
-    reserve,
-};
+use crate::{host_query::HostProblems, observe::Answers};
 use odeon_cluster::problems::{self, FirstSeen, host, store};
 use odeon_protocol::api::{EventKind, Problem, ProblemKind, Severity, Status};
+use odeon_sys::{
+    clock::{unix_millis, unix_now},
+    reserve,
+};
 
 /// The ages of the problems, in groups that are observed at different times.
 #[derive(Default)]
@@ -27,7 +26,7 @@ impl Controller {
         for unit in self.units.values().filter(|unit| unit.is_offered() && unit.state != UnitState::Stopping) {
             // A worker that has failed to start has no types.
             let is_failing =
-                unit.crashes.is_looping(crate::clock::now()) || unit.why.is_some() && unit.types.is_empty();
+                unit.crashes.is_looping(odeon_sys::clock::now()) || unit.why.is_some() && unit.types.is_empty();
             found.extend(
                 is_failing.then(|| host::failing_worker(name, &unit.launch.name, unit.starts, &unit.last_crash)),
             );

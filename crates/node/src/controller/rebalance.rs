@@ -1,7 +1,7 @@
 //! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and answers `odeon rebalance`.
 
 use super::{ActorRecord, Controller, StopCause, admin::AdminReply};
-use crate::{clock::now, convention::ConventionHandle, questions::WorkerQuestions, task::boxed};
+use crate::questions::WorkerQuestions;
 use odeon_cluster::{
     HostView, Liveness,
     evacuation::{MoveKind, MovePlan},
@@ -9,6 +9,7 @@ use odeon_cluster::{
     placement::PlacementQuery,
     rebalance::{Candidate, HostShare, Rebalancer, Survey, has_surplus},
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Serial,
     api::{PlannedMoves, RebalanceHost},
@@ -17,6 +18,7 @@ use odeon_protocol::{
     limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
     peer::HostOrder,
 };
+use odeon_sys::{clock::now, task::boxed};
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};

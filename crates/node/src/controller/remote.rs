@@ -1,11 +1,9 @@
 //! Keeps remote clients within the rights of their tokens.
 
-use crate::{
-    convention::{ConventionHandle, RemoteClient, access_of},
-    router::RouterHandle,
-    workers::Kit,
-};
+use crate::workers::Kit;
+use odeon_convention::{ConventionHandle, RemoteClient, access_of};
 use odeon_protocol::{WorkerId, access::Access, control::FromAgent, limits::REMOTE_CLIENTS_MAX};
+use odeon_router::RouterHandle;
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 use tracing::info;
 

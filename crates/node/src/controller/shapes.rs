@@ -1,7 +1,7 @@
 //! Stores the message schemas of this host's processes, even after the processes exit, and fetches schemas from other hosts for them.
 
 use super::Controller;
-use crate::{convention::ConventionHandle, task::boxed};
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, WorkerId,
     control::FromAgent,
@@ -10,6 +10,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     shape::NamedShape,
 };
+use odeon_sys::task::boxed;
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,

@@ -1,13 +1,13 @@
 //! Carries out the steps of a [`Shutdown`].
 
 use super::Controller;
-use crate::clock::now;
 use odeon_cluster::{
     Liveness,
     evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},
     names::NameContext,
 };
 use odeon_protocol::limits::STOP_GRACE;
+use odeon_sys::clock::now;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -2,7 +2,6 @@
 //! state.
 
 use super::{Controller, admin::AdminReply, go_on};
-use crate::{router::WorkerSave, states::Import};
 use odeon_cluster::{
     directory::{Command, Declaration},
     names::by_key,
@@ -14,6 +13,8 @@ use odeon_protocol::{
     operator::ImportedState,
     state::unhex,
 };
+use odeon_router::WorkerSave;
+use odeon_store::Import;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,6 @@
 //! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
 
 use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, admin::AdminReply};
-use crate::{clock::now, task::boxed};
 use odeon_cluster::{directory::Declaration, names::NameEvent, tiers::Release};
 use odeon_protocol::{
     Serial, WorkerId,
@@ -10,6 +9,7 @@ use odeon_protocol::{
     limits::EPOCHS_PER_GRANT,
     state::SaveId,
 };
+use odeon_sys::{clock::now, task::boxed};
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -1,20 +1,18 @@
 //! Reacts to changes of the name directory, the lease and other hosts, and runs the periodic work of each tick.
 
 use super::{ActorRecord, Controller};
-use crate::{
-    convention::{self, BootEnd, Changed, Lease, NameSet},
-    router::{NamePlace, Why},
-};
 use odeon_cluster::{
     Liveness, Load,
     directory::{Directory, Member, NameState, Standing},
     lease::TIMING,
     names::NameEvent,
 };
+use odeon_convention::{BootEnd, Changed, ConventionHandle, Lease, NameSet};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,
     control::{FromAgent, Signal, encode},
 };
+use odeon_router::{NamePlace, Why};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
@@ -95,7 +93,7 @@ pub(super) enum WatchedChange {
 }
 
 impl Watched {
-    pub(super) fn new(convention: &convention::ConventionHandle) -> Self {
+    pub(super) fn new(convention: &ConventionHandle) -> Self {
         let mut lease = convention.lease();
         let told = *lease.borrow_and_update();
         let (directory, over) = (convention.changes(), convention.over());
@@ -148,7 +146,7 @@ impl Receivers {
                 if told.kill_at == Time::ZERO || self.ended == Some(told) {
                     return pending().await;
                 }
-                let left = told.kill_at.since(crate::clock::now());
+                let left = told.kill_at.since(odeon_sys::clock::now());
                 time::sleep(left).await;
             };
             tokio::select! {
@@ -201,7 +199,7 @@ impl Controller {
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
                 self.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
-                let is_late = crate::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
+                let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
                 self.later(if is_late { LATE_WORDS } else { LAST_WORDS }, move |controller| {
                     if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
                         controller.kill_restless(lease.pause_at);

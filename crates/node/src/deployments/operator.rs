@@ -2,8 +2,6 @@
 
 use crate::{
     builds::BuildStore,
-    clock::unix_now,
-    convention::ConventionHandle,
     host_query::{PlannedStop, StopScope},
 };
 use odeon_cluster::{
@@ -11,6 +9,7 @@ use odeon_cluster::{
     directory::{Command, Denied, Directory, Role},
     rollout::{Announcement, BuildHosts, Request, Response, Target, respond},
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Reason,
     control::Refusal,
@@ -19,6 +18,7 @@ use odeon_protocol::{
     rollout::{RolloutStep, RolloutTerms},
     state::unhex,
 };
+use odeon_sys::clock::unix_now;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,7 +1,7 @@
 //! `odeon deployments`: what the directory declares, and what each host reports.
 
-use crate::convention::ConventionHandle;
 use odeon_cluster::{Directory, rollout::HostStatus};
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Reason,
     api::{Deployment, DeploymentHost, Rollout, RolloutSettings},

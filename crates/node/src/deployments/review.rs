@@ -2,11 +2,7 @@
 
 use super::report::HostPlan;
 use crate::{
-    clock::unix_millis,
-    convention::ConventionHandle,
     questions::WorkerQuestions,
-    router::RouterHandle,
-    states::StateKeeper,
     stops::{self, WorkerCheck},
 };
 use odeon_cluster::{
@@ -15,6 +11,7 @@ use odeon_cluster::{
     rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
     states::ListedState,
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     WorkerId,
     control::{FromAgent, ToAgent, TypeInfo},
@@ -23,6 +20,9 @@ use odeon_protocol::{
     rollout::{PlanItem, RolloutStep, Severity},
     state::StateSave,
 };
+use odeon_router::RouterHandle;
+use odeon_store::StateKeeper;
+use odeon_sys::clock::unix_millis;
 use parking_lot::Mutex;
 use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::{

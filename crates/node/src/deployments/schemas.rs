@@ -2,7 +2,7 @@
 //! [`odeon_cluster::rollout::start`].
 
 use super::review::check_page;
-use crate::{clock::unix_now, identity, observe::Observer};
+use crate::observe::Observer;
 use odeon_cluster::{
     Directory, Liveness,
     rollout::{
@@ -10,7 +10,9 @@ use odeon_cluster::{
         start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
     },
 };
+use odeon_convention::identity;
 use odeon_protocol::{control::Refusal, state::StateSave};
+use odeon_sys::clock::unix_now;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};

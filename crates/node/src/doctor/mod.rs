@@ -2,16 +2,16 @@
 
 mod disk;
 
-use crate::convention;
-pub use crate::convention::{
+pub use disk::{DiskTurn, disk};
+use odeon_convention::ConventionHandle;
+pub use odeon_convention::{
     CertificateReport, ClockReport, DialBack, DiskReport, DoctorFacts, HostReport, Silence, SocketReport, WriteTimes,
 };
-pub use disk::{DiskTurn, disk};
 use rustix::process::{Resource, getrlimit};
 use std::path::PathBuf;
 
 /// Runs all checks. This takes at most about 7 s.
-pub async fn gather(convention: convention::ConventionHandle, data: PathBuf, turn: DiskTurn) -> DoctorFacts {
+pub async fn gather(convention: ConventionHandle, data: PathBuf, turn: DiskTurn) -> DoctorFacts {
     let (facts, disk) = tokio::join!(convention.examine(), disk(data, turn));
     DoctorFacts { disk: Some(disk), open_files: open_files(), ..facts }
 }

@@ -4,10 +4,11 @@
 //! neither serve its operator nor start a worker.
 
 use super::pipeline::RequestPipeline;
-use crate::{doctor::open_files, task::boxed};
+use crate::doctor::open_files;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use odeon_protocol::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_WAIT, HTTP_UNREAD_FOR};
+use odeon_sys::task::boxed;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::{

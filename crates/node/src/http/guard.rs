@@ -7,8 +7,8 @@
 //!   send JSON to another origin without permission.
 
 use super::error::HttpError;
-use crate::convention::text_of;
 use axum::http::{HeaderMap, Method, StatusCode, header};
+use odeon_convention::text_of;
 use std::{
     fs::OpenOptions,
     io::{self, Write as _},

@@ -25,7 +25,6 @@ mod workflows;
 use crate::{
     config::AgentConfig,
     controller::{ControllerHandle, Placement},
-    convention::ConventionHandle,
     inner_client,
     observe::{
         metrics::{Metrics, render_store},
@@ -43,6 +42,7 @@ use axum::{
 use error::HttpError;
 use guard::AccessRules;
 pub(crate) use guard::token;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, Reason,
     api::{Health, ListKind, StateStore},

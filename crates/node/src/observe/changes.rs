@@ -1,8 +1,8 @@
 //! Turns the differences between two views of the cluster into events.
 
 use super::events::event;
-use crate::convention::{ConventionHandle, HostState};
 use odeon_cluster::Directory;
+use odeon_convention::{ConventionHandle, HostState};
 use odeon_protocol::{
     api::{Event, EventKind},
     rollout::{HistoryEntry, RolloutOutcome},

@@ -1,10 +1,7 @@
 //! Collects the answers of all hosts, and combines them.
 
 use super::{Answers, HostQuery, Observer, activity::HostStats, events, journal, stats};
-use crate::{
-    clock::unix_millis,
-    host_query::{HostProblems, WakeErrors},
-};
+use crate::host_query::{HostProblems, WakeErrors};
 use odeon_cluster::{problems::host::stuck_handler, rollout::start::SchemaRecords};
 use odeon_protocol::{
     Reason,
@@ -12,6 +9,7 @@ use odeon_protocol::{
     control::Refusal,
     level::PULSES_LEVEL,
 };
+use odeon_sys::clock::unix_millis;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 

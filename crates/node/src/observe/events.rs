@@ -3,11 +3,11 @@
 //! The file has one JSON object per line. It is not synced, and a line that cannot be parsed is skipped.
 
 use super::journal::{self, Journal};
-use crate::clock::unix_millis;
 use odeon_protocol::{
     api::{Event, EventKind, RecentQuery},
     limits::PROBLEMS_PER_KIND_MAX,
 };
+use odeon_sys::clock::unix_millis;
 use parking_lot::Mutex;
 use std::{
     fs::{self, OpenOptions},

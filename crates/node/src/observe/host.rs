@@ -1,6 +1,6 @@
 //! Answers the queries that need this host's workers.
 
-use crate::{questions::WorkerQuestions, router::RouterHandle};
+use crate::questions::WorkerQuestions;
 use odeon_protocol::{
     Serial, WorkerId,
     activity::WorkerQuery,
@@ -11,6 +11,7 @@ use odeon_protocol::{
         json_schema::{FieldNotes, example, schema},
     },
 };
+use odeon_router::RouterHandle;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::time::Duration;

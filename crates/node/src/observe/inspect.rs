@@ -1,7 +1,6 @@
 //! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
 
 use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
-use crate::states::KnownName;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     api::{ActorDetail, ActorStatus, WorkflowDetail},
@@ -11,6 +10,7 @@ use odeon_protocol::{
     state::StateSave,
     workflow::WorkflowRecord,
 };
+use odeon_store::KnownName;
 use serde_json::{Map, Value};
 use std::{cmp::Reverse, mem, sync::Arc};
 use tokio::time::timeout;
@@ -110,7 +110,8 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
     }
     match WorkflowRecord::of_state(&state.0) {
         Ok(record) => {
-            detail.workflow = record.map(|record| WorkflowDetail::new(&save.name, &record, crate::clock::unix_millis()))
+            detail.workflow =
+                record.map(|record| WorkflowDetail::new(&save.name, &record, odeon_sys::clock::unix_millis()))
         }
         Err(why) => detail.notes.push(why.to_string()),
     }

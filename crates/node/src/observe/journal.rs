@@ -1,10 +1,10 @@
 //! A bounded list of recent entries, and the agent's recent log lines.
 
-use crate::clock::unix_millis;
 use odeon_protocol::{
     api::{LogLevel, LogLine, RecentQuery},
     limits::PAGE_ENTRIES_MAX,
 };
+use odeon_sys::clock::unix_millis;
 use parking_lot::Mutex;
 use std::{collections::VecDeque, sync::Arc};
 use tracing::Level;

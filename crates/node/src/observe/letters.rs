@@ -1,8 +1,8 @@
 //! Records dead letters for the dashboard. Publishing them costs the senders time, so this happens only while somebody is looking.
 
 use super::journal::Journal;
-use crate::clock::unix_millis;
 use odeon_protocol::{DeadLetter, Time, api::DeadLetterRow, frame::Codec};
+use odeon_sys::clock::unix_millis;
 use std::time::Duration;
 
 /// Recording ends this long after the last request.

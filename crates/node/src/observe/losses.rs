@@ -1,8 +1,8 @@
 //! Passes the losses of a stopping agent to another host, because status and events come only from the hosts that are up.
 
 use super::events::{EventLog, event};
-use crate::convention::ConventionHandle;
 use odeon_cluster::Liveness;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     api::EventKind,
     level::PULSES_LEVEL,

@@ -1,13 +1,10 @@
 //! The agent's counters, as `/metrics` shows them.
 
-use crate::{
-    counter::Sample,
-    metrics,
-    observe::activity::HostActivity,
-    router::{ByReason, RouterMetrics},
-    states::{KeptStates, ReplicaStatus, StoreMetrics, StoreStatus},
-};
+use crate::observe::activity::HostActivity;
 use odeon_protocol::{Counts, state::UnsavedStates};
+use odeon_router::{ByReason, RouterMetrics};
+use odeon_store::{KeptStates, ReplicaStatus, StoreMetrics, StoreStatus};
+use odeon_sys::{counter::Sample, metrics};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,

@@ -32,14 +32,12 @@ pub(crate) mod traces;
 pub use journal::RecentLog;
 pub use traces::OtlpEndpoint;
 
-use crate::{
-    convention::{ConventionHandle, SUSPECT_WAIT},
-    host_query::HostQuery,
-    states::StateKeeper,
-    task::boxed,
-};
+use crate::host_query::HostQuery;
 use odeon_cluster::Liveness;
+use odeon_convention::{ConventionHandle, SUSPECT_WAIT};
 use odeon_protocol::{NodeId, level::QUERIES_LEVEL, peer::HostOrder};
+use odeon_store::StateKeeper;
+use odeon_sys::task::boxed;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;

@@ -1,7 +1,9 @@
 //! Samples the use of this host's processors, memory and data directory.
 
-use crate::{convention::ConventionHandle, observe::metrics::Metrics, reserve, task::aside};
+use crate::observe::metrics::Metrics;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{api::HostResources, simulated};
+use odeon_sys::{reserve, task::run_blocking};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -26,7 +28,7 @@ pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>, convention: Con
             drop(reserve::replenish(&data));
             read(&data, earlier)
         };
-        let Some((resources, ticks)) = aside(sample).await else { return };
+        let Some((resources, ticks)) = run_blocking(sample).await else { return };
         convention.set_disk_full(resources.disk_free_bytes.is_some_and(reserve::is_full));
         (*metrics.resources.lock(), earlier) = (resources, ticks);
         sleep(INTERVAL).await;

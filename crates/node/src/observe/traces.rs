@@ -1,15 +1,15 @@
 //! Begins traces at the HTTP interface, and exports this host's spans to an OpenTelemetry collector, as OTLP over HTTP with JSON.
 
-use crate::{
-    clock::{random, wall},
-    task::boxed,
-};
 use axum::{
     body::Body,
     http::{Request, Uri, header},
 };
 use hyper_util::rt::TokioIo;
 use odeon_protocol::trace::{Span, TraceContext};
+use odeon_sys::{
+    clock::{random, wall},
+    task::boxed,
+};
 use serde_json::{Value, json};
 use std::{
     error::Error,

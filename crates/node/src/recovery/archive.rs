@@ -13,8 +13,8 @@
 //! A backup contains the authority's private key and the tokens' secrets, so only its owner may read it.
 
 use super::{Backup, BackupError};
-use crate::identity::{aside, put};
 use odeon_cluster::states::{StateBytes, StateSave};
+use odeon_convention::identity::{aside, put};
 use odeon_protocol::{deployment::BuildId, limits::BACKUP_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::{

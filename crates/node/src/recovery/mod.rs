@@ -21,9 +21,9 @@ mod survivor;
 mod take;
 mod unpack;
 
-pub use crate::convention::Backup;
-pub use crate::states::offline::StoredReplica;
 pub use backup::BackupError;
+pub use odeon_convention::Backup;
+pub use odeon_store::offline::StoredReplica;
 pub use restore::{RestoreError, RestoreRequest, Restored, RestoredStates, restore};
 #[cfg(feature = "simulation")]
 pub use simulated::{recover_simulated, restore_simulated};
@@ -34,7 +34,8 @@ pub use unpack::BackupContents;
 pub(crate) use archive::fuzz;
 pub(crate) use take::{BackupRequest, take_backup};
 
-use crate::{clock::wall, identity, medium::Medium};
+use odeon_convention::identity;
+use odeon_sys::{clock::wall, medium::Medium};
 use std::{path::Path, time::UNIX_EPOCH};
 
 /// The files of a host that may be on a simulated disk.

@@ -6,16 +6,16 @@ use super::{
     later_than,
     unpack::{StateTarget, unpack, verify},
 };
-use crate::{
-    builds::BuildStore,
-    clock::wall,
-    convention::{log::store, probe},
-    identity::{Belonging, DataDir, DataDirError, STATES, lock_empty},
-    medium::Medium,
-    states::PostgresUrl,
-};
+use crate::builds::BuildStore;
 use odeon_cluster::directory::{Denied, DirectoryRecovery, Joiner, Role};
+use odeon_convention::{
+    identity::{Belonging, DataDir, DataDirError, STATES, lock_empty},
+    offline::Beginning,
+    probe,
+};
 use odeon_protocol::{Boot, level::FEATURE_LEVEL};
+use odeon_store::PostgresUrl;
+use odeon_sys::{clock::wall, medium::Medium};
 use odeon_transport::tls::{Authority, NodeKey, TlsError};
 use std::path::PathBuf;
 
@@ -243,7 +243,7 @@ fn belong(backup: &Backup, authority: &Authority, key: &NodeKey) -> Result<Belon
     })
 }
 
-fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<store::Beginning, Denied> {
+fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<Beginning, Denied> {
     let keeper = Joiner {
         node: key.node(),
         key_hash: key.public().hash(),
@@ -257,7 +257,7 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<store::Beginn
     let number = later_than(backup.recovery);
     let recovery =
         DirectoryRecovery { keeper, lost: backup.nodes.iter().copied().collect(), number, before: backup.recovery };
-    Ok(store::Beginning {
+    Ok(Beginning {
         directory: backup.directory.recovered(&recovery)?,
         voter: key.node(),
         term: recovery.raise(backup.term),
@@ -269,12 +269,10 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<store::Beginn
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::{
-        clock::unix_now,
-        recovery::archive::{ArchiveWriter, Section},
-    };
+    use crate::recovery::archive::{ArchiveWriter, Section};
     use odeon_cluster::directory::{Command, Convention, Directory, Secret};
     use odeon_protocol::{ConventionId, NodeId};
+    use odeon_sys::clock::unix_now;
     use std::{fs, path::Path};
 
     /// Of a convention that the host `one` formed.
@@ -322,7 +320,7 @@ pub(super) mod tests {
         let data = dir.path().join("data");
         // The lost host's name is free again.
         let restored = restore(&file, &data, "one", false).await.unwrap();
-        let kept = store::VoterFile::read(&HostFiles::of(&data).log).unwrap();
+        let kept = odeon_convention::offline::VoterFile::read(&HostFiles::of(&data).log).unwrap();
         assert_eq!((kept.voters.len(), kept.recovery), (1, restored.recovery));
         assert!(restored.recovery > 3 && kept.term > 5);
         let belonging = DataDir::open_stopped(&data).unwrap().belonging().unwrap();

@@ -5,7 +5,7 @@ use super::{
     archive::ArchiveReader,
     restore::{authority_of, write_data_directory},
 };
-use crate::medium::{Medium, SimulatedDisk};
+use odeon_sys::medium::{Medium, SimulatedDisk};
 use odeon_transport::tls::NodeKey;
 use std::path::Path;
 

@@ -6,18 +6,19 @@
 //!   stopped and leases expire on their own.
 
 use super::{HostFiles, StoredReplica, later_than};
-use crate::{
-    clock::now,
-    convention::{FinishRecoveryError, adopt_recovered_log, authority, finish_recovery, log::store, probe},
-    identity::{Belonging, DataDir, DataDirError},
-    medium::Medium,
-    states::offline,
-};
 use odeon_cluster::{
     directory::{Denied, DirectoryRecovery, Joiner, Standing},
     lease::TIMING,
 };
+use odeon_convention::{
+    FinishRecoveryError, adopt_recovered_log, authority, finish_recovery,
+    identity::{Belonging, DataDir, DataDirError},
+    offline::{Beginning, VoterFile},
+    probe,
+};
 use odeon_protocol::{NodeId, Time, level::FEATURE_LEVEL};
+use odeon_store::offline;
+use odeon_sys::{clock::now, medium::Medium};
 use odeon_transport::tls::NodeKey;
 use std::{
     fs, io,
@@ -53,7 +54,7 @@ pub enum RecoverError {
     #[error(
         "cannot recover from the data directory {}: {}. Use `--force` only if the host that was recovered is lost too",
         .0.display(),
-        crate::convention::SUPERSEDED
+        odeon_convention::SUPERSEDED
     )]
     Superseded(PathBuf),
     /// Enough other voters are reachable to form a quorum with this one.
@@ -96,7 +97,7 @@ pub enum RecoverError {
 #[derive(Debug)]
 pub struct Survivor {
     data: DataDir,
-    kept: store::VoterFile,
+    kept: VoterFile,
     belonging: Belonging,
     key: NodeKey,
     opened: Time,
@@ -323,7 +324,7 @@ impl Survivor {
         }
     }
 
-    fn beginning(&self) -> Result<store::Beginning, RecoverError> {
+    fn beginning(&self) -> Result<Beginning, RecoverError> {
         let denied = |why| RecoverError::Denied { path: self.data.path().to_owned(), why };
         let member = self.kept.directory.member(self.me()).ok_or_else(|| denied(Denied::NotMember(self.me())))?;
         let keeper = Joiner {
@@ -341,7 +342,7 @@ impl Survivor {
         let (number, lost) = (later_than(self.goes_by()), self.lost().into_iter().collect());
         let recovery = DirectoryRecovery { keeper, lost, number, before };
         let directory = self.kept.directory.recovered(&recovery).map_err(denied)?;
-        Ok(store::Beginning {
+        Ok(Beginning {
             directory,
             voter: self.me(),
             term: recovery.raise(self.kept.term),
@@ -351,8 +352,8 @@ impl Survivor {
     }
 }
 
-fn read_log(log: &Medium) -> Result<store::VoterFile, RecoverError> {
-    store::VoterFile::read(log).map_err(|error| RecoverError::Log(error.to_string()))
+fn read_log(log: &Medium) -> Result<VoterFile, RecoverError> {
+    VoterFile::read(log).map_err(|error| RecoverError::Log(error.to_string()))
 }
 
 #[cfg(test)]
@@ -370,7 +371,7 @@ mod tests {
             certificate: Vec::new(),
             authority: None,
             formed: true,
-            peers: vec![crate::identity::KnownPeer { node: NodeId(9), address: "lost:7400".into() }],
+            peers: vec![odeon_convention::identity::KnownPeer { node: NodeId(9), address: "lost:7400".into() }],
             raft: voter,
             recovery: 0,
             recovery_proof: Vec::new(),
@@ -395,7 +396,7 @@ mod tests {
         let mut directory = Directory::default();
         directory.apply(&Command::Found { convention, ca_key: Secret(vec![1]), founder });
         drop(DataDir::prepare(dir.path(), "one", key.to_pem(), belonging(true)).unwrap());
-        let beginning = store::Beginning { directory, voter: key.node(), term: 3, index: 9, recovery: 0 };
+        let beginning = Beginning { directory, voter: key.node(), term: 3, index: 9, recovery: 0 };
         beginning.write(&HostFiles::of(dir.path()).log).unwrap();
         dir
     }
@@ -414,7 +415,7 @@ mod tests {
             assert_eq!((survivor.kept().members, survivor.kept().host.as_str()), (1, "one"));
             let done = survivor.replace().unwrap();
             assert!(done.before.exists());
-            let kept = store::VoterFile::read(&HostFiles::of(dir.path()).log).unwrap();
+            let kept = VoterFile::read(&HostFiles::of(dir.path()).log).unwrap();
             assert_eq!((kept.recovery, kept.directory.epoch()), (done.recovery, done.epoch));
             let (recovery, term, epoch) = last;
             assert!(kept.recovery > recovery && kept.term >= term + RECOVERY_RAISES, "{} after {term}", kept.term);

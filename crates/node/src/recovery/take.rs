@@ -4,13 +4,11 @@ use super::{
     BackupError,
     archive::{ArchiveWriter, Section},
 };
-use crate::{
-    builds::BuildStore,
-    convention::ConventionHandle,
-    states::{Progress, StateCut, StateKeeper},
-    task::aside,
-};
+use crate::builds::BuildStore;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{Reason, api::BackupReport, control::Refusal, deployment::BuildId};
+use odeon_store::{Progress, StateCut, StateKeeper};
+use odeon_sys::task::run_blocking;
 use std::{path::PathBuf, sync::atomic::AtomicU64};
 
 /// The options of a backup.
@@ -121,7 +119,7 @@ impl Output {
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, Refusal> {
-    aside(work).await.ok_or_else(stopping)?.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))
+    run_blocking(work).await.ok_or_else(stopping)?.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))
 }
 
 fn stopping() -> Refusal {

@@ -4,13 +4,11 @@ use super::{
     BackupError, RestoreError,
     archive::{ArchiveReader, Section},
 };
-use crate::{
-    builds::BuildStore,
-    medium::Medium,
-    states::{PostgresRestore, offline::NewReplica},
-};
+use crate::builds::BuildStore;
 use odeon_cluster::states::StateSave;
 use odeon_protocol::ConventionId;
+use odeon_store::{PostgresRestore, offline::NewReplica};
+use odeon_sys::medium::Medium;
 use std::path::Path;
 
 /// What a backup contains besides the directory.

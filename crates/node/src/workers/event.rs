@@ -1,7 +1,7 @@
 //! What the tasks of units and handshakes report to the controller.
 
 use super::{Build, ProcessEnd};
-use crate::convention::RemoteClient;
+use odeon_convention::RemoteClient;
 use odeon_protocol::{
     WorkerId,
     control::{Hello, Welcome},

@@ -12,7 +12,6 @@ pub(crate) mod output;
 mod process;
 mod spawner;
 
-use crate::{queue::Sender, router, task::boxed};
 use backoff::Backoff;
 use causes::oom_kills;
 pub(crate) use event::{HelloAnswer, ProcessGreeting, ProcessHello, WorkerEvent};
@@ -24,6 +23,8 @@ use odeon_protocol::{
     limits::{HELLO_WAIT, STOP_GRACE},
     program::ProgramInfo,
 };
+use odeon_router::{LinkedProcess, RouterHandle};
+use odeon_sys::{queue::Sender, task::boxed};
 use odeon_transport::{shared::SharedMemory, socket::Socket, unix};
 use output::Tail;
 use process::WatchedProcess;
@@ -57,7 +58,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Kit {
     pub(crate) spawner: Spawner,
-    pub(crate) router: router::RouterHandle,
+    pub(crate) router: RouterHandle,
     pub(crate) events: Sender<WorkerEvent>,
     pub(crate) ids: Arc<AtomicU32>,
     /// Set once the agent admits no more processes, so that remote clients try another host.
@@ -65,7 +66,7 @@ pub(crate) struct Kit {
 }
 
 impl Kit {
-    pub(crate) fn new(spawner: Spawner, router: router::RouterHandle, events: Sender<WorkerEvent>) -> Self {
+    pub(crate) fn new(spawner: Spawner, router: RouterHandle, events: Sender<WorkerEvent>) -> Self {
         Self { spawner, router, events, ids: Arc::new(AtomicU32::new(1)), is_closed: Arc::default() }
     }
 
@@ -362,7 +363,7 @@ async fn admit(
     (hello, memory): (ProcessHello, Option<OwnedFd>),
     mut socket: Socket,
 ) -> Result<(), String> {
-    let process = router::LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
+    let process = LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
     let (reply, answer) = oneshot::channel();
     kit.events.push(WorkerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));

@@ -4,8 +4,9 @@ use super::{
     output::{self, Tail},
     spawner::{self, SpawnedProcess},
 };
-use crate::{config::WorkerCommand, task::boxed};
+use crate::config::WorkerCommand;
 use odeon_protocol::ExitCause;
+use odeon_sys::task::boxed;
 use odeon_transport::socket::Socket;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, pidfd_send_signal, waitid};
 use std::{

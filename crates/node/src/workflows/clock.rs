@@ -1,11 +1,6 @@
 //! Compares this host's time of day with the voters'. `odeon_cluster::workflow::clock` explains the offsets and makes the choice.
 
 use super::Workflows;
-use crate::{
-    clock::{now, wall},
-    convention::ConventionHandle,
-    task::boxed,
-};
 use odeon_cluster::{
     states::majority,
     workflow::{
@@ -14,7 +9,12 @@ use odeon_cluster::{
         millis,
     },
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{NodeId, Time};
+use odeon_sys::{
+    clock::{now, wall},
+    task::boxed,
+};
 use std::{
     collections::BTreeSet,
     time::{Duration, UNIX_EPOCH},

@@ -1,7 +1,7 @@
 //! Lists the keys of a type, the reminders and the deliveries, a page at a time. No list wakes an actor.
 
 use super::Workflows;
-use crate::{host_query::WakeErrors, observe::Observer, task::boxed};
+use crate::{host_query::WakeErrors, observe::Observer};
 use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Reason,
@@ -9,6 +9,7 @@ use odeon_protocol::{
     control::Refusal,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, WORK_STUCK},
 };
+use odeon_sys::task::boxed;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 

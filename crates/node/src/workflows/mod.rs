@@ -16,15 +16,15 @@ mod lists;
 mod waker;
 mod watch;
 
-use crate::{
-    convention::ConventionHandle, inner_client, observe::metrics::Metrics, states::StateKeeper, task::boxed,
-    workers::Kit,
-};
+use crate::{inner_client, observe::metrics::Metrics, workers::Kit};
 use odeon_cluster::problems::Watchlist;
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, Failure, Reason,
     workflow::{ClusterClock, UnixMillis, WorkflowRequest},
 };
+use odeon_store::StateKeeper;
+use odeon_sys::task::boxed;
 use odeon_transport::json_client::JsonClient;
 use parking_lot::Mutex;
 use std::{

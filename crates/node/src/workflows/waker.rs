@@ -9,7 +9,6 @@
 //! Each has its own limit of wakes in flight, so a backlog does not delay the reminders that become due meanwhile.
 
 use super::Workflows;
-use crate::task::boxed;
 use odeon_cluster::{
     tiers::belongs_to_its_name,
     workflow::{
@@ -18,6 +17,7 @@ use odeon_cluster::{
     },
 };
 use odeon_protocol::{Failure, Reason, limits::WORK_STUCK};
+use odeon_sys::task::boxed;
 use std::{
     sync::{
         Arc,

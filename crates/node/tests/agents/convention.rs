@@ -106,7 +106,7 @@ impl Host {
     fn start_in(config: AgentConfig, dir: TempDir) -> Result<Self, ConventionStartError> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-        let handle = runtime.block_on(start(&config, runtime.handle().clone()))?;
+        let handle = runtime.block_on(start(&config.convention(), runtime.handle().clone()))?;
         let recorder = Arc::new(Recorder::default());
         *recorder.handle.lock() = Some(handle.clone());
         handle.serve(recorder.clone());

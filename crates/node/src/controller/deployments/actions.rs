@@ -5,13 +5,11 @@ use super::{
     units::{configured_with, family_of},
 };
 use crate::{
-    clock::now,
     config::WorkerCommand,
     controller::{
         ActorRecord, Controller,
         processes::{UnitState, WorkerUnit},
     },
-    convention::ConventionHandle,
     deployments::review::{Review, Reviewed},
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
     workflows::Workflows,
@@ -22,6 +20,7 @@ use odeon_cluster::{
     names::NameEvent,
     rollout::{Census, Evacuate, Failure, RolloutAction, RolloutDuty, RolloutEvent},
 };
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Serial,
     activity::Discard,
@@ -31,6 +30,7 @@ use odeon_protocol::{
     peer::HostOrder,
     rollout::FailureMark,
 };
+use odeon_sys::clock::now;
 use serde::Deserialize;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;

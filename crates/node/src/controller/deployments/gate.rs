@@ -1,6 +1,6 @@
 //! Connects the [`BuildGate`](odeon_cluster::rollout::start::BuildGate) to the workers that no deployment has started.
 
-use crate::{clock::unix_now, controller::Controller, deployments::schemas::WorkerReview, observe::events::event};
+use crate::{controller::Controller, deployments::schemas::WorkerReview, observe::events::event};
 use odeon_cluster::rollout::{
     WorkerSchema,
     start::{Admission, Verdict},
@@ -11,6 +11,7 @@ use odeon_protocol::{
     control::{FromAgent, Refusal},
     deployment::ShapeSample,
 };
+use odeon_sys::clock::unix_now;
 use std::time::Duration;
 use tracing::{error, warn};
 

@@ -10,16 +10,13 @@ pub(super) use units::Service;
 use super::{ActorRecord, Controller, Parts, go_on};
 use crate::{
     builds::Fetches,
-    clock::now,
     controller::event::ControllerEvent,
     deployments::{
         report::{PLANS, host_entry},
         review::ReviewState,
     },
     questions::WorkerQuestions,
-    queue::Queue,
     stops,
-    task::boxed,
     workers::WorkerLaunch,
 };
 use odeon_cluster::{
@@ -36,6 +33,7 @@ use odeon_protocol::{
     limits::DEPLOYMENTS_MAX,
     rollout::{FailureMark, KEY_REJECTED},
 };
+use odeon_sys::{clock::now, queue::Queue, task::boxed};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};

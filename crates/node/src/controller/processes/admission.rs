@@ -2,7 +2,6 @@
 
 use super::{ClientProcess, EMBEDDED, Said, UnitState, WorkerProcess};
 use crate::{
-    clock::now,
     controller::{Controller, types::Types},
     observe::events::event,
     workers::{Build, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello},
@@ -18,6 +17,7 @@ use odeon_protocol::{
     limits::{BLOCKS_MAX, CLIENTS_MAX, WORKERS_MAX},
     program::ProgramInfo,
 };
+use odeon_sys::clock::now;
 use tracing::{info, warn};
 
 impl Controller {

@@ -2,7 +2,6 @@
 
 use super::{UnitState, WorkerUnit};
 use crate::{
-    clock::now,
     controller::{Controller, deployments::Service},
     workers::{self, Build, Kit, UnitOrder, WorkerLaunch},
 };
@@ -12,6 +11,7 @@ use odeon_cluster::{
     siblings::Siblings,
 };
 use odeon_protocol::WorkerId;
+use odeon_sys::clock::now;
 
 impl WorkerUnit {
     /// Starts the task of a new unit, and returns the unit with its id.

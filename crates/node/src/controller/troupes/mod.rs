@@ -4,7 +4,6 @@ mod members;
 mod routing;
 
 use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish};
-use crate::router::Why;
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
@@ -13,6 +12,7 @@ use odeon_protocol::{
     limits::TROUPE_MEMBERS_MAX,
     peer::PeerRequest,
 };
+use odeon_router::Why;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -3,16 +3,14 @@
 //! An agent requests the list from the host that keeps the troupe. Each request also reports which members that agent has used.
 
 use super::IDLE_MEMBERS_WAIT;
-use crate::{
-    controller::{CALL_WAIT, Controller},
-    convention::CallError,
-    router::Why,
-};
+use crate::controller::{CALL_WAIT, Controller};
+use odeon_convention::CallError;
 use odeon_protocol::{
     Direct, Reason,
     control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
+use odeon_router::Why;
 use tokio::time::Instant;
 use tracing::warn;
 

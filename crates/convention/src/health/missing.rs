@@ -1,0 +1,80 @@
+//! Detects partial partitions: pairs of hosts in which one cannot reach the other, although other hosts reach both.
+//!
+//! Each host lists the hosts that it cannot reach among its facts, so every host knows all such pairs.
+
+use crate::{health::status, shared::ConventionCore};
+use odeon_cluster::{HostView, Liveness};
+use odeon_protocol::NodeId;
+pub use odeon_protocol::api::MissingLink;
+use parking_lot::Mutex;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Dials must fail for this long before they are reported, because short failures are normal when hosts start and stop.
+const FAILING_FOR: Duration = Duration::from_secs(5);
+
+/// The `(from, to)` pairs in which `from` cannot reach `to`, each with the time at which this agent learned of it.
+#[derive(Debug, Default)]
+pub(crate) struct MissingLinks(Mutex<BTreeMap<(NodeId, NodeId), Instant>>);
+
+impl MissingLinks {
+    /// Replaces the known pairs with `now`. Returns the added pairs and the removed pairs.
+    fn see(&self, now: &BTreeSet<(NodeId, NodeId)>) -> [Vec<(NodeId, NodeId)>; 2] {
+        let mut known = self.0.lock();
+        let over = known.extract_if(.., |pair, _| !now.contains(pair)).map(|(pair, _)| pair).collect();
+        let new: Vec<_> = now.iter().filter(|pair| !known.contains_key(pair)).copied().collect();
+        known.extend(new.iter().map(|pair| (*pair, Instant::now())));
+        [new, over]
+    }
+}
+
+/// Publishes the hosts that this host cannot reach, updates the missing links of the whole cluster, and logs the changes.
+pub(crate) fn look(shared: &ConventionCore) {
+    let hosts = status::hosts(shared);
+    let is_there = |host: &&HostView| !host.dead && matches!(host.liveness, Liveness::Up | Liveness::Suspect);
+    let fails = |host: &&HostView| shared.peers.failing(host.node).is_some_and(|of| of.since.elapsed() >= FAILING_FOR);
+    let others = || hosts.iter().filter(|host| host.node != shared.me).filter(is_there);
+    let unreached: BTreeSet<NodeId> = others().filter(fails).map(|host| host.node).collect();
+    let there: BTreeSet<NodeId> = others().map(|host| host.node).chain([shared.me]).collect();
+    let said = others().flat_map(|host| host.unreached.iter().map(|to| (host.node, *to)));
+    let pairs = said.chain(unreached.iter().map(|to| (shared.me, *to)));
+    let [new, over] = shared.missing.see(&pairs.filter(|(_, to)| there.contains(to)).collect());
+    shared.peers.facts().set(|mine| mine.set_unreached(unreached));
+    let name = |node| hosts.iter().find(|host| host.node == node).map(|host| host.name.as_str());
+    // A host that is no longer a member has no name here, and its links do not matter.
+    let names = |(from, to)| name(from).zip(name(to));
+    for (from, to) in new.into_iter().filter_map(names) {
+        tracing::warn!("host {from} cannot reach {to}; allow UDP between the two hosts");
+    }
+    for (from, to) in over.into_iter().filter_map(names) {
+        tracing::info!("host {from} can reach {to} again, or one of them is no longer up");
+    }
+}
+
+/// Returns all missing links, with host names.
+pub(crate) fn list(shared: &ConventionCore) -> Vec<MissingLink> {
+    let known = shared.missing.0.lock().clone();
+    shared.copies.read(|directory| {
+        let name = |node| directory.member(node).map(|member| member.name.clone());
+        let link = |((from, to), since): (&(NodeId, NodeId), &Instant)| {
+            Some(MissingLink { from: name(*from)?, to: name(*to)?, seconds: since.elapsed().as_secs() })
+        };
+        known.iter().filter_map(link).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_pair_is_news_once_and_when_it_is_over() {
+        let (missing, pair) = (MissingLinks::default(), (NodeId(1), NodeId(2)));
+        assert_eq!(missing.see(&[pair].into()), [vec![pair], vec![]]);
+        assert_eq!(missing.see(&[pair].into()), [vec![], vec![]]);
+        assert_eq!(missing.see(&BTreeSet::new()), [vec![], vec![pair]]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the leader when it is unknown or unresponsive, by asking every agent that might know. Also finds voters whose address changed
+//! while they or this agent were offline.
+
+use crate::{
+    membership::recovered,
+    shared::ConventionCore,
+    wire::{ConventionReply, Request},
+};
+use odeon_protocol::NodeId;
+use odeon_sys::task::boxed;
+use odeon_transport::quic::{ConnectionPurpose, DialError};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    net::lookup_host,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+/// The polling interval while a leader is known.
+const IDLE: Duration = Duration::from_secs(1);
+/// The delay between two searches.
+const PAUSE: Duration = Duration::from_millis(150);
+/// The timeout of one search.
+const SEARCH: Duration = Duration::from_millis(800);
+/// The initial and the maximum interval for probing the join addresses while a voter is not connected.
+const MISSED: Duration = Duration::from_secs(1);
+const MISSED_MAX: Duration = Duration::from_secs(60);
+/// The maximum number of causes in one log message.
+const REASONS: usize = 3;
+
+/// Looks for the leader when asked to, until the agent stops.
+pub(crate) async fn run(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
+    let (mut fruitless, mut missed, mut said) = (0u32, MissedVoters::default(), String::new());
+    loop {
+        let asked = tokio::select! {
+            () = shared.leadership.search_requested.notified() => true,
+            () = sleep(IDLE) => shared.leadership.leader().is_none(),
+        };
+        let heard = if asked { ask_all(&shared).await } else { true };
+        fruitless = if heard { 0 } else { fruitless + 1 };
+        if fruitless > 0 {
+            let why = unreached(&shared);
+            if fruitless % 20 == 1 || why != said {
+                tracing::info!(%why, "waiting for another cluster member to respond");
+                said = why;
+            }
+        }
+        if missed.is_due(&shared) || !heard {
+            for way_in in &ways_in {
+                look_behind(&shared, way_in).await;
+            }
+        }
+        if asked {
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Describes why the dials to the agents that might know the leader have failed.
+fn unreached(shared: &ConventionCore) -> String {
+    let failing = shared.sources().into_iter().filter_map(|node| shared.peers.failing(node));
+    let mut whys: Vec<String> = failing.map(|failing| failing.why).take(REASONS).collect();
+    whys.dedup();
+    if whys.is_empty() { "no connection attempt has failed yet".to_owned() } else { whys.join("; ") }
+}
+
+/// Schedules the search for voters that are not connected. Such a voter may have moved to an address that no other agent knows, and the
+/// others may have elected a leader without it.
+#[derive(Default)]
+struct MissedVoters {
+    next: Option<Instant>,
+    pause: Duration,
+}
+
+impl MissedVoters {
+    fn is_due(&mut self, shared: &ConventionCore) -> bool {
+        let reached = |voter: NodeId| voter == shared.me || shared.peers.connected_to(voter).is_some();
+        if shared.leadership.voters().into_iter().all(reached) {
+            *self = Self::default();
+            return false;
+        }
+        let now = Instant::now();
+        if self.next.is_some_and(|next| now < next) {
+            return false;
+        }
+        let is_due = self.next.is_some();
+        self.pause = (self.pause * 2).clamp(MISSED, MISSED_MAX);
+        self.next = Some(now + self.pause);
+        is_due
+    }
+}
+
+/// Asks all sources for the leader. Returns whether any of them knew one.
+async fn ask_all(shared: &Arc<ConventionCore>) -> bool {
+    let mut asked = JoinSet::new();
+    for node in shared.sources() {
+        let shared = shared.clone();
+        asked.spawn(boxed(async move { shared.peers.ask(node, Request::WhoLeads, SEARCH).await }));
+    }
+    let mut heard = false;
+    let all = async {
+        while let Some(answer) = asked.join_next().await {
+            if let Ok(Ok(ConventionReply::Leader(leadership))) = answer {
+                heard |= leadership.leader.is_some();
+                shared.leadership.hear(&leadership);
+            }
+        }
+    };
+    drop(timeout(SEARCH, all).await);
+    heard || shared.leadership.leads() && matches!(timeout(SEARCH, shared.leadership.confirm()).await, Ok(Ok(())))
+}
+
+/// Connects to the agent at a join address, because hosts may have moved while this agent was offline.
+async fn look_behind(shared: &Arc<ConventionCore>, way_in: &str) {
+    let Ok(addresses) = lookup_host(way_in).await else { return };
+    for address in addresses {
+        // The peer presents its certificate first, so dialling the wrong node id reveals the right one.
+        let looked = shared.peers.endpoint.dial(address, NodeId(0), ConnectionPurpose::Control).await;
+        let Err(DialError::OtherNode { has, .. }) = looked else { continue };
+        if has == shared.me || shared.peers.connected_to(has).is_some() {
+            continue;
+        }
+        match shared.peers.endpoint.dial(address, has, ConnectionPurpose::Control).await {
+            Ok(connection) => drop(shared.peers.take_control(connection)),
+            Err(DialError::OtherRecovery { has, wants, .. }) if has.number > wants => recovered::meet(shared, has),
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,385 @@
+//! Batches proposals, and appends them to the log if this agent is the leader or forwards them to the leader otherwise.
+//!
+//! - **P-1.** Only one batch is in flight at a time, so an agent's commands are applied in the order in which they were proposed.
+//! - **P-2.** Every proposal gets a reply within [`PROPOSE_WAIT`], or twice that while a leader with slow disks is reachable.
+//! - **P-3.** A batch is retried unchanged across leader changes. This is safe because commands are idempotent: claims carry a request id,
+//!   and other commands carry an epoch, a boot or a generation.
+//! - **P-4.** A leader appends only after a quorum has just confirmed it. Otherwise an entry of a partitioned leader could be applied after
+//!   the partition heals, long after its proposer received an error. For names, the confirmation from the last heartbeat is enough, because
+//!   thousands are granted per second and late grants are handled.
+//! - **P-5.** Commands above the name directory's feature level form batches of their own, and are appended only after the directory
+//!   has raised its level. They are never sent to a leader that could not decode them.
+
+use crate::{
+    error::ProposeError,
+    log::{group_commit::append_alone, raft::RaftGroup, store::bytes_of},
+    peers::relay::{self, Unanswered},
+    shared::ConventionCore,
+    wire::ConventionReply,
+};
+use odeon_cluster::{
+    directory::{Answer, Command, Denied, Directory, NameRecord},
+    lease::TIMING,
+};
+use odeon_protocol::{
+    NodeId,
+    level::FIRST_LEVEL,
+    limits::{BATCH_MAX, LOG_BYTES},
+    peer::{PeerReply, PeerRequest},
+};
+use odeon_sys::{clock::now, task::boxed};
+use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+use tokio::{
+    sync::{
+        mpsc::{self, error::TrySendError},
+        oneshot,
+    },
+    time::{Instant, sleep, timeout_at},
+};
+
+/// The maximum time from a proposal to its result.
+pub(crate) const PROPOSE_WAIT: Duration = Duration::from_secs(5);
+/// The delay between two attempts while there is no leader.
+const RETRY: Duration = Duration::from_millis(50);
+/// The timeout of one attempt. A partitioned leader would never reply.
+const ATTEMPT: Duration = Duration::from_millis(1500);
+/// The same while disks are slow.
+const SLOW_ATTEMPT: Duration = Duration::from_millis(3500);
+/// Proposals waiting for the next batch.
+const QUEUE: usize = 4 * BATCH_MAX;
+
+/// The queue that accepts proposals.
+#[derive(Clone, Debug)]
+pub(crate) struct Proposals {
+    queue: mpsc::Sender<Proposal>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    command: Command,
+    until: Instant,
+    proposer: Proposer,
+}
+
+/// The result of a proposal.
+type ProposalOutcome = Result<Answer, ProposeError>;
+
+/// The proposer's callback. It is called exactly once, even if the proposal is dropped.
+struct Proposer(Option<Box<dyn FnOnce(ProposalOutcome) + Send>>);
+
+impl Proposer {
+    fn tell(mut self, outcome: ProposalOutcome) {
+        if let Some(then) = self.0.take() {
+            then(outcome);
+        }
+    }
+}
+
+impl Drop for Proposer {
+    fn drop(&mut self) {
+        if let Some(then) = self.0.take() {
+            then(Err(ProposeError::Stopping));
+        }
+    }
+}
+
+impl fmt::Debug for Proposer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Proposer")
+    }
+}
+
+impl Proposals {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Proposal>) {
+        let (queue, proposals) = mpsc::channel(QUEUE);
+        (Self { queue }, proposals)
+    }
+
+    /// Submits a command and passes the result to `then`. The callback may run on any thread and must return quickly.
+    pub(crate) fn hand_in(&self, command: Command, then: impl FnOnce(ProposalOutcome) + Send + 'static) {
+        let (until, proposer) = (Instant::now() + PROPOSE_WAIT, Proposer(Some(Box::new(then))));
+        let Err(TrySendError::Full(proposal)) = self.queue.try_send(Proposal { command, until, proposer }) else {
+            return;
+        };
+        let queue = self.queue.clone();
+        tokio::spawn(boxed(async move {
+            match timeout_at(until, queue.reserve()).await {
+                Ok(Ok(place)) => place.send(proposal),
+                // Dropping the proposal reports that the agent is stopping.
+                Ok(Err(_)) => {}
+                Err(_) => proposal.proposer.tell(Err(ProposeError::NoQuorum)),
+            }
+        }));
+    }
+
+    pub(crate) async fn propose(&self, command: Command) -> ProposalOutcome {
+        let (answer, wait) = oneshot::channel();
+        self.hand_in(command, |outcome| drop(answer.send(outcome)));
+        wait.await.map_err(|_| ProposeError::Stopping)?
+    }
+}
+
+/// Runs until the agent stops.
+pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<Proposal>) {
+    let mut gathered = VecDeque::with_capacity(BATCH_MAX);
+    let mut taken = Vec::with_capacity(BATCH_MAX);
+    loop {
+        if gathered.is_empty() {
+            if queue.recv_many(&mut taken, BATCH_MAX).await == 0 {
+                return;
+            }
+            gathered.extend(taken.drain(..));
+        }
+        let mut batch = next_batch(&mut gathered, shared.copies.read(Directory::level));
+        let Some(until) = batch.iter().map(|proposal| proposal.until).max() else { continue };
+        let commands = Arc::new(batch.iter().map(|proposal| proposal.command.clone()).collect());
+        match decide(&shared, commands, until).await {
+            Ok(answers) => {
+                for (proposal, answer) in batch.drain(..).zip(answers) {
+                    proposal.proposer.tell(denied_as_error(answer));
+                }
+            }
+            Err(error) => batch.into_iter().for_each(|proposal| proposal.proposer.tell(Err(error.clone()))),
+        }
+    }
+}
+
+/// Takes as many proposals as fit into one message.
+fn next_batch(gathered: &mut VecDeque<Proposal>, directory_level: u16) -> Vec<Proposal> {
+    let needs = |proposal: &Proposal| proposal.command.level().max(directory_level);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while let Some(proposal) = gathered.pop_front() {
+        bytes += bytes_of(&proposal.command);
+        let first = batch.first().map(needs);
+        if first.is_some_and(|level| bytes > LOG_BYTES || level != needs(&proposal)) {
+            gathered.push_front(proposal);
+            break;
+        }
+        batch.push(proposal);
+    }
+    batch
+}
+
+fn denied_as_error(answer: Answer) -> Result<Answer, ProposeError> {
+    match answer {
+        Answer::Denied(denied) => Err(denied.into()),
+        answer => Ok(answer),
+    }
+}
+
+/// Fills in the leader's address in its own `BootStarted`, because no other agent observes it. The command may predate the election.
+fn with_own_address(shared: &ConventionCore, commands: &Arc<Vec<Command>>) -> Arc<Vec<Command>> {
+    let own = |command: &Command| matches!(command, Command::BootStarted { node, .. } if *node == shared.me);
+    if !commands.iter().any(own) {
+        return commands.clone();
+    }
+    let said = |command: &Command| match command {
+        Command::BootStarted { node, .. } if *node == shared.me => shared.start_at(shared.own_address()),
+        other => other.clone(),
+    };
+    Arc::new(commands.iter().map(said).collect())
+}
+
+async fn decide(
+    shared: &ConventionCore,
+    commands: Arc<Vec<Command>>,
+    until: Instant,
+) -> Result<Vec<Answer>, ProposeError> {
+    let (mut unanswered, began) = (Unanswered::default(), Instant::now());
+    loop {
+        // A leader that renews the lease is slow rather than lost, and a retry would only add to its writes.
+        let is_slow = shared.is_led() && (has_slow_disk(shared) || began.elapsed() >= ATTEMPT);
+        let until = if is_slow && has_slow_disk(shared) { until + PROPOSE_WAIT } else { until };
+        let attempt = (Instant::now() + if is_slow { SLOW_ATTEMPT } else { ATTEMPT }).min(until);
+        let leader = shared.leadership.leader();
+        if let Err(denied) = leader_understands(shared, leader, level_of(&commands)) {
+            return Ok(vec![Answer::Denied(denied); commands.len()]);
+        }
+        let outcome = match &shared.group {
+            Some(group) if leader.is_none_or(|leader| leader == shared.me) => {
+                log(shared, group, with_own_address(shared, &commands), attempt).await
+            }
+            _ => forward(shared, leader, (&commands, unanswered), attempt).await,
+        };
+        match outcome {
+            Ok(answers) => return Ok(answers),
+            Err(hint) => {
+                unanswered = leader.map_or(unanswered, |leader| unanswered.and(leader));
+                shared.leadership.hint(hint);
+            }
+        }
+        if Instant::now() + RETRY >= until {
+            return Err(ProposeError::NoQuorum);
+        }
+        tokio::select! {
+            () = sleep(RETRY) => {}
+            () = shared.stop.cancelled() => return Err(ProposeError::Stopping),
+        }
+    }
+}
+
+fn level_of(commands: &[Command]) -> u16 {
+    commands.iter().map(Command::level).max().unwrap_or(FIRST_LEVEL)
+}
+
+/// Refuses commands above the leader's feature level here, because the leader could not even decode them to explain its refusal.
+fn leader_understands(shared: &ConventionCore, leader: Option<NodeId>, level: u16) -> Result<(), Denied> {
+    let Some(leader) = leader.filter(|_| level > FIRST_LEVEL) else { return Ok(()) };
+    let voters = shared.leadership.voters();
+    shared.copies.read(|directory| match directory.member(leader) {
+        Some(member) if member.level < level => directory.all_understand(level, &voters),
+        _ => Ok(()),
+    })
+}
+
+/// Appends another agent's proposal, if this agent is the leader.
+pub(crate) async fn log_here(
+    shared: &ConventionCore,
+    group: &RaftGroup,
+    commands: Vec<Command>,
+) -> Result<Vec<Answer>, Option<NodeId>> {
+    let attempt = if has_slow_disk(shared) { SLOW_ATTEMPT } else { ATTEMPT };
+    log(shared, group, Arc::new(commands), Instant::now() + attempt).await
+}
+
+/// Appends a batch, after raising the feature level if necessary. If this agent is not the leader, returns the likely leader.
+async fn log(
+    shared: &ConventionCore,
+    group: &RaftGroup,
+    commands: Arc<Vec<Command>>,
+    until: Instant,
+) -> Result<Vec<Answer>, Option<NodeId>> {
+    if !(commands.iter().all(is_of_a_name) && shared.leadership.is_confirmed_within(TIMING.heartbeat)) {
+        timeout_at(until, shared.leadership.confirm()).await.unwrap_or(Err(None))?;
+    }
+    let level = level_of(&commands);
+    let is_above = level > group.machine.read().directory.level();
+    if is_above {
+        let voters = group.voters().into_iter().collect();
+        let answers = write(shared, group, Arc::new(vec![Command::RaiseLevel { level, voters }]), until).await?;
+        if let Some(Answer::Denied(denied)) = answers.into_iter().next() {
+            return Ok(vec![Answer::Denied(denied); commands.len()]);
+        }
+    }
+    write(shared, group, commands, until).await
+}
+
+/// Returns whether the command is a claim or reports the outcome of one.
+fn is_of_a_name(command: &Command) -> bool {
+    matches!(command, Command::Claim(_) | Command::ClaimEpochs(_)) || command.reports_on().is_some()
+}
+
+async fn write(
+    shared: &ConventionCore,
+    group: &RaftGroup,
+    commands: Arc<Vec<Command>>,
+    until: Instant,
+) -> Result<Vec<Answer>, Option<NodeId>> {
+    let began = now();
+    let appended = match has_slow_disk(shared) {
+        true => timeout_at(until, group.group_commit.append(commands)).await,
+        false => timeout_at(until, append_alone(&group.raft, commands)).await,
+    };
+    appended.unwrap_or(Err(None)).inspect(|_| shared.leadership.confirmed(began))
+}
+
+fn has_slow_disk(shared: &ConventionCore) -> bool {
+    shared.group.as_ref().is_some_and(|group| group.log.write_times().is_slow(now()))
+}
+
+async fn forward(
+    shared: &ConventionCore,
+    leader: Option<NodeId>,
+    (commands, unanswered): (&Arc<Vec<Command>>, Unanswered),
+    until: Instant,
+) -> Result<Vec<Answer>, Option<NodeId>> {
+    let Some(leader) = leader.filter(|leader| *leader != shared.me) else { return Err(None) };
+    let request = PeerRequest::Propose(commands.as_ref().clone());
+    let within = until.saturating_duration_since(Instant::now());
+    match relay::ask_while_it_leads(shared, leader, request, unanswered, within).await {
+        Ok(ConventionReply::Peer(PeerReply::Answers(answers))) if answers.len() == commands.len() => Ok(answers),
+        Ok(ConventionReply::Peer(PeerReply::NotLeader(hint))) => Err(hint),
+        _ => Err(None),
+    }
+}
+
+/// The leader's information about a name.
+#[derive(Debug)]
+pub enum NameLookup {
+    /// The name has this record.
+    Found(Box<NameRecord>),
+    /// It has no record and no actor.
+    Free,
+    /// It has no record, but the state store may have an archived actor with this name.
+    MayBeArchived,
+}
+
+/// Reads a name from the leader.
+pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<NameLookup, ProposeError> {
+    let (until, mut unanswered) = (Instant::now() + PROPOSE_WAIT, Unanswered::default());
+    loop {
+        if let Some(leader) = shared.leadership.leader() {
+            let within = ATTEMPT.min(until.saturating_duration_since(Instant::now()));
+            let request = PeerRequest::ReadName(name.into());
+            match relay::ask_while_it_leads(shared, leader, request, unanswered, within).await {
+                Ok(ConventionReply::Peer(PeerReply::Name(record))) => {
+                    return Ok(record.map_or(NameLookup::Free, NameLookup::Found));
+                }
+                Ok(ConventionReply::Peer(PeerReply::NameMayBeArchived)) => return Ok(NameLookup::MayBeArchived),
+                Ok(ConventionReply::Peer(PeerReply::NotLeader(hint))) => shared.leadership.hint(hint),
+                _ => {
+                    unanswered = unanswered.and(leader);
+                    shared.leadership.hint(None);
+                }
+            }
+        }
+        if Instant::now() + RETRY >= until {
+            return Err(ProposeError::NoQuorum);
+        }
+        sleep(RETRY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn every_proposal_gets_exactly_one_result() {
+        let (proposals, queue) = Proposals::new();
+        let (answers, mut told) = mpsc::channel(QUEUE + 3);
+        for number in 0..QUEUE + 3 {
+            let answers = answers.clone();
+            proposals.hand_in(Command::Leave { node: NodeId(1) }, move |outcome| {
+                let why = outcome.expect_err("nobody logs it").to_string();
+                answers.try_send((number, why)).expect("there is room");
+            });
+        }
+        // The last proposals do not fit into the queue, and time out.
+        for number in QUEUE..QUEUE + 3 {
+            assert_eq!(told.recv().await, Some((number, ProposeError::NoQuorum.to_string())));
+        }
+        assert!(told.try_recv().is_err());
+        drop(queue);
+        for number in 0..QUEUE {
+            assert_eq!(told.recv().await, Some((number, ProposeError::Stopping.to_string())));
+        }
+        assert_eq!(proposals.propose(Command::Leave { node: NodeId(1) }).await.unwrap_err(), ProposeError::Stopping);
+        assert!(told.try_recv().is_err());
+    }
+
+    /// A command that has to wait for hosts to upgrade must not block other commands.
+    #[cfg(feature = "next-level")]
+    #[tokio::test]
+    async fn a_batch_is_of_one_feature_level() {
+        let mut gathered = VecDeque::new();
+        let (old, new) = (Command::Leave { node: NodeId(1) }, Command::Note { text: "n".to_owned() });
+        for command in [&old, &old, &new, &old] {
+            gathered.push_back(Proposal { command: command.clone(), until: Instant::now(), proposer: Proposer(None) });
+        }
+        let batches = std::iter::from_fn(|| {
+            Some(next_batch(&mut gathered, odeon_protocol::level::FEATURE_LEVEL - 1).len()).filter(|length| *length > 0)
+        });
+        assert_eq!(batches.collect::<Vec<_>>(), [2, 1, 1]);
+    }
+}

@@ -1,0 +1,83 @@
+//! Persists the Raft log and the snapshots of the name directory. Each potential voter has one redb file and one thread that writes it (a
+//! task in a simulation).
+//!
+//! - **ST-1.** An acknowledged write survives a crash, because callbacks and replies follow the fsync of its transaction.
+//! - **ST-2.** Writes happen in request order, and all pending writes share one transaction. A snapshot is written part by part, so that
+//!   other writes do not wait for all of it.
+//! - **ST-3.** The unpurged log is also kept in memory, so entries are readable as soon as `append` returns.
+
+mod committed;
+mod file;
+mod log;
+mod machine;
+mod pending;
+mod rebuild;
+mod writer;
+
+pub(crate) use committed::EntryMark;
+pub use file::OpenError;
+pub(crate) use file::level_of;
+pub(crate) use log::{RaftLog, open};
+pub(crate) use machine::SharedMachine;
+pub(crate) use odeon_sys::medium::Medium;
+pub use rebuild::{Beginning, VoterFile};
+use writer::Store;
+
+use odeon_cluster::directory::{Answer, Command, Declaration, Directory};
+use serde::{Deserialize, Serialize};
+use std::{fmt, sync::Arc};
+
+openraft::declare_raft_types!(
+    /// The types that the directory's Raft group is made of. Its node ids are the agents'.
+    pub(crate) TypeConfig:
+        D = CommandBatch,
+        R = BatchAnswers,
+        NodeId = u64,
+        Node = openraft::EmptyNode,
+        Entry = openraft::Entry<TypeConfig>,
+        SnapshotData = Directory,
+        AsyncRuntime = crate::runtime::Runtime,
+);
+
+/// One log entry: up to [`odeon_protocol::limits::BATCH_MAX`] commands.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CommandBatch(pub(crate) Arc<Vec<Command>>);
+
+impl CommandBatch {
+    /// Returns the approximate size in bytes.
+    fn bytes(&self) -> usize {
+        self.0.iter().map(bytes_of).sum()
+    }
+}
+
+/// Returns the approximate size of a command in bytes. Only claims are large.
+pub(crate) fn bytes_of(command: &Command) -> usize {
+    const OTHERS: usize = 128;
+    match command {
+        Command::Claim(claim) | Command::ClaimEpochs(claim) => {
+            let Declaration { args, policy, .. } = &*claim.declaration;
+            OTHERS + claim.name.len() + args.len() + policy.requires.len()
+        }
+        _ => OTHERS,
+    }
+}
+
+impl fmt::Display for CommandBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} commands", self.0.len())
+    }
+}
+
+/// The answers to a [`CommandBatch`], one each.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct BatchAnswers(pub(crate) Vec<Answer>);
+
+pub(crate) type LogEntry = openraft::Entry<TypeConfig>;
+pub(crate) type LogId = openraft::LogId<u64>;
+pub(crate) type Vote = openraft::Vote<u64>;
+pub(crate) type Membership = openraft::StoredMembership<u64, openraft::EmptyNode>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::EmptyNode>;
+pub(crate) type StorageError = openraft::StorageError<u64>;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+//! Renews this agent's certificate after two thirds of its lifetime.
+//!
+//! An agent that has the CA key signs the new certificate itself, and other agents ask a voter. A certificate can also be invalid, because
+//! it has expired or was issued while a clock was ahead. The agent then renews it through the join protocol with its known key.
+
+use crate::{
+    handle::BootEnd,
+    membership::{admission::authority, joining},
+    shared::ConventionCore,
+    wire::{ConventionReply, Request},
+};
+use odeon_protocol::directory::{Denied, Role};
+use odeon_sys::{clock::wall, task::run_blocking};
+use odeon_transport::{
+    join::{JoinError, Refused},
+    tls::Certificate,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// The maximum delay between two checks. It is short because the clock may be adjusted, and timers stop while the machine is suspended.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay between two renewals while this host's clock is behind, in which case renewing does not help.
+const BEHIND: Duration = Duration::from_secs(600);
+/// The delay between two attempts.
+const RETRY: Duration = Duration::from_secs(2);
+/// The timeout for a voter to sign.
+const SIGN: Duration = Duration::from_secs(5);
+
+/// A certificate that becomes valid more than this far in the future was issued while a clock was ahead. A smaller difference may mean that
+/// this host's clock is behind.
+const AHEAD: Duration = Duration::from_secs(2 * 3600);
+
+/// Keeps the certificate valid until the agent stops.
+pub(crate) async fn keep(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
+    loop {
+        let left = shared.identity.renew_at().duration_since(wall()).unwrap_or_default();
+        if !left.is_zero() && !is_ahead(&shared) {
+            sleep(left.min(POLL_INTERVAL)).await;
+            continue;
+        }
+        let renewed = match renew(&shared, &ways_in).await {
+            Ok(leaf) => {
+                let of = shared.clone();
+                run_blocking(move || take(&of, leaf)).await.unwrap_or(Ok(()))
+            }
+            Err(error) => Err(error),
+        };
+        match &renewed {
+            Ok(()) => tracing::info!("renewed this host's certificate"),
+            Err(error) => tracing::warn!(%error, "failed to renew this host's certificate; retrying"),
+        }
+        // If even the new certificate is not valid yet, this host's clock is behind and renewing does not help.
+        sleep(if renewed.is_ok() && is_ahead(&shared) { BEHIND } else { RETRY }).await;
+    }
+}
+
+fn is_ahead(shared: &ConventionCore) -> bool {
+    shared.identity.not_before() > wall() + AHEAD
+}
+
+/// A new certificate for this host's key.
+async fn renew(shared: &ConventionCore, ways_in: &[String]) -> Result<Vec<u8>, String> {
+    let key = shared.identity.key();
+    if let Some(group) = &shared.group
+        && let Some(authority) = authority(&group.machine.read().directory)
+    {
+        return authority
+            .issue(key.public(), Role::Voter, wall())
+            .map(|leaf| leaf.to_vec())
+            .map_err(|error| error.to_string());
+    }
+    if shared.identity.not_after() > wall() {
+        let request = key.request().map_err(|error| error.to_string())?;
+        for node in shared.sources() {
+            if let Ok(ConventionReply::Certified { leaf }) =
+                shared.peers.ask(node, Request::Certify(request.clone()), SIGN).await
+            {
+                return Ok(leaf);
+            }
+        }
+        // Peers reject a certificate that is not valid yet, just like an expired one.
+        if !is_ahead(shared) {
+            return Err("no voter returned a certificate".into());
+        }
+    }
+    let belonging = shared.data.belonging().ok_or("this host does not belong to a cluster")?;
+    let mut ways: Vec<String> = ways_in.to_vec();
+    ways.extend(belonging.peers.iter().map(|peer| peer.address.clone()));
+    let says = (&*shared.says_address(), shared.feature_level, shared.witness);
+    let joined = joining::return_by_key(&shared.data, key, &belonging, &ways, says).await;
+    let joined = joined.map_err(|error| {
+        if let Some(over) = over_of(&error) {
+            shared.over.send_replace(Some(over));
+        }
+        error.to_string()
+    })?;
+    Ok(joined.leaf.to_vec())
+}
+
+/// Returns whether a refusal ends this incarnation. Peers reject the connections of a host with an expired certificate, so this is the only
+/// place where it can find out.
+fn over_of(error: &JoinError) -> Option<BootEnd> {
+    match error {
+        JoinError::Refused { refused: Refused::Denied(Denied::BootOver { .. }), .. } => Some(BootEnd::BootOver),
+        JoinError::Refused { refused: Refused::Denied(Denied::Evicted { .. }), .. } => Some(BootEnd::NotMember),
+        _ => None,
+    }
+}
+
+/// Installs the new certificate. The roots are not replaced, because the reply may have come from any member.
+fn take(shared: &ConventionCore, leaf: Vec<u8>) -> Result<(), String> {
+    let rotated = shared.identity.rotate(Certificate::from(leaf.clone()), shared.identity.roots());
+    rotated.map_err(|error| error.to_string())?;
+    let kept = shared.data.update(|kept| {
+        if let Some(kept) = kept {
+            kept.certificate = leaf;
+        }
+    });
+    kept.map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::{Boot, NodeId};
+
+    #[test]
+    fn who_was_given_up_while_its_certificate_ran_out_begins_a_new_start() {
+        let refused = |refused| JoinError::Refused { address: ([127, 0, 0, 1], 7400).into(), refused };
+        let given_up = Refused::Denied(Denied::BootOver { node: NodeId(1), boot: Boot(1) });
+        assert_eq!(over_of(&refused(given_up)), Some(BootEnd::BootOver));
+        assert_eq!(over_of(&refused(Refused::NoQuorum)), None, "it is asked again");
+    }
+}

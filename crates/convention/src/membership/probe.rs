@@ -1,0 +1,117 @@
+//! Finds out which hosts are still reachable. This check runs before a new Raft group shuts them out, and before a second cluster is formed
+//! next to theirs.
+
+use odeon_cluster::directory::{Directory, Member, Standing};
+use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
+use odeon_sys::clock::{random, wall};
+use odeon_transport::{
+    quic::{ConnectionPurpose, DialError, Endpoint, Settings},
+    tls::{Authority, GoesBy, Identity, NodeKey, Recovery, TlsError},
+};
+use std::{
+    fmt,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{net::lookup_host, task::JoinSet, time::timeout};
+
+/// The timeout for one host to respond.
+const WITHIN: Duration = Duration::from_millis(1500);
+/// The maximum number of hosts to probe. Voters are probed first.
+const ASKED_MAX: usize = 64;
+
+/// A reachable host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Living {
+    /// Its id.
+    pub node: NodeId,
+    name: String,
+    address: String,
+    /// The recovery that the host belongs to, if it reports one.
+    pub recovery: Option<u64>,
+}
+
+impl fmt::Display for Living {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", self.name, self.address)
+    }
+}
+
+/// Creates the identity for the probes. It gets a new certificate, because that of a stopped agent may have expired.
+pub fn asker(key: NodeKey, authority: &Authority) -> Result<Arc<Identity>, TlsError> {
+    let leaf = authority.issue(key.public(), Role::Voter, wall())?;
+    Identity::new(key, leaf, vec![authority.certificate().clone()])
+}
+
+/// Probes the hosts in the name directory, starting with `first`. This takes at most three seconds and does not affect them.
+pub async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeId]) -> Vec<Living> {
+    let me = asker.node();
+    let mut hosts: Vec<&Member> =
+        directory.hosts().filter(|host| host.node != me && host.standing == Standing::In).collect();
+    hosts.sort_by_key(|host| !first.contains(&host.node));
+    let mut asked = JoinSet::new();
+    for host in hosts.into_iter().take(ASKED_MAX) {
+        let (asker, node, name, address) = (asker.clone(), host.node, host.name.clone(), host.address.clone());
+        asked.spawn(async move {
+            let answered = timeout(2 * WITHIN, ask(&asker, node, &address)).await.ok().flatten();
+            answered.map(|recovery| Living { node, name, address, recovery })
+        });
+    }
+    let mut living: Vec<Living> = asked.join_all().await.into_iter().flatten().collect();
+    living.sort_by(|one, other| one.name.cmp(&other.name));
+    living
+}
+
+/// Returns `None` if the host does not respond, and otherwise its recovery if it reports one.
+async fn ask(asker: &Arc<Identity>, node: NodeId, address: &str) -> Option<Option<u64>> {
+    for address in lookup_host(address).await.ok()? {
+        match dial(asker, node, address).await? {
+            Err(DialError::OtherRecovery { has, .. }) => return Some(Some(has.number)),
+            Ok(()) | Err(DialError::Refused { .. } | DialError::OtherVersion { .. }) => return Some(None),
+            Err(_) => {}
+        }
+    }
+    None
+}
+
+/// Dials from a new port. Returns `None` if no port can be opened.
+async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAddr) -> Option<Result<(), DialError>> {
+    let own: SocketAddr = match address {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    };
+    let recovery = GoesBy::new(Recovery::ASKS);
+    let settings = Settings { recovery, dial_within: WITHIN, ..Settings::new(Boot(0)) };
+    let socket = UdpSocket::bind(own).ok()?;
+    let endpoint = Endpoint::on(socket, asker.clone(), settings).ok()?;
+    Some(endpoint.dial(address, node, ConnectionPurpose::Control).await.map(drop))
+}
+
+/// Returns a description and the address of an agent at one of these addresses, or `None` if none responds within 1.5 s. Each name that is
+/// slow to resolve can add another 1.5 s.
+pub(crate) async fn convention_at(ways_in: &[String]) -> Result<Option<(String, String)>, TlsError> {
+    // An identity from a throwaway cluster is enough, because the peer presents its certificate first.
+    let nobody = asker(NodeKey::create()?, &Authority::create(ConventionId(random().max(1)), wall())?)?;
+    let mut asked = JoinSet::new();
+    for way_in in ways_in {
+        let Ok(Ok(found)) = timeout(WITHIN, lookup_host(way_in)).await else { continue };
+        for address in found.take(ASKED_MAX) {
+            let (nobody, way_in) = (nobody.clone(), way_in.clone());
+            asked.spawn(async move {
+                let who = match dial(&nobody, NodeId(0), address).await? {
+                    Err(DialError::OtherConvention { has, .. }) => format!("an agent of cluster {has}"),
+                    Err(DialError::OtherVersion { .. }) => "an agent with another protocol version".to_owned(),
+                    _ => return None,
+                };
+                Some((who, way_in))
+            });
+        }
+    }
+    while let Some(answer) = asked.join_next().await {
+        if let Ok(Some(found)) = answer {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,71 @@
+//! Sends orders to the controllers of other hosts. Their reports are JSON, so that agents of different releases understand each other.
+
+use crate::ConventionHandle;
+use odeon_cluster::Liveness;
+use odeon_protocol::{
+    NodeId, Reason,
+    control::Refusal,
+    level::STATES_LEVEL,
+    limits::{MOVE_WAIT, STOP_GRACE},
+    peer::{HostOrder, PeerReply, PeerRequest},
+};
+use odeon_sys::task::boxed;
+use serde_json::Value;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The default timeout of a request to another agent.
+pub const CALL_WAIT: Duration = Duration::from_secs(5);
+/// The time limit for moving one actor. It is shorter than the timeout of the operator's command.
+pub const ONE_MOVE: Duration = MOVE_WAIT.saturating_sub(STOP_GRACE);
+/// A host that gossip suspects is probably dead. It is still asked, because it may only be slow.
+pub const SUSPECT_WAIT: Duration = Duration::from_millis(200);
+/// When all hosts are asked, one that does not answer within this time is left out.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl ConventionHandle {
+    /// Sends an order to a host, and returns its report.
+    ///
+    /// # Errors
+    /// Fails if the host is unreachable, is too old for orders, or refuses this one.
+    pub async fn order(&self, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
+        let member = self.directory(|directory| directory.member(node).cloned());
+        if let Some(old) = member.filter(|member| member.level < STATES_LEVEL) {
+            return Err(Refusal::new(
+                Reason::Unsupported,
+                format!("the agent of {} is too old to move actors. Upgrade Odeon on that host", old.name),
+            ));
+        }
+        let within = if matches!(order, HostOrder::Move { .. }) { ONE_MOVE + CALL_WAIT } else { CALL_WAIT };
+        match self.call(node, PeerRequest::Order(order), within).await? {
+            PeerReply::Report(json) => {
+                serde_json::from_str(&json).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))
+            }
+            PeerReply::Refused(why) => Err(why),
+            other => Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {node}: {other:?}"))),
+        }
+    }
+
+    /// Sends an order to every host that is up and has this feature level. Returns the reports in the order of the hosts' names.
+    pub async fn order_all(&self, order: HostOrder, level: u16) -> Vec<Value> {
+        let mut hosts = self.hosts();
+        let has_level =
+            |node| self.directory(|directory| directory.member(node).is_some_and(|member| member.level >= level));
+        hosts.retain(|host| host.liveness != Liveness::Down && has_level(host.node));
+        hosts.sort_by(|one, other| one.name.cmp(&other.name));
+        // Operators read reports during incidents, so a report does not wait long for a host that is probably dead.
+        let is_report = matches!(order, HostOrder::DeploymentReport);
+        let ask = |node, liveness| {
+            let within = if is_report && liveness == Liveness::Suspect { SUSPECT_WAIT } else { ANSWER_TIMEOUT };
+            let (convention, order) = (self.clone(), order.clone());
+            tokio::spawn(boxed(async move { timeout(within, convention.order(node, order)).await }))
+        };
+        let mut answers = Vec::new();
+        for asked in hosts.iter().map(|host| ask(host.node, host.liveness)).collect::<Vec<_>>() {
+            if let Ok(Ok(Ok(answer))) = asked.await {
+                answers.push(answer);
+            }
+        }
+        answers
+    }
+}

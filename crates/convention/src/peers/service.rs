@@ -1,0 +1,44 @@
+//! The callbacks that the rest of the agent implements for the convention (cluster).
+
+use crate::RemoteClient;
+use bytes::BytesMut;
+use odeon_protocol::{
+    NodeId,
+    peer::{PeerReply, PeerRequest},
+};
+use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
+use std::{future::Future, pin::Pin};
+
+/// The future that a [`PeerService`] returns for a request.
+pub type Answering<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The callbacks that the rest of the agent implements for the convention (cluster).
+///
+/// `call` runs on the convention's thread or the router's and must not block, so spawn slow work elsewhere. `frames`, `undelivered`,
+/// `unreachable` and `reachable` run on the runtime that started the convention, which is the router's.
+pub trait PeerService: Send + Sync + 'static {
+    /// Handles a request from another agent. `Propose`, `ReadName`, `Renew` and `Facts` are never passed to this method.
+    fn call(&self, from: NodeId, request: PeerRequest) -> Answering<PeerReply>;
+
+    /// Receives data frames from another agent. Within each lane they are in the order in which they were sent.
+    fn frames(&self, from: NodeId, frames: Vec<BytesMut>);
+
+    /// Returns the gate for large frames from other agents. None are accepted while it is closed.
+    fn gate(&self) -> FrameGate {
+        FrameGate::default()
+    }
+
+    /// Receives the frames that were not delivered because their agent's incarnation is dead.
+    fn undelivered(&self, node: NodeId, frames: Undelivered);
+
+    /// Called four times a second while a link has been down for at least 10 s. Frames for the host stay queued unless they are taken back.
+    fn unreachable(&self, node: NodeId);
+
+    /// Called whenever an agent becomes reachable or unreachable over its data connection.
+    fn reachable(&self, node: NodeId, reachable: bool);
+
+    /// Opens a link for a remote client, and returns the client's end. Returns `None` if remote clients are not served.
+    fn open_client(&self, _client: RemoteClient) -> Option<Socket> {
+        None
+    }
+}

@@ -1,0 +1,217 @@
+//! The postcard messages that agents exchange on a control connection, in addition to those of [`odeon_protocol::peer`]. Add variants and
+//! fields only at the end, as [`odeon_protocol::level`] describes.
+
+use crate::{
+    error::CallError,
+    log::{
+        fork::Comparison,
+        store::{EntryMark, SnapshotMeta, TypeConfig, Vote},
+    },
+};
+use odeon_cluster::directory::{Delta, History};
+#[cfg(feature = "next-level")]
+use odeon_protocol::level::{added, is_default};
+use odeon_protocol::{
+    Boot, NodeId,
+    peer::{PeerReply, PeerRequest},
+};
+use odeon_transport::{
+    join::{JoinAttempt, JoinGrant, Refused},
+    quic::Urgency,
+    remote::ClientProof,
+};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use serde::{Deserialize, Serialize};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+/// A request between agents.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    Peer(PeerRequest),
+    Append(AppendEntriesRequest<TypeConfig>),
+    Vote(VoteRequest<u64>),
+    /// A part of a snapshot, numbered from 0. The last part carries the metadata in `end`. `transfer` identifies the transfer, because a
+    /// message of an aborted one may arrive late.
+    Snapshot {
+        transfer: u64,
+        number: u32,
+        part: Vec<u8>,
+        end: Option<Box<(Vote, SnapshotMeta)>>,
+    },
+    /// To the leader: a host wants to join.
+    Join(Box<JoinAttempt>),
+    /// Asks for the leader and the voters.
+    WhoLeads,
+    /// To a voter: subscribes to the deltas after this version. The reply is a stream of [`FollowStep`]s.
+    Follow {
+        after: u64,
+    },
+    /// To a voter: renews the sender's certificate. Carries the signing request in DER.
+    Certify(Vec<u8>),
+    /// From a leader that stops: stand for election now.
+    Stand,
+    /// Asks for the agent's version and the time on its clock.
+    About,
+    /// Asks the agent to dial the sender's registered address from a new port, to test whether the sender is reachable.
+    DialBack,
+    /// To a voter: relays a request to the leader, which the sender cannot reach. See [`crate::peers::relay`].
+    HandOn(PeerRequest),
+    /// To the leader, from a voter: another host's relayed request, with the address that it came from.
+    OnBehalf {
+        of: NodeId,
+        seen_at: SocketAddr,
+        request: PeerRequest,
+    },
+    /// Between a single voter and its standby. See [`crate::log::lineage`].
+    History {
+        standby: NodeId,
+    },
+    /// To the leader: checks the token of a remote client.
+    VerifyClient(ClientProof),
+    /// Carries the sender's last committed entry. See [`crate::log::fork`].
+    Compare(EntryMark),
+    /// This incarnation of the sender stops, because it has committed entries that the quorum lacks.
+    Forked(Boot),
+    /// From a leader whose Raft waits for a disk. See [`crate::log::pulse`].
+    Pulse(Vote),
+}
+
+impl Request {
+    /// Returns whether only members of the Raft group may send this request.
+    pub(crate) const fn is_of_the_log(&self) -> bool {
+        matches!(
+            self,
+            Self::Append(_)
+                | Self::Vote(_)
+                | Self::Snapshot { .. }
+                | Self::Stand
+                | Self::Compare(_)
+                | Self::Forked(_)
+                | Self::Pulse(_)
+        )
+    }
+
+    /// Requests that the name directory needs to make progress are urgent, because the handlers of other requests may be waiting for them.
+    /// An agent has few urgent requests in flight.
+    pub(crate) const fn urgency(&self) -> Urgency {
+        match self {
+            Self::WhoLeads | Self::Peer(PeerRequest::Propose(_) | PeerRequest::Renew(_)) => Urgency::Urgent,
+            Self::HandOn(_) | Self::OnBehalf { .. } | Self::History { .. } => Urgency::Urgent,
+            request if request.is_of_the_log() => Urgency::Urgent,
+            _ => Urgency::Ordinary,
+        }
+    }
+}
+
+/// The answer to a [`Request`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ConventionReply {
+    Peer(PeerReply),
+    Append(AppendEntriesResponse<u64>),
+    Vote(VoteResponse<u64>),
+    /// The part of the snapshot was received.
+    Part,
+    /// The snapshot is installed.
+    Snapshot(Vote),
+    Joined(Box<Result<JoinGrant, Refused>>),
+    Leader(Leadership),
+    Certified {
+        leaf: Vec<u8>,
+    },
+    Done,
+    /// The request was refused, with a message for the operator.
+    Refused(String),
+    About(About),
+    /// The address that was dialled, and the result.
+    DialledBack {
+        address: String,
+        outcome: Result<(), String>,
+    },
+    History(History),
+    /// Whether the proof is valid, or `None` if the token is unknown.
+    Verified(Option<bool>),
+    Compared(Box<Comparison>),
+    /// The voter follows the sender. It carries the latency of the voter's disk.
+    Pulse(Duration),
+}
+
+/// An agent's description of itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct About {
+    pub(crate) version: String,
+    /// The highest feature level that the agent supports.
+    pub(crate) feature_level: u16,
+    /// Microseconds since 1970.
+    pub(crate) wall: u64,
+    /// The version of the agent's local view, or 0 if it does not report it.
+    #[cfg(feature = "next-level")]
+    #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
+    pub(crate) copy: u64,
+}
+
+impl ConventionReply {
+    /// Converts a refusal or a reply of the wrong type to an error.
+    pub(crate) fn unexpected(&self, node: NodeId) -> CallError {
+        let why = match self {
+            Self::Refused(why) => why.clone(),
+            _ => "the reply does not match the request".into(),
+        };
+        CallError::Unanswered { node, why }
+    }
+}
+
+/// One agent's view of the leader and the voters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Leadership {
+    pub(crate) term: u64,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) voters: Vec<NodeId>,
+    /// The standbys, which follow the log so that they can replace a lost voter.
+    pub(crate) stand_bys: Vec<NodeId>,
+}
+
+/// One message of the change stream.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum FollowStep {
+    /// A part of the whole directory, and whether it is the last.
+    Snapshot { part: Vec<u8>, last: bool },
+    /// Steps, in order.
+    Deltas(Vec<Arc<Delta>>),
+    /// The current leadership. It is sent at least once a second, so a silent stream is broken.
+    Leadership(Leadership),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::{control::encode, level::decode_known};
+
+    #[test]
+    fn variants_keep_their_numbers() {
+        let requests = [Request::WhoLeads, Request::Stand, Request::About, Request::DialBack];
+        assert_eq!(requests.map(|request| encode(&request)), [[5], [8], [9], [10]]);
+        let about = About {
+            version: "1".into(),
+            feature_level: 2,
+            wall: 3,
+            #[cfg(feature = "next-level")]
+            copy: 0,
+        };
+        assert_eq!(encode(&ConventionReply::About(about)), [10, 1, b'1', 2, 3]);
+        assert_eq!(encode(&ConventionReply::DialledBack { address: "a".into(), outcome: Ok(()) }), [11, 1, b'a', 0]);
+        assert_eq!(encode(&ConventionReply::Refused("r".into())), [9, 1, b'r']);
+    }
+
+    /// An agent of the next feature level sends more fields, and one of the previous level sends fewer.
+    #[test]
+    fn what_an_agent_of_another_level_says_of_itself_is_read() {
+        let short = [10, 1, b'1', 1, 3];
+        for said in [&short[..], &[10, 1, b'1', 1, 3, 7]] {
+            let Ok(ConventionReply::About(about)) = decode_known(said) else { panic!("{said:?} is read") };
+            assert_eq!((about.version.as_str(), about.feature_level, about.wall), ("1", 1, 3));
+            #[cfg(feature = "next-level")]
+            assert_eq!(about.copy, if said == short { 0 } else { 7 });
+        }
+        assert!(decode_known::<ConventionReply>(&short[..4]).is_err());
+    }
+}

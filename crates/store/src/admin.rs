@@ -1,0 +1,343 @@
+//! Operators' commands on states: list, show, import, delete and adopt.
+
+use super::{StateKeeper, observe};
+use odeon_cluster::{
+    directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
+    states::{
+        Condition, ListedState, ReplicaCommand, ReplicaReport, SaveId, StateBytes, StateOutcome, StateRequest,
+        StateSave,
+    },
+    workflow::{DueEntry, UnixMillis, wakes::DuePage},
+};
+use odeon_convention::ProposeError;
+use odeon_protocol::{
+    Address, Direct, NodeId, Reason,
+    address::check_name,
+    api::{StoredState, StoredStates},
+    control::{Refusal, encode},
+    level::DUE_INDEX_LEVEL,
+    peer::PeerRequest,
+    state::hex,
+    workflow::check_state_size,
+};
+use odeon_sys::clock::{unix_now, wall};
+use serde_json::{Value, json};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
+
+/// An import is repeated this often if the actor restarts meanwhile.
+const IMPORT_ATTEMPTS: u32 = 10;
+/// For a killed actor to release its name, and for an adopted replica to serve.
+const SETTLE_WAIT: Duration = Duration::from_secs(20);
+/// The local view of the name directory rarely lags this far behind.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// One state that an operator imports.
+pub struct Import {
+    /// The global name of its actor.
+    pub name: Arc<str>,
+    /// The type of its actor.
+    pub type_name: Arc<str>,
+    /// The serialized state.
+    pub state: StateBytes,
+    /// What the name starts, if the directory does not know the name.
+    pub declaration: Option<Arc<Declaration>>,
+    /// Whether a running actor is killed, so that it restarts with this state.
+    pub replace: bool,
+}
+
+impl StateKeeper {
+    async fn request(&self, request: StateRequest) -> Result<StateOutcome, Refusal> {
+        let (reply, outcome) = oneshot::channel();
+        self.ask(request, Box::new(|result| drop(reply.send(result))));
+        outcome.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent is stopping")))
+    }
+
+    /// Returns the latest save of a name, which may be a tombstone. It fences no instance.
+    pub async fn read(&self, name: Arc<str>) -> Result<Option<StateSave>, Refusal> {
+        if self.is_unused() {
+            return Ok(None);
+        }
+        match self.request(StateRequest::Read { name }).await? {
+            StateOutcome::Read(save) => Ok(save),
+            StateOutcome::Saved | StateOutcome::Loaded(_) => Ok(None),
+        }
+    }
+
+    /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
+    pub async fn list(&self, after: Option<String>, whole: bool) -> Result<StoredStates, Refusal> {
+        self.check_backend()?;
+        let (states, next) = self.backend.page(after.map(Into::into), whole).await?;
+        let entry = |ListedState { save, bytes }: &ListedState| {
+            let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
+            StoredState {
+                name: save.name.to_string(),
+                type_name: save.type_name.to_string(),
+                bytes: *bytes,
+                saved: save.at,
+                epoch: save.id.epoch,
+                state: save.state.as_ref().map(|state| hex(&state.0)),
+                declaration: whole.then(|| self.convention.directory(declaration)).flatten(),
+            }
+        };
+        Ok(StoredStates { states: states.iter().map(entry).collect(), next: next.map(|next| next.to_string()) })
+    }
+
+    /// Returns the states after a name, and the name after which the next page begins. `whole` includes their bytes.
+    pub async fn page(
+        &self,
+        after: Option<Arc<str>>,
+        whole: bool,
+    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+        self.check_backend()?;
+        self.backend.page(after, whole).await
+    }
+
+    /// Returns the entries of the due index after one that are due at `until`.
+    pub async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, Refusal> {
+        self.check_backend()?;
+        if self.is_unused() {
+            return Ok(DuePage::default());
+        }
+        if self.has_replicas() && !self.convention.supports(DUE_INDEX_LEVEL) {
+            let text = "dormant actors are not woken for their reminders until every host has been upgraded";
+            return Err(Refusal::new(Reason::Unsupported, text));
+        }
+        self.backend.due_page(after, until).await
+    }
+
+    /// Returns the stored state of an actor, for `odeon state show`.
+    pub async fn show(&self, name: &str) -> Result<Value, Refusal> {
+        if let Some(state) = self.read(name.into()).await?.and_then(|save| save.state) {
+            return Ok(json!({ "state": hex(&state.0) }));
+        }
+        Err(Refusal::new(
+            Reason::NoSuchActor,
+            format!("{name}: no state is stored under this name. See `odeon state list`"),
+        ))
+    }
+
+    /// Returns an epoch above that of every instance so far, or `None` while some hosts run the previous release.
+    async fn reserve_epoch(
+        &self,
+        name: &Arc<str>,
+        declaration: Option<Arc<Declaration>>,
+    ) -> Result<Option<u64>, Refusal> {
+        match self
+            .convention
+            .propose(Command::Replicas(ReplicaCommand::ReserveEpoch { name: name.clone(), declaration }))
+            .await
+        {
+            Ok(Answer::Granted { epoch }) => Ok(Some(epoch)),
+            Ok(_) | Err(ProposeError::Denied(Denied::HostsBehind { .. })) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn write(
+        &self,
+        name: &Arc<str>,
+        epoch: u64,
+        type_name: Arc<str>,
+        state: Option<StateBytes>,
+    ) -> Result<(), Refusal> {
+        /// An operator's save comes after every save of an instance with the same epoch, and after those of earlier operators.
+        const OPERATORS: u64 = 1 << 62;
+        let number = OPERATORS + wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
+        let save = StateSave { name: name.clone(), id: SaveId { epoch, number }, type_name, at: unix_now(), state };
+        self.request(StateRequest::Save(save)).await.map(drop)
+    }
+
+    /// Deletes the state of a name that had no record just now. It is archived, or has lost its record in a recovery.
+    pub async fn delete_unrecorded(&self, name: &Arc<str>) -> Result<Value, Refusal> {
+        let epoch = match self.read(name.clone()).await {
+            Ok(Some(StateSave { id, state: Some(_), .. })) => id.epoch,
+            Ok(_) => return Ok(json!({ "free": true, "unknown": true })),
+            // A state that cannot be read must still be deleted.
+            Err(_) => self.convention.directory(Directory::epoch),
+        };
+        // Without a record now, every instance up to that epoch has ended. A later instance fences the deletion.
+        if self.convention.linear_read_name(name).await?.is_some() {
+            return Ok(json!({ "free": false }));
+        }
+        match self.delete(name, epoch).await {
+            Err(why) if why.reason == Reason::Fenced => {
+                // A start that failed after its promise may have left a higher epoch behind.
+                let reserved = self.reserve_epoch(name, None).await?;
+                let Some(epoch) = reserved else { return Err(why) };
+                if self.convention.linear_read_name(name).await?.is_some() {
+                    return Ok(json!({ "free": false }));
+                }
+                self.delete(name, epoch).await?;
+            }
+            deleted => deleted?,
+        }
+        Ok(json!({ "free": true, "unknown": false }))
+    }
+
+    /// Deletes the state of a name that has no holder, and frees the name. Returns `false` if its actor has started meanwhile.
+    pub async fn forget(&self, NameRecord { name, epoch, .. }: &NameRecord) -> Result<bool, Refusal> {
+        // The state is deleted first, so that a new actor under the freed name does not start with it.
+        match self.delete(name, *epoch).await {
+            Err(why) if why.reason == Reason::Fenced => return Ok(false),
+            deleted => deleted?,
+        }
+        let is_free =
+            self.convention.propose(Command::Forget { name: name.clone(), epoch: *epoch }).await? == Answer::Done;
+        if is_free {
+            self.until_record_is_gone(name, *epoch).await;
+        }
+        Ok(is_free)
+    }
+
+    /// Waits briefly for the local view of the name directory to catch up. Otherwise the next request could still find the name.
+    pub async fn until_record_is_gone(&self, name: &str, epoch: u64) {
+        let is_known = |directory: &Directory| directory.name(name).is_some_and(|record| record.epoch <= epoch);
+        let mut changes = self.convention.changes();
+        let caught_up = async { while self.convention.directory(is_known) && changes.changed().await.is_ok() {} };
+        _ = timeout(CATCH_UP_WAIT, caught_up).await;
+    }
+
+    /// Deletes the state of a name that no actor holds. `epoch` is at least that of its last instance.
+    async fn delete(&self, name: &Arc<str>, epoch: u64) -> Result<(), Refusal> {
+        if self.is_unused() {
+            return Ok(());
+        }
+        self.write(name, epoch, "".into(), None).await
+    }
+
+    /// Stores a state for the next instance of a name.
+    pub async fn import(&self, import: Import) -> Result<Value, Refusal> {
+        let Import { name, type_name, state, declaration, replace } = import;
+        check_name(&name).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?;
+        if state.0.is_empty() {
+            return Err(Refusal::new(Reason::TooBig, format!("{name}: its state is empty")));
+        }
+        check_state_size(&state.0).map_err(|error| Refusal::new(Reason::TooBig, format!("{name}: {error}")))?;
+        let held = || {
+            let text = format!("{name}: an actor holds this name. Stop it first, or use --replace");
+            Refusal::new(Reason::Taken, text)
+        };
+        let mut record = self.record_without_idle_holder(&name).await?;
+        if let Some(has) = record.as_ref().map(|record| &record.declaration.type_name).filter(|has| **has != type_name)
+        {
+            return Err(Refusal::new(
+                Reason::Taken,
+                format!("{name} has the type {has}, but the imported state is for the type {type_name}"),
+            ));
+        }
+        // While the store awaits an import, no holder can have loaded a state.
+        if record.as_ref().is_some_and(|record| record.holder.is_some()) && !replace && !self.awaits_import() {
+            return Err(held());
+        }
+        for _ in 0..IMPORT_ATTEMPTS {
+            let epoch = match (self.reserve_epoch(&name, declaration.clone()).await?, &record) {
+                (Some(epoch), _) => epoch,
+                (None, Some(record)) if record.holder.is_some() => return Err(held()),
+                (None, Some(record)) => record.epoch.max(self.convention.directory(Directory::epoch)),
+                (None, None) => self.convention.directory(Directory::epoch),
+            };
+            match self.write(&name, epoch, type_name.clone(), Some(state.clone())).await {
+                Err(why) if why.reason == Reason::Fenced && replace => continue,
+                written => written?,
+            }
+            record = self.convention.linear_read_name(&name).await?;
+            // An earlier instance cannot save any more, but it would still answer from its memory.
+            match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
+                Some(holder) => self.kill(&name, holder).await?,
+                None => return Ok(json!({ "imported": name, "named": record.is_some() })),
+            }
+            if self.convention.linear_read_name(&name).await?.is_some_and(|record| record.epoch > epoch) {
+                return Ok(json!({ "imported": name, "named": true }));
+            }
+        }
+        Err(Refusal::new(
+            Reason::Taken,
+            format!("{name}: its actor keeps restarting during the import. Stop its senders first"),
+        ))
+    }
+
+    /// Kills the holder of a name, and waits until it has released the name.
+    async fn kill(&self, name: &Arc<str>, holder: Direct) -> Result<(), Refusal> {
+        let (began, end) = (Instant::now(), PeerRequest::End { target: Address::Direct(holder), kill: true });
+        // If its host is down, the name is released when the lease expires.
+        _ = self.convention.call(holder.node, end, SETTLE_WAIT).await;
+        while self.convention.linear_read_name(name).await?.is_some_and(|record| record.holder == Some(holder)) {
+            if began.elapsed() >= SETTLE_WAIT {
+                return Err(Refusal::new(
+                    Reason::Deadline,
+                    format!("{name}: the state was imported, but its old actor has not stopped"),
+                ));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Lets durable actors start, if the cluster was waiting for an import.
+    pub async fn end_import(&self) -> Result<Value, Refusal> {
+        let was_waiting = self.awaits_import();
+        if was_waiting {
+            self.convention.propose(Command::Replicas(ReplicaCommand::EndImport)).await?;
+            self.until_available().await?;
+        }
+        Ok(json!({ "was_waiting": was_waiting }))
+    }
+
+    /// Accepts one host's replica as the whole store, unless the store is intact.
+    pub async fn adopt(&self, node: NodeId) -> Result<Value, Refusal> {
+        let host = self.convention.host_name(node);
+        let refuse = |why: String| Err(Refusal::new(Reason::NoHost, why));
+        if !self.has_replicas() {
+            return refuse("the built-in state store is not in use, so there is no replica to adopt".to_owned());
+        }
+        let (view, health) = observe::health(&self.convention).await;
+        if health.has_sources {
+            if !view.has(node) {
+                return refuse(format!("{host} has no replica, and the store has lost nothing. See `odeon status`"));
+            }
+            let was_waiting = self.end_import().await?["was_waiting"] == true;
+            return Ok(json!({ "adopted": host, "changed": was_waiting }));
+        }
+        let Some(report) = observe::report_of(&self.convention, node).await else {
+            return refuse(format!("{host} is unreachable, so its replica cannot be adopted. Start its agent first"));
+        };
+        if report.fault.is_some() || !view.has(node) && report.states == 0 {
+            let why = report.fault.unwrap_or_else(|| "it is not a member of the replica set".to_owned());
+            return refuse(format!("the replica of {host} cannot be adopted: {why}"));
+        }
+        let is_complete = |report: &ReplicaReport| report.fault.is_none() && report.condition == Condition::Complete;
+        let better = health.replicas.iter().find(|replica| replica.report.as_ref().is_some_and(is_complete));
+        if let Some(better) = better.filter(|_| !is_complete(&report)) {
+            let better = self.convention.host_name(better.node);
+            return refuse(format!(
+                "the replica of {host} is incomplete, and that of {better} is complete. Run `odeon state adopt {better}`. \
+                 If you really want to discard its states, stop its agent first"
+            ));
+        }
+        self.convention.propose(Command::Replicas(ReplicaCommand::Adopt { node, number: view.copies.number })).await?;
+        self.until_available().await?;
+        Ok(json!({ "adopted": host, "changed": true, "states": report.states }))
+    }
+
+    async fn until_available(&self) -> Result<(), Refusal> {
+        let began = Instant::now();
+        while !observe::status(&self.convention).await.available {
+            if began.elapsed() >= SETTLE_WAIT {
+                return Err(Refusal::new(
+                    Reason::Deadline,
+                    "the change was made, but the store is not available yet. Run `odeon doctor`",
+                ));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

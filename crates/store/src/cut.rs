@@ -1,0 +1,133 @@
+//! A consistent cut of the built-in store, for a backup: snapshots of several replicas, merged page by page.
+
+use super::observe;
+use odeon_cluster::states::{
+    ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateSave, merged, sources_needed,
+};
+use odeon_convention::ConventionHandle;
+use odeon_protocol::{
+    NodeId,
+    peer::{PeerReply, PeerRequest},
+};
+use odeon_sys::{clock::random, task::boxed};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+const ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Snapshots that are being read. They are released when this is dropped.
+pub struct ReplicaCut {
+    convention: ConventionHandle,
+    id: u64,
+    sources: Vec<NodeId>,
+    /// The last name that was returned, or `None` after the last page.
+    position: Option<Option<Arc<str>>>,
+    /// Whether the snapshots have every committed save of one moment.
+    pub(super) is_consistent: bool,
+    /// The number of states, roughly.
+    pub(super) states: u64,
+}
+
+impl ReplicaCut {
+    /// Takes a consistent cut if a quorum is up. Otherwise it takes the snapshots of the replicas that are up.
+    pub(super) async fn take(convention: &ConventionHandle) -> Result<Self, String> {
+        let mut attempt = 1;
+        loop {
+            let view = convention.directory(odeon_cluster::Directory::replicas);
+            let cut = Self::try_to_take(convention, &view).await;
+            if attempt == ATTEMPTS || cut.as_ref().is_ok_and(|cut| cut.is_consistent) {
+                return cut;
+            }
+            drop(cut);
+            attempt += 1;
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn try_to_take(convention: &ConventionHandle, view: &ReplicaView) -> Result<Self, String> {
+        let (number, needed) = (view.copies.number, sources_needed(view.copies.now.len()));
+        let mut members = view.copies.now.clone();
+        members.retain(|node| observe::is_upgraded(convention, *node));
+        let mut reports = observe::reports_until(convention, &members, |_| false).await;
+        if reports.values().filter(|report| observe::is_source(report, number)).count() >= needed {
+            reports.retain(|_, report| observe::is_source(report, number));
+            // Every further source would only be read for nothing. The local one is the cheapest.
+            while reports.len() > needed
+                && let Some(spare) = reports.keys().copied().find(|node| *node != convention.me())
+            {
+                reports.remove(&spare);
+            }
+        }
+        let sources = reports.into_keys().collect();
+        let mut cut = Self {
+            convention: convention.clone(),
+            id: random(),
+            sources,
+            position: Some(None),
+            is_consistent: false,
+            states: 0,
+        };
+        let taken = cut.ask_all(&ReplicaRequest::Snapshot(cut.id)).await;
+        let resumed = cut.ask_all(&ReplicaRequest::Resume(cut.id)).await;
+        let report = |(node, reply)| if let ReplicaReply::Report(report) = reply { Some((node, report)) } else { None };
+        let taken: BTreeMap<NodeId, ReplicaReport> = taken.into_iter().filter_map(report).collect();
+        let has_quorum =
+            taken.iter().filter(|(node, report)| resumed.contains_key(node) && observe::is_source(report, number));
+        let is_current = convention.directory(|directory| directory.state_copies().number) == number;
+        cut.is_consistent = needed > 0 && has_quorum.count() >= needed && is_current;
+        if !cut.is_consistent && !taken.values().any(|report| report.condition.was_complete()) {
+            return Err(
+                "no complete replica of the states can be read. See `odeon status`, or use --without-states".to_owned()
+            );
+        }
+        cut.states = taken.values().map(|report| report.states).max().unwrap_or(0);
+        cut.sources = taken.into_keys().collect();
+        Ok(cut)
+    }
+
+    fn ask_all(&self, request: &ReplicaRequest) -> impl Future<Output = BTreeMap<NodeId, ReplicaReply>> + use<> {
+        let (convention, sources, request) = (self.convention.clone(), self.sources.clone(), request.clone());
+        let ask = move |node| {
+            let (convention, request) = (convention.clone(), PeerRequest::Replica(request.clone()));
+            async move {
+                match convention.call(node, request, REQUEST_TIMEOUT).await {
+                    Ok(PeerReply::Replica(reply)) => Some(reply),
+                    _ => None,
+                }
+            }
+        };
+        async move { observe::gather(&sources, ask, |_| false).await }
+    }
+
+    /// Returns the next states in the order of their names, and an empty page at the end.
+    pub(super) async fn next_page(&mut self) -> Result<Vec<StateSave>, String> {
+        while let Some(after) = self.position.clone() {
+            let mut replies = self.ask_all(&ReplicaRequest::SnapshotPage { id: self.id, after }).await;
+            let page_of = |node: &NodeId| match replies.remove(node) {
+                Some(ReplicaReply::Page(page)) => Ok(page),
+                _ => Err(format!(
+                    "the replica on {} stopped responding. Run the backup again",
+                    self.convention.host_name(*node)
+                )),
+            };
+            let (states, next) = merged(self.sources.iter().map(page_of).collect::<Result<_, _>>()?);
+            self.position = next.map(Some);
+            if !states.is_empty() {
+                return Ok(states.into_iter().map(|state| state.save).collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl Drop for ReplicaCut {
+    fn drop(&mut self) {
+        // Without a runtime, the snapshots expire.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let released = self.ask_all(&ReplicaRequest::DropSnapshot(self.id));
+            runtime.spawn(boxed(async move { drop(released.await) }));
+        }
+    }
+}

@@ -1,0 +1,445 @@
+//! Applies requests and directory changes to the engine, and handles its failures. Every method may block on the disk.
+
+use super::tombstone_cutoff;
+use crate::{
+    StoreMetrics,
+    engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
+};
+use odeon_cluster::states::{
+    Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, StateAnswers,
+    StateReply, StateRequest, StateSave, StateTable,
+};
+use odeon_protocol::{ConventionId, NodeId, Time, limits::STATE_REQUEST_BYTES};
+use odeon_sys::{clock::now, medium::Medium, reserve};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
+
+/// Opening reads the whole file, so the delay after a failed attempt doubles up to the maximum.
+const REOPEN_DELAY: Duration = Duration::from_millis(500);
+const REOPEN_DELAY_MAX: Duration = Duration::from_secs(16);
+/// The interval at which a disk is tested after a failed write.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// A replica is idle after this long without a change.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+const SNAPSHOTS_MAX: usize = 4;
+/// A snapshot keeps the file from reusing space, so it expires if it is not read.
+const SNAPSHOT_EXPIRES: Duration = Duration::from_secs(60);
+const PURGES_PER_COMMIT: usize = 10_000;
+const PURGE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The reply to a load while the store waits for an operator.
+pub(crate) const AWAITS_IMPORT: &str = "the cluster was restored without the states of its durable actors. \
+    Import them with `odeon state import FILE`, or accept the store as it is with `odeon state adopt HOST`";
+
+/// One client's batch.
+pub(super) struct Requests {
+    pub(super) number: u64,
+    pub(super) requests: Vec<StateRequest>,
+}
+
+impl Requests {
+    pub(super) fn bytes(&self) -> usize {
+        self.requests.iter().map(|request| if let StateRequest::Save(save) = request { save.bytes() } else { 64 }).sum()
+    }
+}
+
+/// The replica as of its last piece of work.
+#[derive(Clone, Default)]
+pub(super) struct Summary {
+    /// The fields that depend on the time or on catching up are not filled in.
+    pub(super) report: ReplicaReport,
+    pub(super) changed_at: Time,
+    pub(super) failed_writes: u64,
+}
+
+/// Identifies the files and the number that a merge is for. Its results are refused if either has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MergeTarget {
+    pub(super) number: u64,
+    openings: u64,
+}
+
+pub(super) struct LocalReplica {
+    medium: Medium,
+    me: NodeId,
+    convention: ConventionId,
+    metrics: Arc<StoreMetrics>,
+    engine: Option<Engine>,
+    view: ReplicaView,
+    /// Whether the mark has followed `view`.
+    is_current: bool,
+    opening: Option<Opening>,
+    openings: u64,
+    fault: Option<Fault>,
+    failed_writes: u64,
+    changed_at: Time,
+    snapshots: BTreeMap<u64, (Snapshot, Time)>,
+    purge: Option<Purge>,
+}
+
+/// A purge in progress. If it is interrupted, the next one removes its remaining tombstones.
+struct Purge {
+    before: u64,
+    after: Arc<str>,
+    next_at: Time,
+}
+
+struct Fault {
+    why: String,
+    retry_at: Time,
+    reopen_delay: Duration,
+    /// Whether the files are closed and the disk was full. The delay then ends as soon as it has room.
+    awaits_space: bool,
+}
+
+/// redb may panic on a damaged page.
+fn guarded<T>(work: impl FnOnce() -> Result<T, EngineError>) -> Result<T, EngineError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(EngineError::Damaged("reading it panicked".to_owned())))
+}
+
+impl LocalReplica {
+    pub(super) fn new(medium: Medium, me: NodeId, convention: ConventionId, metrics: Arc<StoreMetrics>) -> Self {
+        Self {
+            medium,
+            me,
+            convention,
+            metrics,
+            engine: None,
+            view: ReplicaView::default(),
+            is_current: false,
+            opening: None,
+            openings: 0,
+            fault: None,
+            failed_writes: 0,
+            changed_at: now(),
+            snapshots: BTreeMap::new(),
+            purge: None,
+        }
+    }
+
+    pub(super) const fn medium(&self) -> &Medium {
+        &self.medium
+    }
+
+    /// Takes a view of a directory that lists this boot. From now on, requests under earlier numbers are refused.
+    pub(super) fn follow(&mut self, view: ReplicaView) -> Result<(), String> {
+        (self.view, self.is_current) = (view, false);
+        self.prepare().map(drop)
+    }
+
+    /// Returns what the replica has to do next.
+    pub(super) fn duty(&mut self) -> Result<(Duty, MergeTarget), String> {
+        let (mark, opening) = self.prepare()?;
+        Ok((mark.duty(&self.view, self.me, opening), self.merge_target()))
+    }
+
+    const fn merge_target(&self) -> MergeTarget {
+        MergeTarget { number: self.view.copies.number, openings: self.openings }
+    }
+
+    /// Raises the watermark on disk, and returns the command that records it.
+    pub(super) fn raise_watermark(&mut self) -> Result<ReplicaCommand, String> {
+        let (mark, _) = self.prepare()?;
+        let watermark = mark.watermark + 1;
+        self.with_engine(|engine| engine.set_mark(ReplicaMark { watermark, ..mark }))?;
+        Ok(ReplicaCommand::Watermark { node: self.me, generation: mark.generation, watermark })
+    }
+
+    /// Commits the results of a merge.
+    pub(super) fn merge<T>(
+        &mut self,
+        target: MergeTarget,
+        change: impl FnOnce(&mut Batch<'_>, ReplicaMark) -> Result<T, EngineError>,
+    ) -> Result<T, String> {
+        let (mark, _) = self.prepare()?;
+        if target != self.merge_target() {
+            return Err("the replica set has changed".to_owned());
+        }
+        self.with_engine(|engine| engine.commit(|batch| change(batch, mark)))
+    }
+
+    /// Answers several clients' batches with one commit.
+    pub(super) fn answer(&mut self, batches: &[Requests]) -> Vec<StateAnswers> {
+        let answered = self.try_answer(batches, None).or_else(|why| {
+            self.failed_writes += 1;
+            // Reads and deletions may still succeed, so that an operator can make room on a full disk.
+            self.try_answer(batches, Some(&why)).map_err(|_| why)
+        });
+        answered.unwrap_or_else(|why| {
+            let failed = |batch: &Requests| vec![StateReply::Failed(why.clone()); batch.requests.len()];
+            batches.iter().map(|batch| StateAnswers::Replies { is_whole: false, replies: failed(batch) }).collect()
+        })
+    }
+
+    fn try_answer(&mut self, batches: &[Requests], fault: Option<&str>) -> Result<Vec<StateAnswers>, String> {
+        let (mark, opening) = self.prepare()?;
+        let (number, serves) = (self.view.copies.number, mark.serves(&self.view, self.me, opening));
+        let (is_whole, awaits_import) = (mark.counts(&self.view, self.me), self.view.record.awaits_import);
+        let answer = |batch: &mut Batch<'_>, asked: &Requests| {
+            if !serves || asked.number != number {
+                return Ok(StateAnswers::Elsewhere { number });
+            }
+            let (mut replies, mut bytes) = (Vec::with_capacity(asked.requests.len()), 0);
+            for request in &asked.requests {
+                let refusal = match request {
+                    StateRequest::Save(StateSave { state: None, id, .. }) if id.number > 0 => None,
+                    StateRequest::Save(_) => fault,
+                    _ if bytes >= STATE_REQUEST_BYTES => Some("the reply is full"),
+                    StateRequest::Load { .. } if awaits_import => Some(AWAITS_IMPORT),
+                    StateRequest::Load { .. } => fault,
+                    _ => None,
+                };
+                let reply = refusal.map_or_else(|| batch.answer(request), |why| Ok(StateReply::Failed(why.into())))?;
+                bytes += if let StateReply::Loaded(Some(save)) = &reply { save.bytes() } else { 0 };
+                replies.push(reply);
+            }
+            Ok(StateAnswers::Replies { is_whole, replies })
+        };
+        self.with_engine(|engine| engine.commit(|batch| batches.iter().map(|asked| answer(batch, asked)).collect()))
+    }
+
+    /// Returns a page of the records. An agent of an earlier release fills itself from pages with states, without further checks.
+    pub(super) fn page(&mut self, number: u64, after: Option<&str>, is_list: bool) -> Result<StatePage, String> {
+        let (mark, _) = self.prepare()?;
+        if !is_list && (number != self.view.copies.number || !mark.counts(&self.view, self.me)) {
+            return Err("the replica is not complete in the requested replica set".to_owned());
+        }
+        self.with_engine(|engine| engine.snapshot().page(after, is_list))
+    }
+
+    /// Reads the committed records.
+    pub(super) fn read<T>(&mut self, read: impl FnOnce(&Snapshot) -> Result<T, EngineError>) -> Result<T, String> {
+        self.prepare()?;
+        self.with_engine(|engine| read(engine.snapshot()))
+    }
+
+    /// Works without a quorum too, because that is when a backup is needed most.
+    pub(super) fn take_snapshot(&mut self, id: u64) -> Result<ReplicaReport, String> {
+        if self.snapshots.len() >= SNAPSHOTS_MAX {
+            return Err(format!("{SNAPSHOTS_MAX} backups are already running"));
+        }
+        self.open()?;
+        let snapshot = self.with_engine(|engine| Ok(engine.snapshot().clone()))?;
+        self.snapshots.insert(id, (snapshot, now()));
+        Ok(self.summary().report)
+    }
+
+    pub(super) fn snapshot_page(&mut self, id: u64, after: Option<&str>) -> Result<StatePage, String> {
+        let (snapshot, used) = self.snapshots.get_mut(&id).ok_or("the snapshot has expired")?;
+        *used = now();
+        guarded(|| snapshot.page(after, false)).map_err(|error| self.fail(&error))
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is a job of the writer")]
+    pub(super) fn drop_snapshot(&mut self, id: u64) -> Result<(), String> {
+        self.snapshots.remove(&id);
+        Ok(())
+    }
+
+    /// Opens the files if needed, and lets the mark follow the directory.
+    fn prepare(&mut self) -> Result<(ReplicaMark, Opening), String> {
+        let before = self.open()?;
+        if let (true, Some(opening)) = (self.is_current, self.opening) {
+            return Ok((before, opening));
+        }
+        let (mark, cleanup) = before.follow(&self.view, self.me);
+        match cleanup {
+            Cleanup::None => {}
+            Cleanup::Purge(before) => self.purge(before.min(tombstone_cutoff()), None)?,
+            Cleanup::SetAside => {
+                self.close();
+                self.set_aside("outdated", "it predates a purge, an adoption or a recovery")?;
+                self.open()?;
+            }
+        }
+        if mark != before || cleanup == Cleanup::SetAside {
+            self.with_engine(|engine| engine.set_mark(mark))?;
+        }
+        if mark.condition == Condition::Lost
+            && before.condition != Condition::Lost
+            && self.view.copies.now.contains(&self.me)
+        {
+            let cause = if before.condition == Condition::Blank {
+                "its files are missing"
+            } else {
+                "its files are an old copy"
+            };
+            tracing::warn!(
+                "this host's state replica has lost data, because {cause}. It will be refilled from the others"
+            );
+        }
+        self.is_current = true;
+        let opening = Opening { number: self.view.copies.number, watermark: mark.watermark };
+        Ok((mark, *self.opening.get_or_insert(opening)))
+    }
+
+    /// Purges one batch of tombstones. Maintenance continues with the others, because millions of them would block the saves for minutes.
+    fn purge(&mut self, before: u64, after: Option<&str>) -> Result<(), String> {
+        let next = self.with_engine(|engine| engine.commit(|batch| batch.purge(before, after, PURGES_PER_COMMIT)))?;
+        self.purge = next.map(|after| Purge { before, after, next_at: now() + PURGE_INTERVAL });
+        Ok(())
+    }
+
+    fn open(&mut self) -> Result<ReplicaMark, String> {
+        if let Some(engine) = &self.engine {
+            return Ok(engine.mark());
+        }
+        if let Some(fault) = self.fault.as_ref().filter(|fault| now() < fault.retry_at) {
+            return Err(fault.why.clone());
+        }
+        let (medium, convention) = (self.medium.clone(), self.convention);
+        let open = || guarded(|| Engine::open(&medium, convention));
+        let opened = match open() {
+            Err(EngineError::OtherConvention(other)) => {
+                self.set_aside(&format!("left-{other}"), "it belongs to another cluster").map(|()| open())?
+            }
+            Err(error @ EngineError::Damaged(_)) => self.set_aside("damaged", &error.to_string()).map(|()| open())?,
+            opened => opened,
+        };
+        let engine = opened.map_err(|error| self.note_fault(&error))?;
+        if let Some(loss) = engine.loss() {
+            tracing::error!(
+                "this host's state replica has lost data, because {loss}. It will be refilled from the others"
+            );
+        }
+        *self.metrics.states.lock() = engine.totals().by_type.clone();
+        (self.fault, self.is_current, self.opening, self.openings) = (None, false, None, self.openings + 1);
+        self.purge = None;
+        Ok(self.engine.insert(engine).mark())
+    }
+
+    fn set_aside(&mut self, label: &str, why: &str) -> Result<(), String> {
+        let file = engine::set_aside(&self.medium, label).map_err(|error| self.note_fault(&error))?;
+        tracing::warn!(file, why, "the state replica's file was set aside");
+        Ok(())
+    }
+
+    fn with_engine<T>(&mut self, work: impl FnOnce(&mut Engine) -> Result<T, EngineError>) -> Result<T, String> {
+        let engine = self.engine.as_mut().ok_or("the replica's files are not open")?;
+        let digest = engine.totals().digest;
+        let outcome = guarded(|| work(engine));
+        if engine.totals().digest != digest {
+            self.changed_at = now();
+            *self.metrics.states.lock() = engine.totals().by_type.clone();
+        }
+        outcome.map_err(|error| self.fail(&error))
+    }
+
+    fn fail(&mut self, error: &EngineError) -> String {
+        let is_damaged = matches!(error, EngineError::Damaged(_));
+        if is_damaged || self.engine.as_ref().is_some_and(Engine::is_broken) {
+            self.snapshots.clear();
+            let engine = self.engine.take();
+            _ = catch_unwind(AssertUnwindSafe(|| drop(engine)));
+        }
+        if is_damaged && let Err(why) = self.set_aside("damaged", &error.to_string()) {
+            return why;
+        }
+        self.note_fault(error)
+    }
+
+    fn note_fault(&mut self, error: &EngineError) -> String {
+        let why = format!("{}: {error}", self.medium.path().display());
+        if self.fault.as_ref().is_none_or(|fault| fault.why != why) {
+            tracing::error!(%why, "failed to write this host's state replica; retrying");
+        }
+        let delay = self.fault.as_ref().map_or(REOPEN_DELAY, |fault| fault.reopen_delay);
+        let (retry_at, reopen_delay) = match (&self.engine, &self.fault) {
+            (Some(_), Some(fault)) if now() < fault.retry_at => (fault.retry_at, delay),
+            (Some(_), _) => (now() + PROBE_INTERVAL, delay),
+            (None, _) => (now() + delay, (delay * 2).min(REOPEN_DELAY_MAX)),
+        };
+        let awaits_space = self.engine.is_none() && self.medium.free_bytes().is_some_and(reserve::is_full);
+        self.fault = Some(Fault { why: why.clone(), retry_at, reopen_delay, awaits_space });
+        why
+    }
+
+    pub(super) fn needs_maintenance(&self) -> bool {
+        self.fault.is_some()
+            || self.purge.is_some()
+            || !self.snapshots.is_empty()
+            || self.engine.as_ref().is_some_and(Engine::needs_maintenance)
+    }
+
+    /// Runs checkpoints and purges, expires snapshots, and tests a disk that has failed. Failures end up in the summary.
+    pub(super) fn maintain(&mut self) {
+        self.snapshots.retain(|_, (_, used)| now().since(*used) < SNAPSHOT_EXPIRES);
+        if let Some(fault) = self.fault.as_mut().filter(|fault| fault.awaits_space)
+            && !self.medium.free_bytes().is_some_and(reserve::is_full)
+        {
+            (fault.retry_at, fault.awaits_space) = (now(), false);
+        }
+        if self.fault.as_ref().is_some_and(|fault| now() >= fault.retry_at)
+            && self.open().is_ok()
+            && self.with_engine(Engine::probe).is_ok()
+        {
+            self.fault = None;
+            tracing::info!("this host's state replica can be written again");
+        }
+        if let Some(Purge { before, after, .. }) = self.purge.take_if(|purge| now() >= purge.next_at) {
+            _ = self.purge(before, Some(&after));
+        }
+        if self.engine.is_some() {
+            let is_idle = now().since(self.changed_at) >= IDLE_AFTER;
+            _ = self.with_engine(|engine| engine.maintain(is_idle));
+        }
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let mut report =
+            ReplicaReport { fault: self.fault.as_ref().map(|fault| fault.why.clone()), ..ReplicaReport::default() };
+        if let Some(engine) = &self.engine {
+            let (mark, totals) = (engine.mark(), engine.totals());
+            let serves =
+                self.is_current && self.opening.is_some_and(|opening| mark.serves(&self.view, self.me, opening));
+            let checkpoint_fault =
+                || engine.checkpoint_fault().map(|why| format!("{}: {why}", self.medium.path().display()));
+            report = ReplicaReport {
+                number: if serves { self.view.copies.number } else { 0 },
+                condition: mark.condition,
+                fault: report.fault.take().or_else(checkpoint_fault),
+                digest: Some(totals.digest),
+                states: totals.states().count,
+                bytes: totals.states().bytes,
+                old_tombstones: totals.tombstones_before(tombstone_cutoff()),
+                ..report
+            };
+        }
+        Summary { report, changed_at: self.changed_at, failed_writes: self.failed_writes }
+    }
+
+    pub(super) fn close(&mut self) {
+        self.snapshots.clear();
+        if let Some(Err(error)) = self.engine.take().map(|engine| guarded(|| engine.close())) {
+            tracing::warn!(%error, "the state replica keeps its write-ahead log, which the next start will replay");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_cluster::states::SaveId;
+    use odeon_sys::medium::SimulatedDisk;
+
+    #[test]
+    fn a_large_purge_is_spread_over_several_turns() {
+        let medium = Medium::Simulated(SimulatedDisk::default());
+        let mut replica = LocalReplica::new(medium, NodeId(1), ConventionId(1), Arc::default());
+        let id = SaveId { epoch: 1, number: 1 };
+        let tombstone =
+            |key: usize| StateSave { name: key.to_string().into(), id, type_name: "t".into(), at: 5, state: None };
+        let fill = |batch: &mut Batch<'_>| (0..PURGES_PER_COMMIT + 7).try_for_each(|key| batch.copy(&tombstone(key)));
+        replica.open().unwrap();
+        replica.with_engine(|engine| engine.commit(fill)).unwrap();
+        replica.purge(7200, None).unwrap();
+        assert_eq!(replica.summary().report.old_tombstones, 7);
+        replica.purge.as_mut().unwrap().next_at = now();
+        replica.maintain();
+        assert!(replica.summary().report.old_tombstones == 0 && replica.purge.is_none());
+    }
+}

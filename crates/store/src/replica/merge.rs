@@ -1,0 +1,137 @@
+//! Fetches the states that another replica has and this one lacks.
+//!
+//! It sends the digests of its own ranges of names, gets the other replica's save ids for the ranges that differ, and reads only the states
+//! that are newer. An agent of an earlier release lists all its save ids instead.
+
+use super::{Replica, local::MergeTarget};
+use crate::{
+    engine::{Batch, EngineError, StatePage},
+    observe,
+};
+use odeon_cluster::{
+    Directory,
+    states::{CopyRecord, SaveId, StateAnswers, StateReply, StateRequest, StateSave, StateTable},
+};
+use odeon_protocol::{
+    NodeId,
+    level::RANGE_DIGESTS_LEVEL,
+    limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX},
+    peer::{PeerReply, PeerRequest},
+    replica::{Differences, ReplicaReply, ReplicaRequest},
+};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Names with the sizes of their states.
+type Wanted = VecDeque<(Arc<str>, u64)>;
+
+/// Merges everything that `source` had when this was called. Returns the number of states that were fetched.
+pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, String> {
+    let purged_before = replica.view.borrow().record.generation.purged_before;
+    let (mut after, mut fetched) = (None, 0);
+    loop {
+        let Differences { records: page, last } = next_differences(replica, source, target.number, after).await?;
+        if last.is_none() {
+            break;
+        }
+        after = last;
+        let compare = move |batch: &mut Batch<'_>, _| merge_heads(batch, &page, purged_before);
+        let mut wanted = replica.writer.run(move |local| local.merge(target, compare)).await?;
+        fetched += wanted.len() as u64;
+        while !wanted.is_empty() {
+            let saves = fetch(replica, source, target.number, &mut wanted).await?;
+            let copy = move |batch: &mut Batch<'_>, _| saves.iter().try_for_each(|save| copy_if_newer(batch, save));
+            replica.writer.run(move |local| local.merge(target, copy)).await?;
+        }
+    }
+    // A source that lost its disk meanwhile is not intact now, or has raised the number to be refilled.
+    match observe::report_of(&replica.convention, source).await {
+        Some(report) if observe::is_source(&report, target.number) => Ok(fetched),
+        _ => Err("it changed while it was being read".to_owned()),
+    }
+}
+
+/// Returns the source's next records that this replica may lack.
+async fn next_differences(
+    replica: &Replica,
+    source: NodeId,
+    number: u64,
+    after: Option<Arc<str>>,
+) -> Result<Differences, String> {
+    let has_digests =
+        |directory: &Directory| directory.member(source).is_some_and(|member| member.level >= RANGE_DIGESTS_LEVEL);
+    let mut ranges = Vec::new();
+    if replica.convention.directory(has_digests) {
+        let after = after.clone();
+        ranges = replica.writer.run(move |local| local.read(|states| states.range_digests(after.as_deref()))).await?;
+    }
+    let request = match ranges.is_empty() {
+        true => PeerRequest::StatePage { number, after, is_list: true },
+        false => PeerRequest::Replica(ReplicaRequest::Differences { after, ranges }),
+    };
+    match call(replica, source, request).await? {
+        PeerReply::Replica(ReplicaReply::Differences(found)) if found.last.is_some() => Ok(found),
+        PeerReply::StatePage(Some(records)) => {
+            Ok(Differences { last: records.last().map(|(name, _)| name.clone()), records })
+        }
+        _ => Err("it did not return a list of its states".to_owned()),
+    }
+}
+
+async fn call(replica: &Replica, source: NodeId, request: PeerRequest) -> Result<PeerReply, String> {
+    replica.convention.call(source, request, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())
+}
+
+/// Copies the promises and tombstones of a list, and returns the states that have to be fetched.
+fn merge_heads(batch: &mut Batch<'_>, page: &StatePage, purged_before: u64) -> Result<Wanted, EngineError> {
+    let mut wanted = Wanted::new();
+    for (name, theirs) in page {
+        let (own, other) = (batch.record(name)?, CopyRecord::from(theirs));
+        if other.promised > own.promised.max(own.saved.epoch).max(other.saved.epoch) {
+            batch.promise(name, other.promised)?;
+        }
+        match &theirs.save {
+            Some(_) if other.saved <= own.saved => {}
+            Some(_) if theirs.bytes > 0 => wanted.push_back((name.clone(), theirs.bytes)),
+            // This replica has purged that tombstone already.
+            Some(tombstone) if own.saved == SaveId::default() && (1..purged_before).contains(&tombstone.at) => {}
+            Some(tombstone) => copy_if_newer(batch, tombstone)?,
+            None => {}
+        }
+    }
+    Ok(wanted)
+}
+
+fn copy_if_newer(batch: &mut Batch<'_>, save: &StateSave) -> Result<(), EngineError> {
+    match batch.record(&save.name)?.saved < save.id {
+        false => Ok(()),
+        // The previous release wrote some tombstones without a time.
+        true if save.at == 0 => batch.save(save),
+        true => batch.copy(save),
+    }
+}
+
+/// Reads as many of the wanted states as fit into one reply.
+async fn fetch(replica: &Replica, source: NodeId, number: u64, wanted: &mut Wanted) -> Result<Vec<StateSave>, String> {
+    let mut total = 0;
+    let fits = |(_, bytes): &&(Arc<str>, u64)| {
+        let fits = total < STATE_REQUEST_BYTES as u64 / 2;
+        total += bytes;
+        fits
+    };
+    let names = wanted.iter().take(STATE_REQUESTS_MAX).take_while(fits);
+    let requests = names.map(|(name, _)| StateRequest::Read { name: name.clone() }).collect();
+    let PeerReply::States(StateAnswers::Replies { replies, .. }) =
+        call(replica, source, PeerRequest::States { number, requests }).await?
+    else {
+        return Err("it has a different view of the replica set".to_owned());
+    };
+    let loaded = |reply| if let StateReply::Loaded(save) = reply { Some(save) } else { None };
+    let saves: Vec<_> = replies.into_iter().map_while(loaded).collect();
+    if saves.is_empty() {
+        return Err("it cannot read its states".to_owned());
+    }
+    wanted.drain(..saves.len().min(wanted.len()));
+    Ok(saves.into_iter().flatten().collect())
+}
