@@ -21,7 +21,7 @@ use odeon_cluster::{capability, lease::TIMING};
 use odeon_convention::{ConventionHandle, ConventionStartError, SimulatedMachine};
 use odeon_protocol::{Reason, control::Refusal, operator::OperatorCommand};
 use odeon_router::{RouterHandle, RouterThread};
-use odeon_store::StateKeeper;
+use odeon_store::{StateKeeper, StoreError};
 use odeon_sys::task::boxed;
 use odeon_transport::socket::Socket;
 use parking_lot::Mutex;
@@ -69,7 +69,7 @@ pub enum StartError {
     },
     /// The database for the states of durable actors is unusable.
     #[error("--state {0}")]
-    States(String),
+    States(StoreError),
     /// An operating system call failed.
     #[error("cannot start the agent: {0}")]
     System(#[from] io::Error),

@@ -50,6 +50,6 @@ pub use end::AgentEnd;
 pub use observe::{OtlpEndpoint, RecentLog};
 pub use odeon_cluster::{capability, problems, requirement};
 pub use odeon_convention::{self as convention, identity};
-pub use odeon_store::{PostgresUrl, ReplicaStatus, StoreStatus};
+pub use odeon_store::{PostgresUrl, ReplicaStatus, StoreError, StoreStatus, UrlError};
 #[doc(hidden)]
 pub use workers::{SimulatedProcess, SpawnSimulated};

@@ -97,7 +97,7 @@ impl StateKeeper {
         whole: bool,
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
         self.check_backend()?;
-        self.backend.page(after, whole).await
+        Ok(self.backend.page(after, whole).await?)
     }
 
     /// Returns the entries of the due index after one that are due at `until`.
@@ -110,7 +110,7 @@ impl StateKeeper {
             let text = "dormant actors are not woken for their reminders until every host has been upgraded";
             return Err(Refusal::new(Reason::Unsupported, text));
         }
-        self.backend.due_page(after, until).await
+        Ok(self.backend.due_page(after, until).await?)
     }
 
     /// Returns the stored state of an actor, for `odeon state show`.

@@ -6,6 +6,7 @@ use super::{
     observe,
     postgres::{PostgresSnapshot, PostgresStore},
 };
+use crate::StoreError;
 use odeon_cluster::{
     Liveness,
     states::{
@@ -16,8 +17,7 @@ use odeon_cluster::{
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
-    Boot, NodeId, Reason,
-    control::Refusal,
+    Boot, NodeId,
     peer::{PeerReply, PeerRequest},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -63,14 +63,14 @@ impl StateBackend {
         party: (NodeId, Option<Boot>),
         number: u64,
         requests: Vec<StateRequest>,
-    ) -> Result<StateAnswers, String> {
+    ) -> Result<StateAnswers, StoreError> {
         match self {
             Self::Replicas(convention) => {
                 match convention.call_over_link(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await
                 {
                     Ok(PeerReply::States(answers)) => Ok(answers),
-                    Ok(_) => Err("it sent an unexpected reply".to_owned()),
-                    Err(error) => Err(error.to_string()),
+                    Ok(_) => Err(StoreError::UnexpectedReply),
+                    Err(error) => Err(error.into()),
                 }
             }
             Self::Postgres(database) => {
@@ -84,7 +84,7 @@ impl StateBackend {
         &self,
         after: Option<Arc<str>>,
         whole: bool,
-    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), StoreError> {
         match self {
             Self::Replicas(convention) => {
                 let began = Instant::now();
@@ -96,8 +96,7 @@ impl StateBackend {
                 }
             }
             Self::Postgres(database) => {
-                let states = database.page(after.as_deref().unwrap_or_default(), whole).await;
-                let states = states.map_err(|text| Refusal { reason: Reason::Unreachable, text })?;
+                let states = database.page(after.as_deref().unwrap_or_default(), whole).await?;
                 let next = states.last().map(|last| last.save.name.clone());
                 Ok((states, next))
             }
@@ -105,7 +104,7 @@ impl StateBackend {
     }
 
     /// Returns the entries of the due index after one that are due at `until`.
-    pub(super) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, Refusal> {
+    pub(super) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, StoreError> {
         let pages = match self {
             Self::Replicas(convention) => {
                 let request = |_| PeerRequest::Replica(ReplicaRequest::Due { after: after.clone(), until });
@@ -113,15 +112,12 @@ impl StateBackend {
                     |reply| if let PeerReply::Replica(ReplicaReply::Due(page)) = reply { Some(page) } else { None };
                 ask_quorum(convention, request, page).await?
             }
-            Self::Postgres(database) => {
-                let page = database.due_page(after.as_ref(), until).await;
-                vec![page.map_err(|text| Refusal { reason: Reason::Unreachable, text })?]
-            }
+            Self::Postgres(database) => vec![database.due_page(after.as_ref(), until).await?],
         };
         Ok(DuePage::merge(pages, until))
     }
 
-    pub(super) async fn cut(&self) -> Result<StateCut, String> {
+    pub(super) async fn cut(&self) -> Result<StateCut, StoreError> {
         match self {
             Self::Replicas(convention) => ReplicaCut::take(convention).await.map(StateCut::Replicas),
             Self::Postgres(database) => {
@@ -136,7 +132,7 @@ async fn page_of_replicas(
     convention: &ConventionHandle,
     after: Option<Arc<str>>,
     whole: bool,
-) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+) -> Result<(Vec<ListedState>, Option<Arc<str>>), StoreError> {
     let request = |number| PeerRequest::StatePage { number, after: after.clone(), is_list: !whole };
     let page = |reply| if let PeerReply::StatePage(page) = reply { page } else { None };
     Ok(merged(ask_quorum::<StatePage>(convention, request, page).await?))
@@ -149,7 +145,7 @@ async fn ask_quorum<T: Send + 'static>(
     convention: &ConventionHandle,
     request: impl Fn(u64) -> PeerRequest,
     answer: fn(PeerReply) -> Option<T>,
-) -> Result<Vec<T>, Refusal> {
+) -> Result<Vec<T>, StoreError> {
     let mut copies = convention.directory(|directory| directory.state_copies().clone());
     copies.now.sort_by_key(|node| (*node != convention.me(), convention.liveness(*node) != Liveness::Up));
     let (number, needed) = (copies.number, sources_needed(copies.now.len()));
@@ -170,10 +166,7 @@ async fn ask_quorum<T: Send + 'static>(
     };
     let pages = observe::gather(&copies.now, ask, |pages: &BTreeMap<NodeId, T>| pages.len() >= needed).await;
     if pages.len() < needed {
-        let text = "the state store cannot reach a quorum of its replicas. \
-            Run `odeon backup FILE` to save the states from the remaining replicas"
-            .to_owned();
-        return Err(Refusal { reason: Reason::NoQuorum, text });
+        return Err(StoreError::NoQuorum);
     }
     Ok(pages.into_values().collect())
 }
@@ -196,7 +189,7 @@ impl StateCut {
     }
 
     /// Returns the next states in the order of their names, and an empty page at the end.
-    pub async fn next_page(&mut self) -> Result<Vec<StateSave>, String> {
+    pub async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
         match self {
             Self::Replicas(cut) => cut.next_page().await,
             Self::Postgres(snapshot) => snapshot.next_page().await,

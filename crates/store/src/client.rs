@@ -57,7 +57,7 @@ impl StoreView {
         let quorum = keeper.backend.quorum();
         let link_peer = |node: &NodeId| Some((*node, keeper.convention.link_peer(*node)?));
         let link_peers = quorum.now.iter().chain(&quorum.next).filter_map(link_peer).collect();
-        Self { quorum, link_peers, refusal: keeper.check_backend().err() }
+        Self { quorum, link_peers, refusal: keeper.check_backend().err().map(Refusal::from) }
     }
 
     /// Sends the client every view that follows this one.
@@ -160,7 +160,7 @@ impl ClientDriver {
         let is_light = matches!(backend, StateBackend::Replicas(_)) && are_small_saves(&requests);
         let party = (copy, self.view.link_peers.get(&copy).copied());
         let exchange = boxed(async move {
-            let answer = backend.ask(party, number, requests).await;
+            let answer = backend.ask(party, number, requests).await.map_err(|error| error.to_string());
             events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
         });
         if is_light {

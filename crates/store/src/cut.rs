@@ -1,6 +1,7 @@
 //! A consistent cut of the built-in store, for a backup: snapshots of several replicas, merged page by page.
 
 use super::observe;
+use crate::StoreError;
 use odeon_cluster::states::{
     ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateSave, merged, sources_needed,
 };
@@ -32,7 +33,7 @@ pub struct ReplicaCut {
 
 impl ReplicaCut {
     /// Takes a consistent cut if a quorum is up. Otherwise it takes the snapshots of the replicas that are up.
-    pub(super) async fn take(convention: &ConventionHandle) -> Result<Self, String> {
+    pub(super) async fn take(convention: &ConventionHandle) -> Result<Self, StoreError> {
         let mut attempt = 1;
         loop {
             let view = convention.directory(odeon_cluster::Directory::replicas);
@@ -46,7 +47,7 @@ impl ReplicaCut {
         }
     }
 
-    async fn try_to_take(convention: &ConventionHandle, view: &ReplicaView) -> Result<Self, String> {
+    async fn try_to_take(convention: &ConventionHandle, view: &ReplicaView) -> Result<Self, StoreError> {
         let (number, needed) = (view.copies.number, sources_needed(view.copies.now.len()));
         let mut members = view.copies.now.clone();
         members.retain(|node| observe::is_upgraded(convention, *node));
@@ -78,9 +79,7 @@ impl ReplicaCut {
         let is_current = convention.directory(|directory| directory.state_copies().number) == number;
         cut.is_consistent = needed > 0 && has_quorum.count() >= needed && is_current;
         if !cut.is_consistent && !taken.values().any(|report| report.condition.was_complete()) {
-            return Err(
-                "no complete replica of the states can be read. See `odeon status`, or use --without-states".to_owned()
-            );
+            return Err(StoreError::NoCompleteReplica);
         }
         cut.states = taken.values().map(|report| report.states).max().unwrap_or(0);
         cut.sources = taken.into_keys().collect();
@@ -102,15 +101,12 @@ impl ReplicaCut {
     }
 
     /// Returns the next states in the order of their names, and an empty page at the end.
-    pub(super) async fn next_page(&mut self) -> Result<Vec<StateSave>, String> {
+    pub(super) async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
         while let Some(after) = self.position.clone() {
             let mut replies = self.ask_all(&ReplicaRequest::SnapshotPage { id: self.id, after }).await;
             let page_of = |node: &NodeId| match replies.remove(node) {
                 Some(ReplicaReply::Page(page)) => Ok(page),
-                _ => Err(format!(
-                    "the replica on {} stopped responding. Run the backup again",
-                    self.convention.host_name(*node)
-                )),
+                _ => Err(StoreError::SourceLost(self.convention.host_name(*node))),
             };
             let (states, next) = merged(self.sources.iter().map(page_of).collect::<Result<_, _>>()?);
             self.position = next.map(Some);

@@ -24,6 +24,7 @@ mod backend;
 mod client;
 mod cut;
 mod engine;
+mod error;
 mod handover;
 mod leader;
 mod metrics;
@@ -38,9 +39,12 @@ pub use admin::Import;
 pub use archive::KnownName;
 pub use backend::StateCut;
 pub(crate) use client::StateReplyTo;
+pub use engine::EngineError;
+pub use error::StoreError;
 pub use metrics::{KeptStates, StoreMetrics};
 pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
 pub use postgres::PostgresUrl;
+pub use postgres::{PostgresFault, UrlError};
 pub use postgres::{PostgresRestore, PostgresSnapshot};
 pub use progress::{Operations, Progress};
 
@@ -91,7 +95,7 @@ impl StateKeeper {
         router: &RouterHandle,
         metrics: &Arc<StoreMetrics>,
         url: Option<&PostgresUrl>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StoreError> {
         let backend = match url {
             Some(url) => {
                 StateBackend::Postgres(PostgresStore::open(url.clone(), convention.clone(), metrics.clone()).await?)
@@ -140,21 +144,18 @@ impl StateKeeper {
     }
 
     /// Refuses if the states are in a database that this agent was not given.
-    fn check_backend(&self) -> Result<(), Refusal> {
-        let (StateBackend::Replicas(_), Some(label)) = (&self.backend, self.database()) else { return Ok(()) };
-        let text = format!(
-            "this cluster's states are stored in {label}. Start the agent on {} with --state",
-            self.convention.name()
-        );
-        Err(Refusal { reason: Reason::Unsupported, text })
+    fn check_backend(&self) -> Result<(), StoreError> {
+        let (StateBackend::Replicas(_), Some(database)) = (&self.backend, self.database()) else { return Ok(()) };
+        Err(StoreError::DatabaseNotConfigured { database, host: self.convention.name().to_owned() })
     }
 
     /// Returns why the database cannot be used now, if there is one.
     pub async fn database_fault(&self) -> Option<String> {
-        match &self.backend {
-            StateBackend::Postgres(database) => database.check().await.err(),
-            StateBackend::Replicas(_) => self.check_backend().err().map(|why| why.text),
-        }
+        let checked = match &self.backend {
+            StateBackend::Postgres(database) => database.check().await,
+            StateBackend::Replicas(_) => self.check_backend(),
+        };
+        checked.err().map(|error| error.to_string())
     }
 
     /// Does the same as [`Self::database_fault`], but does not wait for a database that hangs.
@@ -201,7 +202,7 @@ impl StateKeeper {
     /// Saves or loads a state. `reply` is called once, on any thread.
     pub fn ask(&self, request: StateRequest, reply: StateReplyTo) {
         if let Err(why) = self.check_backend() {
-            return reply(Err(why));
+            return reply(Err(why.into()));
         }
         if matches!(request, StateRequest::Load { .. }) && self.awaits_import() {
             return reply(Err(Refusal { reason: Reason::NoQuorum, text: replica::AWAITS_IMPORT.to_owned() }));
@@ -220,8 +221,8 @@ impl StateKeeper {
     }
 
     /// Returns all states at one moment.
-    pub async fn cut(&self) -> Result<StateCut, String> {
-        self.check_backend().map_err(|why| why.text)?;
+    pub async fn cut(&self) -> Result<StateCut, StoreError> {
+        self.check_backend()?;
         self.backend.cut().await
     }
 

@@ -1,6 +1,7 @@
 //! A replica's files while no agent runs: inspected by `odeon recover`, and written by `odeon restore`.
 
 use super::engine::{Engine, EngineError};
+use crate::StoreError;
 use odeon_cluster::states::{Condition, ReplicaMark, StateSave};
 use odeon_protocol::ConventionId;
 use odeon_sys::medium::Medium;
@@ -39,19 +40,19 @@ pub struct NewReplica(Engine);
 
 impl NewReplica {
     /// Creates the replica's file.
-    pub fn create(medium: &Medium, convention: ConventionId) -> Result<Self, String> {
-        Engine::open(medium, convention).map(Self).map_err(|error| error.to_string())
+    pub fn create(medium: &Medium, convention: ConventionId) -> Result<Self, StoreError> {
+        Engine::open(medium, convention).map(Self).map_err(StoreError::Engine)
     }
 
     /// Adds a page of states.
-    pub fn write(&mut self, saves: &[StateSave]) -> Result<(), String> {
+    pub fn write(&mut self, saves: &[StateSave]) -> Result<(), StoreError> {
         let written = self.0.commit(|batch| saves.iter().try_for_each(|save| batch.copy(save)));
-        written.and_then(|()| self.0.maintain(false)).map_err(|error| error.to_string())
+        written.and_then(|()| self.0.maintain(false)).map_err(StoreError::Engine)
     }
 
     /// Marks the replica as complete, and leaves it in one file.
-    pub fn finish(mut self) -> Result<(), String> {
+    pub fn finish(mut self) -> Result<(), StoreError> {
         let marked = self.0.set_mark(ReplicaMark { condition: Condition::Complete, ..ReplicaMark::default() });
-        marked.and_then(|()| self.0.close()).map_err(|error| error.to_string())
+        marked.and_then(|()| self.0.close()).map_err(StoreError::Engine)
     }
 }

@@ -14,7 +14,7 @@ use odeon_convention::{
     probe,
 };
 use odeon_protocol::{Boot, level::FEATURE_LEVEL};
-use odeon_store::PostgresUrl;
+use odeon_store::{PostgresUrl, StoreError};
 use odeon_sys::{clock::wall, medium::Medium};
 use odeon_transport::tls::{Authority, NodeKey, TlsError};
 use std::path::PathBuf;
@@ -49,6 +49,9 @@ pub enum RestoreError {
     /// The states or the builds cannot be written. The data directory is not an agent's yet, so the command can be repeated.
     #[error("failed to restore the backup: {0}. Fix that, and run the command again")]
     Write(String),
+    /// The states cannot be written.
+    #[error("failed to restore the backup: {0}. Fix that, and run the command again")]
+    Store(#[from] StoreError),
     /// The new log cannot be written.
     #[error("failed to restore the backup: {why}. Remove the contents of {} and try again", path.display())]
     Log {
@@ -185,7 +188,7 @@ async fn state_target(
     let has_states = contents.states.is_some() && !request.without_states;
     let replica = || match files.states.size() {
         Some(_) => Err(DataDirError::NotEmpty { path: request.data.clone(), found: STATES }.into()),
-        None => StateTarget::replica(staged, backup.convention).map_err(RestoreError::Write),
+        None => StateTarget::replica(staged, backup.convention).map_err(RestoreError::Store),
     };
     let Some(database) = backup.directory.state_database() else {
         return Ok(match (has_states, backup.directory.state_copies().number) {
@@ -199,12 +202,10 @@ async fn state_target(
         (false, _) => Ok((StateTarget::Nowhere, untouched)),
         // The built-in store uses them if the operator switches to it.
         (true, None) => Ok((replica()?, untouched)),
-        (true, Some(url)) => {
-            Ok(match url.begin_restore(backup.convention, database).await.map_err(RestoreError::Write)? {
-                Some(restore) => (StateTarget::Database(Box::new(restore)), RestoredStates::Database(url.to_string())),
-                None => (StateTarget::Nowhere, RestoredStates::DatabaseUntouched(url.to_string())),
-            })
-        }
+        (true, Some(url)) => Ok(match url.begin_restore(backup.convention, database).await? {
+            Some(restore) => (StateTarget::Database(Box::new(restore)), RestoredStates::Database(url.to_string())),
+            None => (StateTarget::Nowhere, RestoredStates::DatabaseUntouched(url.to_string())),
+        }),
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
 use crate::builds::BuildStore;
 use odeon_cluster::states::StateSave;
 use odeon_protocol::ConventionId;
-use odeon_store::{PostgresRestore, offline::NewReplica};
+use odeon_store::{PostgresRestore, StoreError, offline::NewReplica};
 use odeon_sys::medium::Medium;
 use std::path::Path;
 
@@ -48,13 +48,13 @@ pub(super) enum StateTarget {
 }
 
 impl StateTarget {
-    pub(super) fn replica(staged: &Medium, convention: ConventionId) -> Result<Self, String> {
+    pub(super) fn replica(staged: &Medium, convention: ConventionId) -> Result<Self, StoreError> {
         // An interrupted restore may have left the file.
         _ = staged.remove();
         NewReplica::create(staged, convention).map(|replica| Self::Replica(Box::new(replica)))
     }
 
-    async fn write(&mut self, page: &[StateSave]) -> Result<(), String> {
+    async fn write(&mut self, page: &[StateSave]) -> Result<(), StoreError> {
         match self {
             Self::Nowhere => Ok(()),
             Self::Replica(replica) => replica.write(page),
@@ -62,7 +62,7 @@ impl StateTarget {
         }
     }
 
-    async fn finish(self) -> Result<(), String> {
+    async fn finish(self) -> Result<(), StoreError> {
         match self {
             Self::Nowhere => Ok(()),
             Self::Replica(replica) => replica.finish(),
@@ -80,7 +80,7 @@ pub(super) async fn unpack(
     let ((_, mut reader), mut upload) = (ArchiveReader::open(file)?, None);
     while let Some(section) = reader.next_section()? {
         match section {
-            Section::States(page) => states.write(&page).await.map_err(RestoreError::Write)?,
+            Section::States(page) => states.write(&page).await?,
             Section::Build(build, chunk) => {
                 let (number, written) = upload.take().unzip();
                 let written = written.unwrap_or(0) + chunk.0.len() as u64;
@@ -94,5 +94,5 @@ pub(super) async fn unpack(
         }
         progress(reader.position());
     }
-    states.finish().await.map_err(RestoreError::Write)
+    Ok(states.finish().await?)
 }

@@ -3,16 +3,19 @@
 use odeon_protocol::ConventionId;
 use std::io;
 
+/// Why a replica's files cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum EngineError {
+pub enum EngineError {
     /// The disk refused. The data is intact, and a retry may succeed.
     #[error("{0}")]
     Unwritable(String),
     /// The data is wrong, and has to come from other replicas.
     #[error("the file is damaged: {0}")]
     Damaged(String),
+    /// A later release has written the file.
     #[error("the file has format {0}, which only a newer release can read. Start that release again")]
     LaterFormat(u32),
+    /// The file was written in another cluster.
     #[error("the file belongs to cluster {0}")]
     OtherConvention(ConventionId),
 }

@@ -26,7 +26,7 @@ mod tests;
 mod totals;
 
 pub(crate) use batch::Batch;
-pub(crate) use error::EngineError;
+pub use error::EngineError;
 pub(crate) use layers::{Snapshot, StatePage};
 pub(crate) use totals::Totals;
 

@@ -7,6 +7,7 @@ use super::{
     session::{Isolation, Session},
     tables::{self, RESTORE, SaveColumns},
 };
+use crate::StoreError;
 use odeon_cluster::states::{StateDatabase, StateSave};
 use odeon_protocol::ConventionId;
 use std::{sync::Arc, time::Duration};
@@ -38,7 +39,7 @@ fn take(session: &mut Option<Session>) -> Outcome<Session> {
 
 impl PostgresStore {
     /// Starts a `REPEATABLE READ` transaction. Saves continue while it is open.
-    pub(crate) async fn snapshot(&self) -> Result<PostgresSnapshot, String> {
+    pub(crate) async fn snapshot(&self) -> Result<PostgresSnapshot, StoreError> {
         let database = &self.database;
         let begin = async {
             // This creates the tables if the server was unreachable when the agent started.
@@ -55,7 +56,7 @@ impl PostgresStore {
 
 impl PostgresSnapshot {
     /// Returns about 1 MiB of the next states in name order, without deleted ones. An empty page marks the end.
-    pub async fn next_page(&mut self) -> Result<Vec<StateSave>, String> {
+    pub async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
         if self.is_complete {
             return Ok(Vec::new());
         }
@@ -85,7 +86,7 @@ impl PostgresUrl {
         &self,
         convention: ConventionId,
         database: &StateDatabase,
-    ) -> Result<Option<PostgresRestore>, String> {
+    ) -> Result<Option<PostgresRestore>, StoreError> {
         let session = claim(self, &convention.to_string(), database).await.map_err(|fault| self.explain(&fault))?;
         Ok(session.map(|session| PostgresRestore { url: self.clone(), session: Some(session) }))
     }
@@ -115,7 +116,7 @@ async fn claim(url: &PostgresUrl, convention: &str, database: &StateDatabase) ->
 
 impl PostgresRestore {
     /// Adds states. If a name occurs more than once, its latest save wins.
-    pub async fn write(&mut self, saves: &[StateSave]) -> Result<(), String> {
+    pub async fn write(&mut self, saves: &[StateSave]) -> Result<(), StoreError> {
         let write = async {
             let session = take(&mut self.session)?;
             session.query(RESTORE, &SaveColumns::new(saves).values()).await?;
@@ -126,7 +127,7 @@ impl PostgresRestore {
     }
 
     /// Commits the tables and all states. It fails if any [`Self::write`] has failed.
-    pub async fn finish(mut self) -> Result<(), String> {
+    pub async fn finish(mut self) -> Result<(), StoreError> {
         let commit = async { take(&mut self.session)?.commit().await };
         commit.await.map_err(|fault| self.url.explain(&fault))
     }

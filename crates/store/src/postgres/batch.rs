@@ -74,7 +74,7 @@ pub(super) async fn answer(
                     groups.extend([second, first]);
                     continue;
                 }
-                vec![StateReply::Failed(database.url.explain(&fault)); group.len()]
+                vec![StateReply::Failed(database.url.explain(&fault).to_string()); group.len()]
             }
             outcome => outcome?,
         };

@@ -119,7 +119,7 @@ impl Connector {
         // This name is only sent to the server. The verifier compares the certificate with the host as it was given.
         let is_sendable = ServerName::try_from(server.host.as_str()).is_ok();
         let name = if is_sendable { server.host.clone() } else { address.ip().to_string() };
-        let mut tls = MakeRustlsConnect::new(tls.map_err(PostgresFault::tls)?);
+        let mut tls = MakeRustlsConnect::new(tls.map_err(|error| PostgresFault::tls(error.to_string()))?);
         let Ok(tls) = MakeTlsConnect::<Socket>::make_tls_connect(&mut tls, &name);
         Ok(Session::start(login.connect_raw(socket, tls).await?, self.commit_lock))
     }

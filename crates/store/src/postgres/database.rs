@@ -13,6 +13,7 @@ use super::{
     session::{Isolation, STATEMENT_LIMIT, Session},
     tables::{self, StoreRow},
 };
+use crate::StoreError;
 use odeon_cluster::states::StateDatabase;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{directory::Command, limits::DIAL_BYTES_MAX};
@@ -46,8 +47,8 @@ impl PostgresUrl {
     /// Lets the next convention that uses the database continue with the states in it, wherever they came from.
     ///
     /// # Errors
-    /// Returns the cause and advice in one line if the database cannot be reached or changed.
-    pub async fn adopt(&self) -> Result<(), String> {
+    /// Fails if the database cannot be reached or changed.
+    pub async fn adopt(&self) -> Result<(), StoreError> {
         let offer = async {
             let session = Connector::new(self, "operator").connect().await?;
             session.begin(Isolation::ReadCommitted).await?;
@@ -58,8 +59,8 @@ impl PostgresUrl {
         offer.await.map(drop).map_err(|fault| self.explain(&fault))
     }
 
-    pub(super) fn explain(&self, fault: &PostgresFault) -> String {
-        format!("{self}: {fault}")
+    pub(super) fn explain(&self, fault: &PostgresFault) -> StoreError {
+        StoreError::Postgres { database: self.to_string(), fault: fault.clone() }
     }
 }
 

@@ -14,7 +14,7 @@ const CHECK_LOAD: &str = "Check whether the server is overloaded, waits for a sy
 const NAME_PRIMARY: &str = "Put the primary in the URL, or list all servers separated by commas";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultKind {
+pub(crate) enum FaultKind {
     /// A later attempt may succeed.
     Temporary,
     /// The settings cannot work, so an agent does not start with them.
@@ -25,11 +25,12 @@ pub(super) enum FaultKind {
     Data,
 }
 
+/// A failure of the database, with advice for the operator.
 #[derive(Clone, Debug)]
-pub(super) struct PostgresFault {
-    pub(super) kind: FaultKind,
-    pub(super) cause: String,
-    pub(super) advice: &'static str,
+pub struct PostgresFault {
+    pub(crate) kind: FaultKind,
+    pub(crate) cause: String,
+    pub(crate) advice: &'static str,
 }
 
 impl PostgresFault {

@@ -22,9 +22,11 @@ mod tls;
 mod url;
 
 pub use backup::{PostgresRestore, PostgresSnapshot};
-pub use url::PostgresUrl;
+pub(crate) use fault::FaultKind;
+pub use fault::PostgresFault;
+pub use url::{PostgresUrl, UrlError};
 
-use crate::StoreMetrics;
+use crate::{StoreError, StoreMetrics};
 use database::Database;
 use fault::Outcome;
 use odeon_cluster::states::{ListedState, StateReply, StateRequest};
@@ -55,7 +57,7 @@ impl PostgresStore {
         url: PostgresUrl,
         convention: ConventionHandle,
         metrics: Arc<StoreMetrics>,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, StoreError> {
         url.settings.tls.warn_of_missing_roots();
         let database = Arc::new(Database::new(url, convention));
         let probe = async {
@@ -80,7 +82,7 @@ impl PostgresStore {
     ///
     /// The reply is [`StateReply::Failed`] if the server refuses that request, or if the call has already read
     /// [`odeon_protocol::limits::STATE_REQUEST_BYTES`] of states.
-    pub(super) async fn answer(&self, requests: &[StateRequest]) -> Result<Vec<StateReply>, String> {
+    pub(super) async fn answer(&self, requests: &[StateRequest]) -> Result<Vec<StateReply>, StoreError> {
         let mut turn = self.explain(self.database.turn().await)?;
         let outcome = async {
             let replies = batch::answer(&self.database, &mut turn.session, requests).await?;
@@ -91,7 +93,7 @@ impl PostgresStore {
     }
 
     /// Lists the next states after a name. It includes their bytes if `whole` is set.
-    pub(crate) async fn page(&self, after: &str, whole: bool) -> Result<Vec<ListedState>, String> {
+    pub(crate) async fn page(&self, after: &str, whole: bool) -> Result<Vec<ListedState>, StoreError> {
         let mut turn = self.explain(self.database.turn().await)?;
         let outcome = async {
             self.database.begin(&mut turn.session, Isolation::ReadCommitted).await?;
@@ -102,7 +104,11 @@ impl PostgresStore {
     }
 
     /// Reads a page of the due index.
-    pub(super) async fn due_page(&self, after: Option<&DueEntry>, until: UnixMillis) -> Result<Vec<DueEntry>, String> {
+    pub(super) async fn due_page(
+        &self,
+        after: Option<&DueEntry>,
+        until: UnixMillis,
+    ) -> Result<Vec<DueEntry>, StoreError> {
         let mut turn = self.explain(self.database.turn().await)?;
         let outcome = async {
             if !self.database.due.exists() {
@@ -116,7 +122,7 @@ impl PostgresStore {
     }
 
     /// Checks that the database can be used now, and that no commit of this agent is stuck.
-    pub(super) async fn check(&self) -> Result<(), String> {
+    pub(super) async fn check(&self) -> Result<(), StoreError> {
         let mut turn = self.explain(self.database.turn().await)?;
         let outcome = async {
             self.database.begin(&mut turn.session, Isolation::ReadCommitted).await?;
@@ -126,7 +132,7 @@ impl PostgresStore {
         self.explain(turn.finish(outcome))
     }
 
-    fn explain<T>(&self, outcome: Outcome<T>) -> Result<T, String> {
+    fn explain<T>(&self, outcome: Outcome<T>) -> Result<T, StoreError> {
         outcome.map_err(|fault| self.database.url.explain(&fault))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{
     Replica,
+    error::ReplicaError,
     local::{LocalReplica, MergeTarget},
     merge::merge,
 };
@@ -112,12 +113,12 @@ async fn raise_watermarks(replica: &Replica) {
     }
 }
 
-async fn register(replica: &Replica) -> Result<(), String> {
+async fn register(replica: &Replica) -> Result<(), ReplicaError> {
     propose(replica, Command::Replicas(replica.writer.run(LocalReplica::raise_watermark).await?)).await
 }
 
-async fn propose(replica: &Replica, command: Command) -> Result<(), String> {
-    replica.convention.propose(command).await.map(drop).map_err(|error| error.to_string())
+async fn propose(replica: &Replica, command: Command) -> Result<(), ReplicaError> {
+    replica.convention.propose(command).await.map(drop).map_err(ReplicaError::Propose)
 }
 
 async fn perform_duties(replica: &Replica) {
@@ -159,10 +160,14 @@ async fn perform_duties(replica: &Replica) {
 }
 
 /// Returns how long to wait for a change of the directory before the next duty.
-async fn perform_duty(replica: &Replica, view: &ReplicaView, next_busy_compare: &mut Time) -> Result<Duration, String> {
+async fn perform_duty(
+    replica: &Replica,
+    view: &ReplicaView,
+    next_busy_compare: &mut Time,
+) -> Result<Duration, ReplicaError> {
     let (me, (duty, target)) = (replica.convention.me(), replica.writer.run(LocalReplica::duty).await?);
     if target.number != view.copies.number {
-        return Err("the replica set has changed".to_owned());
+        return Err(ReplicaError::SetChanged);
     }
     match duty {
         Duty::Propose(command) => propose(replica, command).await?,
@@ -203,13 +208,13 @@ async fn find_sources(
     replica: &Replica,
     view: &ReplicaView,
     count: usize,
-) -> Result<Vec<(NodeId, ReplicaReport)>, String> {
+) -> Result<Vec<(NodeId, ReplicaReport)>, ReplicaError> {
     let is_source = |report: &ReplicaReport| observe::is_source(report, view.copies.number);
     let is_enough =
         |reports: &BTreeMap<NodeId, ReplicaReport>| reports.values().filter(|of| is_source(of)).count() >= count;
     let reports = observe::reports_until(&replica.convention, &others(replica, view), is_enough).await;
     if !is_enough(&reports) {
-        return Err(format!("fewer than {count} other replicas can be read"));
+        return Err(ReplicaError::TooFewSources(count));
     }
     Ok(reports.into_iter().filter(|(_, report)| is_source(report)).take(count).collect())
 }
@@ -222,7 +227,7 @@ async fn merge_enough(
     target: MergeTarget,
     count: usize,
     own_digest: Option<u64>,
-) -> Result<(), String> {
+) -> Result<(), ReplicaError> {
     for (source, report) in &find_sources(replica, view, count).await? {
         if own_digest.is_none() || report.digest != own_digest {
             merge_and_log(replica, *source, target).await?;
@@ -231,8 +236,10 @@ async fn merge_enough(
     Ok(())
 }
 
-async fn merge_and_log(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<(), String> {
-    let states = merge(replica, source, target).await.map_err(|why| format!("replica {source}: {why}"))?;
+async fn merge_and_log(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<(), ReplicaError> {
+    let states = merge(replica, source, target)
+        .await
+        .map_err(|why| ReplicaError::Merge { from: source, error: Box::new(why) })?;
     if states > 0 {
         tracing::info!(%source, states, "states were read from another host");
     }
@@ -245,7 +252,7 @@ async fn catch_up(
     view: &ReplicaView,
     target: MergeTarget,
     next_busy_compare: &mut Time,
-) -> Result<(), String> {
+) -> Result<(), ReplicaError> {
     let gaps = replica.catch_up.lock().gaps(replica.writer.summary().failed_writes);
     let (own, began) = (replica.report(), now());
     let is_planted = planted::is(Fault::NoCatchUp);

@@ -1,6 +1,6 @@
 //! Applies requests and directory changes to the engine, and handles its failures. Every method may block on the disk.
 
-use super::tombstone_cutoff;
+use super::{error::ReplicaError, tombstone_cutoff};
 use crate::{
     StoreMetrics,
     engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
@@ -89,7 +89,7 @@ struct Purge {
 }
 
 struct Fault {
-    why: String,
+    why: ReplicaError,
     retry_at: Time,
     reopen_delay: Duration,
     /// Whether the files are closed and the disk was full. The delay then ends as soon as it has room.
@@ -126,13 +126,13 @@ impl LocalReplica {
     }
 
     /// Takes a view of a directory that lists this boot. From now on, requests under earlier numbers are refused.
-    pub(super) fn follow(&mut self, view: ReplicaView) -> Result<(), String> {
+    pub(super) fn follow(&mut self, view: ReplicaView) -> Result<(), ReplicaError> {
         (self.view, self.is_current) = (view, false);
         self.prepare().map(drop)
     }
 
     /// Returns what the replica has to do next.
-    pub(super) fn duty(&mut self) -> Result<(Duty, MergeTarget), String> {
+    pub(super) fn duty(&mut self) -> Result<(Duty, MergeTarget), ReplicaError> {
         let (mark, opening) = self.prepare()?;
         Ok((mark.duty(&self.view, self.me, opening), self.merge_target()))
     }
@@ -142,7 +142,7 @@ impl LocalReplica {
     }
 
     /// Raises the watermark on disk, and returns the command that records it.
-    pub(super) fn raise_watermark(&mut self) -> Result<ReplicaCommand, String> {
+    pub(super) fn raise_watermark(&mut self) -> Result<ReplicaCommand, ReplicaError> {
         let (mark, _) = self.prepare()?;
         let watermark = mark.watermark + 1;
         self.with_engine(|engine| engine.set_mark(ReplicaMark { watermark, ..mark }))?;
@@ -154,10 +154,10 @@ impl LocalReplica {
         &mut self,
         target: MergeTarget,
         change: impl FnOnce(&mut Batch<'_>, ReplicaMark) -> Result<T, EngineError>,
-    ) -> Result<T, String> {
+    ) -> Result<T, ReplicaError> {
         let (mark, _) = self.prepare()?;
         if target != self.merge_target() {
-            return Err("the replica set has changed".to_owned());
+            return Err(ReplicaError::SetChanged);
         }
         self.with_engine(|engine| engine.commit(|batch| change(batch, mark)))
     }
@@ -167,15 +167,15 @@ impl LocalReplica {
         let answered = self.try_answer(batches, None).or_else(|why| {
             self.failed_writes += 1;
             // Reads and deletions may still succeed, so that an operator can make room on a full disk.
-            self.try_answer(batches, Some(&why)).map_err(|_| why)
+            self.try_answer(batches, Some(&why.to_string())).map_err(|_| why)
         });
         answered.unwrap_or_else(|why| {
-            let failed = |batch: &Requests| vec![StateReply::Failed(why.clone()); batch.requests.len()];
+            let failed = |batch: &Requests| vec![StateReply::Failed(why.to_string()); batch.requests.len()];
             batches.iter().map(|batch| StateAnswers::Replies { is_whole: false, replies: failed(batch) }).collect()
         })
     }
 
-    fn try_answer(&mut self, batches: &[Requests], fault: Option<&str>) -> Result<Vec<StateAnswers>, String> {
+    fn try_answer(&mut self, batches: &[Requests], fault: Option<&str>) -> Result<Vec<StateAnswers>, ReplicaError> {
         let (mark, opening) = self.prepare()?;
         let (number, serves) = (self.view.copies.number, mark.serves(&self.view, self.me, opening));
         let (is_whole, awaits_import) = (mark.counts(&self.view, self.me), self.view.record.awaits_import);
@@ -203,24 +203,27 @@ impl LocalReplica {
     }
 
     /// Returns a page of the records. An agent of an earlier release fills itself from pages with states, without further checks.
-    pub(super) fn page(&mut self, number: u64, after: Option<&str>, is_list: bool) -> Result<StatePage, String> {
+    pub(super) fn page(&mut self, number: u64, after: Option<&str>, is_list: bool) -> Result<StatePage, ReplicaError> {
         let (mark, _) = self.prepare()?;
         if !is_list && (number != self.view.copies.number || !mark.counts(&self.view, self.me)) {
-            return Err("the replica is not complete in the requested replica set".to_owned());
+            return Err(ReplicaError::Incomplete);
         }
         self.with_engine(|engine| engine.snapshot().page(after, is_list))
     }
 
     /// Reads the committed records.
-    pub(super) fn read<T>(&mut self, read: impl FnOnce(&Snapshot) -> Result<T, EngineError>) -> Result<T, String> {
+    pub(super) fn read<T>(
+        &mut self,
+        read: impl FnOnce(&Snapshot) -> Result<T, EngineError>,
+    ) -> Result<T, ReplicaError> {
         self.prepare()?;
         self.with_engine(|engine| read(engine.snapshot()))
     }
 
     /// Works without a quorum too, because that is when a backup is needed most.
-    pub(super) fn take_snapshot(&mut self, id: u64) -> Result<ReplicaReport, String> {
+    pub(super) fn take_snapshot(&mut self, id: u64) -> Result<ReplicaReport, ReplicaError> {
         if self.snapshots.len() >= SNAPSHOTS_MAX {
-            return Err(format!("{SNAPSHOTS_MAX} backups are already running"));
+            return Err(ReplicaError::TooManySnapshots(SNAPSHOTS_MAX));
         }
         self.open()?;
         let snapshot = self.with_engine(|engine| Ok(engine.snapshot().clone()))?;
@@ -228,20 +231,20 @@ impl LocalReplica {
         Ok(self.summary().report)
     }
 
-    pub(super) fn snapshot_page(&mut self, id: u64, after: Option<&str>) -> Result<StatePage, String> {
-        let (snapshot, used) = self.snapshots.get_mut(&id).ok_or("the snapshot has expired")?;
+    pub(super) fn snapshot_page(&mut self, id: u64, after: Option<&str>) -> Result<StatePage, ReplicaError> {
+        let (snapshot, used) = self.snapshots.get_mut(&id).ok_or(ReplicaError::SnapshotExpired)?;
         *used = now();
         guarded(|| snapshot.page(after, false)).map_err(|error| self.fail(&error))
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "it is a job of the writer")]
-    pub(super) fn drop_snapshot(&mut self, id: u64) -> Result<(), String> {
+    pub(super) fn drop_snapshot(&mut self, id: u64) -> Result<(), ReplicaError> {
         self.snapshots.remove(&id);
         Ok(())
     }
 
     /// Opens the files if needed, and lets the mark follow the directory.
-    fn prepare(&mut self) -> Result<(ReplicaMark, Opening), String> {
+    fn prepare(&mut self) -> Result<(ReplicaMark, Opening), ReplicaError> {
         let before = self.open()?;
         if let (true, Some(opening)) = (self.is_current, self.opening) {
             return Ok((before, opening));
@@ -278,13 +281,13 @@ impl LocalReplica {
     }
 
     /// Purges one batch of tombstones. Maintenance continues with the others, because millions of them would block the saves for minutes.
-    fn purge(&mut self, before: u64, after: Option<&str>) -> Result<(), String> {
+    fn purge(&mut self, before: u64, after: Option<&str>) -> Result<(), ReplicaError> {
         let next = self.with_engine(|engine| engine.commit(|batch| batch.purge(before, after, PURGES_PER_COMMIT)))?;
         self.purge = next.map(|after| Purge { before, after, next_at: now() + PURGE_INTERVAL });
         Ok(())
     }
 
-    fn open(&mut self) -> Result<ReplicaMark, String> {
+    fn open(&mut self) -> Result<ReplicaMark, ReplicaError> {
         if let Some(engine) = &self.engine {
             return Ok(engine.mark());
         }
@@ -312,14 +315,14 @@ impl LocalReplica {
         Ok(self.engine.insert(engine).mark())
     }
 
-    fn set_aside(&mut self, label: &str, why: &str) -> Result<(), String> {
+    fn set_aside(&mut self, label: &str, why: &str) -> Result<(), ReplicaError> {
         let file = engine::set_aside(&self.medium, label).map_err(|error| self.note_fault(&error))?;
         tracing::warn!(file, why, "the state replica's file was set aside");
         Ok(())
     }
 
-    fn with_engine<T>(&mut self, work: impl FnOnce(&mut Engine) -> Result<T, EngineError>) -> Result<T, String> {
-        let engine = self.engine.as_mut().ok_or("the replica's files are not open")?;
+    fn with_engine<T>(&mut self, work: impl FnOnce(&mut Engine) -> Result<T, EngineError>) -> Result<T, ReplicaError> {
+        let engine = self.engine.as_mut().ok_or(ReplicaError::NotOpen)?;
         let digest = engine.totals().digest;
         let outcome = guarded(|| work(engine));
         if engine.totals().digest != digest {
@@ -329,7 +332,7 @@ impl LocalReplica {
         outcome.map_err(|error| self.fail(&error))
     }
 
-    fn fail(&mut self, error: &EngineError) -> String {
+    fn fail(&mut self, error: &EngineError) -> ReplicaError {
         let is_damaged = matches!(error, EngineError::Damaged(_));
         if is_damaged || self.engine.as_ref().is_some_and(Engine::is_broken) {
             self.snapshots.clear();
@@ -342,8 +345,8 @@ impl LocalReplica {
         self.note_fault(error)
     }
 
-    fn note_fault(&mut self, error: &EngineError) -> String {
-        let why = format!("{}: {error}", self.medium.path().display());
+    fn note_fault(&mut self, error: &EngineError) -> ReplicaError {
+        let why = ReplicaError::Files { file: self.medium.path().to_owned(), error: error.clone() };
         if self.fault.as_ref().is_none_or(|fault| fault.why != why) {
             tracing::error!(%why, "failed to write this host's state replica; retrying");
         }
@@ -391,7 +394,7 @@ impl LocalReplica {
 
     pub(super) fn summary(&self) -> Summary {
         let mut report =
-            ReplicaReport { fault: self.fault.as_ref().map(|fault| fault.why.clone()), ..ReplicaReport::default() };
+            ReplicaReport { fault: self.fault.as_ref().map(|fault| fault.why.to_string()), ..ReplicaReport::default() };
         if let Some(engine) = &self.engine {
             let (mark, totals) = (engine.mark(), engine.totals());
             let serves =

@@ -3,7 +3,7 @@
 //! It sends the digests of its own ranges of names, gets the other replica's save ids for the ranges that differ, and reads only the states
 //! that are newer. An agent of an earlier release lists all its save ids instead.
 
-use super::{Replica, local::MergeTarget};
+use super::{Replica, error::MergeError, local::MergeTarget};
 use crate::{
     engine::{Batch, EngineError, StatePage},
     observe,
@@ -27,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 type Wanted = VecDeque<(Arc<str>, u64)>;
 
 /// Merges everything that `source` had when this was called. Returns the number of states that were fetched.
-pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, String> {
+pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, MergeError> {
     let purged_before = replica.view.borrow().record.generation.purged_before;
     let (mut after, mut fetched) = (None, 0);
     loop {
@@ -48,7 +48,7 @@ pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget
     // A source that lost its disk meanwhile is not intact now, or has raised the number to be refilled.
     match observe::report_of(&replica.convention, source).await {
         Some(report) if observe::is_source(&report, target.number) => Ok(fetched),
-        _ => Err("it changed while it was being read".to_owned()),
+        _ => Err(MergeError::Changed),
     }
 }
 
@@ -58,7 +58,7 @@ async fn next_differences(
     source: NodeId,
     number: u64,
     after: Option<Arc<str>>,
-) -> Result<Differences, String> {
+) -> Result<Differences, MergeError> {
     let has_digests =
         |directory: &Directory| directory.member(source).is_some_and(|member| member.level >= RANGE_DIGESTS_LEVEL);
     let mut ranges = Vec::new();
@@ -75,12 +75,12 @@ async fn next_differences(
         PeerReply::StatePage(Some(records)) => {
             Ok(Differences { last: records.last().map(|(name, _)| name.clone()), records })
         }
-        _ => Err("it did not return a list of its states".to_owned()),
+        _ => Err(MergeError::NoList),
     }
 }
 
-async fn call(replica: &Replica, source: NodeId, request: PeerRequest) -> Result<PeerReply, String> {
-    replica.convention.call(source, request, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())
+async fn call(replica: &Replica, source: NodeId, request: PeerRequest) -> Result<PeerReply, MergeError> {
+    replica.convention.call(source, request, REQUEST_TIMEOUT).await.map_err(MergeError::Call)
 }
 
 /// Copies the promises and tombstones of a list, and returns the states that have to be fetched.
@@ -113,7 +113,12 @@ fn copy_if_newer(batch: &mut Batch<'_>, save: &StateSave) -> Result<(), EngineEr
 }
 
 /// Reads as many of the wanted states as fit into one reply.
-async fn fetch(replica: &Replica, source: NodeId, number: u64, wanted: &mut Wanted) -> Result<Vec<StateSave>, String> {
+async fn fetch(
+    replica: &Replica,
+    source: NodeId,
+    number: u64,
+    wanted: &mut Wanted,
+) -> Result<Vec<StateSave>, MergeError> {
     let mut total = 0;
     let fits = |(_, bytes): &&(Arc<str>, u64)| {
         let fits = total < STATE_REQUEST_BYTES as u64 / 2;
@@ -125,12 +130,12 @@ async fn fetch(replica: &Replica, source: NodeId, number: u64, wanted: &mut Want
     let PeerReply::States(StateAnswers::Replies { replies, .. }) =
         call(replica, source, PeerRequest::States { number, requests }).await?
     else {
-        return Err("it has a different view of the replica set".to_owned());
+        return Err(MergeError::OtherView);
     };
     let loaded = |reply| if let StateReply::Loaded(save) = reply { Some(save) } else { None };
     let saves: Vec<_> = replies.into_iter().map_while(loaded).collect();
     if saves.is_empty() {
-        return Err("it cannot read its states".to_owned());
+        return Err(MergeError::Unreadable);
     }
     wanted.drain(..saves.len().min(wanted.len()));
     Ok(saves.into_iter().flatten().collect())

@@ -11,6 +11,7 @@
 //! There is no file and no thread until the directory lists this host as a replica.
 
 mod duties;
+mod error;
 mod local;
 mod merge;
 mod pause;
@@ -18,6 +19,7 @@ mod writer;
 
 use crate::StoreMetrics;
 use duties::CatchUp;
+use error::ReplicaError;
 pub(super) use local::AWAITS_IMPORT;
 use local::LocalReplica;
 use odeon_cluster::states::{
@@ -99,13 +101,13 @@ impl Replica {
             }
             PeerRequest::Replica(request) => match self.serve_own(request).await {
                 Ok(reply) => PeerReply::Replica(reply),
-                Err(text) => PeerReply::Refused(Refusal { reason: Reason::Unreachable, text }),
+                Err(error) => PeerReply::Refused(Refusal::new(Reason::Unreachable, error.to_string())),
             },
             _ => PeerReply::StatePage(None),
         }
     }
 
-    async fn serve_own(&self, request: ReplicaRequest) -> Result<ReplicaReply, String> {
+    async fn serve_own(&self, request: ReplicaRequest) -> Result<ReplicaReply, ReplicaError> {
         match request {
             ReplicaRequest::Report => return Ok(ReplicaReply::Report(self.report())),
             ReplicaRequest::Missed(count) => {
@@ -119,13 +121,13 @@ impl Replica {
                 return taken.map(ReplicaReply::Report).inspect_err(|_| _ = self.pause.end(id));
             }
             ReplicaRequest::Resume(id) if self.pause.end(id) => {}
-            ReplicaRequest::Resume(_) => return Err("the pause for the snapshot has expired".to_owned()),
+            ReplicaRequest::Resume(_) => return Err(ReplicaError::PauseExpired),
             ReplicaRequest::SnapshotPage { id, after } => {
                 let page = self.writer.run(move |local| local.snapshot_page(id, after.as_deref())).await;
                 return page.map(ReplicaReply::Page);
             }
             ReplicaRequest::Differences { .. } | ReplicaRequest::Due { .. } if !self.is_member() => {
-                return Err("it has no replica".to_owned());
+                return Err(ReplicaError::NoReplica);
             }
             ReplicaRequest::Due { after, until } => {
                 let read = move |local: &mut LocalReplica| local.read(|states| states.due_page(after.as_ref(), until));

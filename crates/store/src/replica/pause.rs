@@ -3,6 +3,7 @@
 //! A backup pauses enough replicas to block every quorum while it takes their snapshots. If one of the snapshots has a save, then every
 //! save that was acknowledged before that one was sent is in a snapshot too, so the merged snapshots are a consistent cut.
 
+use super::error::ReplicaError;
 use std::time::Duration;
 use tokio::{
     sync::watch,
@@ -17,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(1500);
 pub(super) struct Pause(watch::Sender<Option<(u64, Instant)>>);
 
 impl Pause {
-    pub(super) fn begin(&self, id: u64) -> Result<(), String> {
+    pub(super) fn begin(&self, id: u64) -> Result<(), ReplicaError> {
         let begun = self.0.send_if_modified(|pause| {
             let is_free = pause.is_none_or(|(_, until)| until <= Instant::now());
             if is_free {
@@ -25,7 +26,7 @@ impl Pause {
             }
             is_free
         });
-        if begun { Ok(()) } else { Err("another backup is taking its snapshot".to_owned()) }
+        if begun { Ok(()) } else { Err(ReplicaError::AlreadyPaused) }
     }
 
     /// Ends the pause, and returns whether it had lasted until now.

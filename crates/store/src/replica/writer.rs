@@ -2,7 +2,10 @@
 //!
 //! All requests that are waiting go into one commit, and are answered after its fsync.
 
-use super::local::{LocalReplica, Requests, Summary};
+use super::{
+    error::ReplicaError,
+    local::{LocalReplica, Requests, Summary},
+};
 use odeon_cluster::states::{StateAnswers, StateReply, StateRequest};
 use odeon_protocol::Time;
 use odeon_sys::{clock::now, medium::Medium, queue::Queue, task::boxed};
@@ -23,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 const TICK: Duration = Duration::from_millis(250);
 /// A commit takes no further batch once it has this many bytes.
 const COMMIT_BYTES: usize = 8 << 20;
-const STOPPING: &str = "the agent is stopping";
 
 enum Work {
     Answer(Requests, oneshot::Sender<StateAnswers>),
@@ -82,20 +84,20 @@ impl Writer {
     pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
         let (count, (reply, answers)) = (requests.len(), oneshot::channel());
         self.send(Work::Answer(Requests { number, requests }, reply));
-        let stopping = |_| vec![StateReply::Failed(STOPPING.to_owned()); count];
+        let stopping = |_| vec![StateReply::Failed(ReplicaError::Stopping.to_string()); count];
         answers.await.unwrap_or_else(|error| StateAnswers::Replies { is_whole: false, replies: stopping(error) })
     }
 
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&mut LocalReplica) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
+        job: impl FnOnce(&mut LocalReplica) -> Result<T, ReplicaError> + Send + 'static,
+    ) -> Result<T, ReplicaError> {
         let (reply, outcome) = oneshot::channel();
         self.send(Work::Run(Box::new(move |local| {
             let result = job(local);
             Box::new(move || drop(reply.send(result)))
         })));
-        outcome.await.unwrap_or_else(|_| Err(STOPPING.to_owned()))
+        outcome.await.unwrap_or_else(|_| Err(ReplicaError::Stopping))
     }
 
     pub(super) async fn close(&self) {

@@ -3,7 +3,10 @@
 //! webpki does this for ordinary certificates. It refuses server certificates of X.509 version 1 and those that are
 //! marked as a CA, but the `openssl` commands in the PostgreSQL manual create exactly those. They are checked here.
 
-use super::signature::{self, Algorithms};
+use super::{
+    error::ChainError,
+    signature::{self, Algorithms},
+};
 use rustls::{
     RootCertStore,
     client::verify_server_cert_signed_by_trust_anchor,
@@ -15,7 +18,7 @@ use x509_parser::prelude::{
 };
 
 /// The most intermediate certificates that a server may send.
-const INTERMEDIATES_MAX: usize = 10;
+pub(super) const INTERMEDIATES_MAX: usize = 10;
 
 /// The certificates that a server has sent, and the roots that could have issued one of them.
 pub(super) struct Chain<'a> {
@@ -25,9 +28,9 @@ pub(super) struct Chain<'a> {
     now: UnixTime,
 }
 
-pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, ChainError> {
     let parsed = X509Certificate::from_der(der).map(|(_, certificate)| certificate);
-    parsed.map_err(|error| format!("the server's certificate cannot be parsed: {error}"))
+    parsed.map_err(ChainError::Unparsable)
 }
 
 impl<'a> Chain<'a> {
@@ -36,9 +39,9 @@ impl<'a> Chain<'a> {
         intermediates: &'a [CertificateDer<'_>],
         roots: &'a [CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ChainError> {
         if intermediates.len() > INTERMEDIATES_MAX {
-            return Err(format!("the server sent more than {INTERMEDIATES_MAX} intermediate certificates"));
+            return Err(ChainError::TooLong);
         }
         let intermediates = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
         let mut chain = Self { server: parse(server)?, intermediates, roots: Vec::new(), now };
@@ -67,19 +70,18 @@ impl<'a> Chain<'a> {
         self.intermediates.iter().chain(&self.roots).any(|issuer| !matches!(issuer.name_constraints(), Ok(None)))
     }
 
-    pub(super) fn verify(&self, algorithms: Algorithms<'_>) -> Result<(), String> {
+    pub(super) fn verify(&self, algorithms: Algorithms<'_>) -> Result<(), ChainError> {
         if !self.is_current(&self.server) {
             let validity = self.server.validity();
             let (from, until) = (validity.not_before, validity.not_after);
-            return Err(format!("the server's certificate is only valid from {from} until {until}"));
+            return Err(ChainError::NotCurrent { from, until });
         }
-        let untrusted = "the server's certificate was not issued by a trusted root";
         if self.roots.iter().any(|root| root.as_raw() == self.server.as_raw()) {
             Ok(())
         } else if self.server.version() == X509Version::V1 || self.server.is_ca() {
-            self.leads_to_root(algorithms).then_some(()).ok_or_else(|| untrusted.to_owned())
+            self.leads_to_root(algorithms).then_some(()).ok_or(ChainError::Untrusted)
         } else {
-            self.verify_with_webpki(algorithms).map_err(|error| format!("{untrusted} ({error})"))
+            self.verify_with_webpki(algorithms).map_err(ChainError::Refused)
         }
     }
 
@@ -119,22 +121,21 @@ impl<'a> Chain<'a> {
 
     /// If there are any lists, the issuer of the server's certificate must have a current one.
     /// The lists are local files and as trusted as the roots, so their signatures are not checked.
-    pub(super) fn check_revocation(&self, lists: &[CertificateRevocationListDer<'_>]) -> Result<(), String> {
+    pub(super) fn check_revocation(&self, lists: &[CertificateRevocationListDer<'_>]) -> Result<(), ChainError> {
         let mut is_covered = lists.is_empty();
         for list in lists {
-            let (_, list) = CertificateRevocationList::from_der(list)
-                .map_err(|error| format!("a certificate revocation list cannot be parsed: {error}"))?;
+            let (_, list) = CertificateRevocationList::from_der(list).map_err(ChainError::UnparsableList)?;
             let applies_to =
                 |certificate: &X509Certificate<'_>| certificate.issuer().as_raw() == list.issuer().as_raw();
             for certificate in self.sent().chain(&self.roots).filter(|certificate| applies_to(certificate)) {
                 if list.iter_revoked_certificates().any(|revoked| *revoked.serial() == certificate.serial) {
-                    return Err(format!("the certificate of {} has been revoked", certificate.subject()));
+                    return Err(ChainError::Revoked { subject: certificate.subject().to_string() });
                 }
             }
             is_covered |= applies_to(&self.server) && !list.next_update().is_some_and(|time| self.is_past(time));
         }
         let issuer = self.server.issuer();
-        is_covered.then_some(()).ok_or_else(|| format!("there is no current certificate revocation list of {issuer}"))
+        is_covered.then_some(()).ok_or_else(|| ChainError::NoCurrentList { issuer: issuer.to_string() })
     }
 }
 

@@ -1,26 +1,30 @@
 //! Reads certificates, private keys and revocation lists.
 
+use super::error::{FileProblem, TlsSetupError};
 use rustls::{
     crypto::CryptoProvider,
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
-use std::{fmt::Display, fs, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-fn problem(parameter: &str, file: &Path, why: impl Display) -> String {
-    format!("cannot use {parameter}={}: {why}", file.display())
+fn problem(parameter: &'static str, file: &Path, problem: impl Into<FileProblem>) -> TlsSetupError {
+    TlsSetupError::File { parameter, file: file.to_owned(), problem: problem.into() }
 }
 
 /// Reads at least one PEM section of the type `T`.
-fn sections<T: PemObject>(parameter: &str, file: &Path) -> Result<Vec<T>, String> {
+fn sections<T: PemObject>(parameter: &'static str, file: &Path) -> Result<Vec<T>, TlsSetupError> {
     match T::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<T>, _>>) {
-        Ok(found) if found.is_empty() => Err(problem(parameter, file, "the file has no PEM section of the right type")),
+        Ok(found) if found.is_empty() => Err(problem(parameter, file, FileProblem::NoSection)),
         read => read.map_err(|error| problem(parameter, file, error)),
     }
 }
 
-pub(super) fn certificates(parameter: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn certificates(
+    parameter: &'static str,
+    file: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsSetupError> {
     sections(parameter, file)
 }
 
@@ -28,7 +32,7 @@ pub(super) fn certificates(parameter: &str, file: &Path) -> Result<Vec<Certifica
 pub(super) fn revocations(
     file: Option<&Path>,
     directory: Option<&Path>,
-) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsSetupError> {
     let mut lists = file.filter(|file| file.exists()).map_or(Ok(Vec::new()), |file| sections("sslcrl", file))?;
     let Some(directory) = directory else { return Ok(lists) };
     for entry in fs::read_dir(directory).map_err(|error| problem("sslcrldir", directory, error))? {
@@ -39,36 +43,38 @@ pub(super) fn revocations(
         }
     }
     if lists.is_empty() {
-        return Err(problem("sslcrldir", directory, "it has no revocation lists from `openssl rehash`"));
+        return Err(problem("sslcrldir", directory, FileProblem::NoLists));
     }
     Ok(lists)
 }
 
 /// Reads the client certificate and its key. rustls' own loader would refuse an X.509 version 1 certificate.
-pub(super) fn identity(certificate: &Path, key: &Path, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+pub(super) fn identity(
+    certificate: &Path,
+    key: &Path,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, TlsSetupError> {
     let chain = certificates("sslcert", certificate)?;
     let signer = private_key(key)
-        .and_then(|der| provider.key_provider.load_private_key(der).map_err(|error| error.to_string()))
+        .and_then(|der| provider.key_provider.load_private_key(der).map_err(FileProblem::Key))
         .map_err(|why| problem("sslkey", key, why))?;
     let own = chain.first().and_then(|der| X509Certificate::from_der(der).ok());
-    let (_, own) = own.ok_or_else(|| problem("sslcert", certificate, "the certificate cannot be parsed"))?;
+    let (_, own) = own.ok_or_else(|| problem("sslcert", certificate, FileProblem::BadCertificate))?;
     if signer.public_key().is_some_and(|public| public.as_ref() != own.public_key().raw) {
-        return Err(problem("sslkey", key, "the key does not match the client certificate"));
+        return Err(problem("sslkey", key, FileProblem::OtherKey));
     }
     Ok(CertifiedKey::new(chain.clone(), signer))
 }
 
-fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
+fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, FileProblem> {
+    let metadata = fs::metadata(file)?;
     let forbidden = if metadata.uid() == 0 { 0o037 } else { 0o077 };
     if metadata.mode() & forbidden != 0 {
-        return Err("other users can access the file. It needs mode 0600, or 0640 if root owns it".to_owned());
+        return Err(FileProblem::Exposed);
     }
-    let bytes = fs::read(file).map_err(|error| error.to_string())?;
+    let bytes = fs::read(file)?;
     if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
-        return Err("encrypted keys are not supported. Decrypt it with `openssl pkey`".to_owned());
+        return Err(FileProblem::Encrypted);
     }
-    PrivateKeyDer::from_pem_slice(&bytes)
-        .or_else(|_| PrivateKeyDer::try_from(bytes))
-        .map_err(|_| "the file has no private key in PEM or DER format".to_owned())
+    PrivateKeyDer::from_pem_slice(&bytes).or_else(|_| PrivateKeyDer::try_from(bytes)).map_err(|_| FileProblem::NoKey)
 }

@@ -1,12 +1,14 @@
 //! Builds a TLS configuration from libpq's `ssl*` parameters.
 
 mod chain;
+mod error;
 mod files;
 mod names;
 mod signature;
 mod verifier;
 
-use super::url::Parameters;
+use super::url::{Parameters, UrlError};
+use error::TlsSetupError;
 use rustls::{
     ClientConfig, SupportedProtocolVersion,
     crypto::ring,
@@ -62,7 +64,7 @@ pub(super) struct TlsSettings {
 }
 
 impl TlsSettings {
-    pub(super) fn new(parameters: &Parameters) -> Result<Self, String> {
+    pub(super) fn new(parameters: &Parameters) -> Result<Self, UrlError> {
         let roots = match parameters.get("sslrootcert") {
             Some("system") => Roots::System,
             Some(file) => Roots::File(file.into()),
@@ -70,19 +72,19 @@ impl TlsSettings {
         };
         let mode = match (parameters.choice("sslmode", &MODES)?, &roots) {
             (Some(mode), Roots::System) if mode < SslMode::Require => {
-                return Err("sslrootcert=system needs sslmode=verify-full".to_owned());
+                return Err(UrlError::SystemRootsUnverified);
             }
             (_, Roots::System) => SslMode::VerifyFull,
             (mode, _) => mode.unwrap_or(SslMode::Prefer),
         };
         let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
         if is_direct && mode < SslMode::Require {
-            return Err("sslnegotiation=direct needs sslmode=require or stronger".to_owned());
+            return Err(UrlError::DirectWithoutTls);
         }
         let oldest = parameters.choice("ssl_min_protocol_version", &MINOR_VERSIONS)?.unwrap_or(2);
         let newest = parameters.choice("ssl_max_protocol_version", &MINOR_VERSIONS[2..])?.unwrap_or(3);
         if oldest > newest {
-            return Err("ssl_min_protocol_version is higher than ssl_max_protocol_version".to_owned());
+            return Err(UrlError::NoTlsVersion);
         }
         let sends_certificate = parameters.choice("sslcertmode", &[("disable", false), ("allow", true)])?;
         let revocation_directory = parameters.get("sslcrldir").map(PathBuf::from);
@@ -103,7 +105,7 @@ impl TlsSettings {
     }
 
     /// Reads the certificate files, and returns the configuration for a connection to `host`.
-    pub(super) fn client_config(&self, host: &str) -> Result<ClientConfig, String> {
+    pub(super) fn client_config(&self, host: &str) -> Result<ClientConfig, TlsSetupError> {
         let provider = Arc::new(ring::default_provider());
         let verifier = Verifier { trust: self.trust(host)?, algorithms: provider.signature_verification_algorithms };
         let versions: Vec<&'static SupportedProtocolVersion> = [(2, &TLS12), (3, &TLS13)]
@@ -111,11 +113,11 @@ impl TlsSettings {
             .filter_map(|(minor, version)| self.minor_versions.contains(&minor).then_some(version))
             .collect();
         let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions);
-        let builder = builder.map_err(|error| error.to_string())?;
+        let builder = builder?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match self.certificate.as_deref().filter(|file| file.exists()) {
             Some(certificate) => {
-                let key = self.key.as_deref().ok_or("sslcert is set without sslkey")?;
+                let key = self.key.as_deref().ok_or(TlsSetupError::NoKey)?;
                 let identity = files::identity(certificate, key, &provider)?;
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
@@ -129,13 +131,13 @@ impl TlsSettings {
     }
 
     /// Returns `None` if any certificate is accepted. Like libpq, every mode checks the chain if the root file exists.
-    fn trust(&self, host: &str) -> Result<Option<Trust>, String> {
+    fn trust(&self, host: &str) -> Result<Option<Trust>, TlsSetupError> {
         let (roots, checks_name) = match &self.roots {
             Roots::File(file) | Roots::Default(Some(file)) if file.exists() => {
                 (files::certificates("sslrootcert", file)?, self.mode == SslMode::VerifyFull)
             }
             _ if self.mode < SslMode::VerifyCa => return Ok(None),
-            Roots::File(file) => return Err(format!("the root certificate file {} does not exist", file.display())),
+            Roots::File(file) => return Err(TlsSetupError::NoRoots(file.clone())),
             // Anyone can get a certificate from a public authority, so the chain alone would prove nothing.
             Roots::System | Roots::Default(_) => (rustls_native_certs::load_native_certs().certs, true),
         };

@@ -37,9 +37,9 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust {
-            let chain = Chain::new(server, intermediates, &trust.roots, now).map_err(Error::General)?;
-            chain.verify(self.algorithms.all).map_err(Error::General)?;
-            chain.check_revocation(&trust.revocations).map_err(Error::General)?;
+            let chain = Chain::new(server, intermediates, &trust.roots, now)?;
+            chain.verify(self.algorithms.all)?;
+            chain.check_revocation(&trust.revocations)?;
             if let Some(host) = &trust.host
                 && !names::matches(&chain.server, host, chain.is_constrained())
             {
@@ -55,7 +55,7 @@ impl ServerCertVerifier for Verifier {
         signer: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let signer = chain::parse(signer).map_err(Error::General)?;
+        let signer = chain::parse(signer)?;
         let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         match scheme
             .is_some_and(|(_, algorithms)| signature::is_valid(&signer, message, signed.signature(), algorithms))
@@ -71,7 +71,7 @@ impl ServerCertVerifier for Verifier {
         signer: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let signer = chain::parse(signer).map_err(Error::General)?;
+        let signer = chain::parse(signer)?;
         crypto::verify_tls13_signature_with_raw_key(message, &signer.public_key().raw.into(), signed, &self.algorithms)
     }
 

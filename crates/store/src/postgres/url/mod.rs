@@ -1,5 +1,6 @@
 //! Connection settings, read the way libpq reads them: from the URL, then a service file, then `PG*` variables.
 
+mod error;
 mod parameters;
 mod passfile;
 mod servers;
@@ -7,12 +8,13 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
+pub use error::UrlError;
 pub(super) use parameters::Parameters;
 pub(super) use servers::Server;
 
 use super::{socket::SocketOptions, tls::TlsSettings};
 use nix::unistd::{Uid, User};
-use parameters::{Environment, describe};
+use parameters::Environment;
 use std::{env, fmt, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 use tokio_postgres::{Config, config::ChannelBinding};
 
@@ -43,9 +45,9 @@ pub(super) struct Settings {
 }
 
 impl FromStr for PostgresUrl {
-    type Err = String;
+    type Err = UrlError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, UrlError> {
         let environment = |name: &str| match name {
             // This falls back to the user database if the variable is not set.
             "HOME" => env::home_dir()?.into_os_string().into_string().ok(),
@@ -56,12 +58,12 @@ impl FromStr for PostgresUrl {
 }
 
 impl PostgresUrl {
-    fn parse(text: &str, environment: Environment<'_>) -> Result<Self, String> {
+    fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
         let mut parameters = syntax::parse(text.trim())?;
         parameters.add_defaults(environment)?;
         // A bare `postgres://` is more likely an unset shell variable than a request for the default database.
         if ["host", "hostaddr", "port", "dbname", "user"].iter().all(|name| parameters.get(name).is_none()) {
-            return Err("the URL names no host or database. Expected postgres://USER:PASSWORD@HOST/DATABASE".into());
+            return Err(UrlError::Empty);
         }
         refuse_unsupported(&parameters)?;
         let seconds = parameters.number::<i32>("connect_timeout")?.filter(|seconds| *seconds > 0);
@@ -98,21 +100,21 @@ impl Settings {
 }
 
 /// Refuses requirements that Odeon cannot meet, so that it never connects on weaker terms than the user asked for.
-fn refuse_unsupported(parameters: &Parameters) -> Result<(), String> {
+fn refuse_unsupported(parameters: &Parameters) -> Result<(), UrlError> {
     parameters.choice("gssencmode", &[("disable", ()), ("prefer", ())])?;
     // Odeon always looks for a server that accepts writes, which satisfies each of these.
     let writable = ["any", "read-write", "primary", "prefer-standby"].map(|word| (word, ()));
     parameters.choice("target_session_attrs", &writable)?;
     match parameters.get("require_auth") {
-        Some(_) => Err(format!("{} is not supported. Use channel_binding=require", describe("require_auth"))),
+        Some(_) => Err(UrlError::Invalid("require_auth", "is not supported. Use channel_binding=require")),
         None => Ok(()),
     }
 }
 
-fn login(parameters: &Parameters) -> Result<Config, String> {
+fn login(parameters: &Parameters) -> Result<Config, UrlError> {
     let own_name = || User::from_uid(Uid::effective()).ok().flatten().map(|user| user.name);
     let user = parameters.get("user").map(str::to_owned).or_else(own_name);
-    let user = user.ok_or("the agent's user has no name. Put a user in the URL, or set PGUSER")?;
+    let user = user.ok_or(UrlError::NoUser)?;
     let application = parameters.get("application_name").or(parameters.get("fallback_application_name"));
     let bindings = [
         ("disable", ChannelBinding::Disable),
@@ -134,7 +136,7 @@ fn login(parameters: &Parameters) -> Result<Config, String> {
     Ok(login)
 }
 
-fn socket_options(parameters: &Parameters) -> Result<SocketOptions, String> {
+fn socket_options(parameters: &Parameters) -> Result<SocketOptions, UrlError> {
     // Zero selects the system's default.
     let positive = |name| parameters.number::<u32>(name).map(|number| number.filter(|number| *number > 0));
     let seconds = |name| positive(name).map(|number| number.map(|seconds| Duration::from_secs(seconds.into())));

@@ -1,5 +1,6 @@
 //! libpq's connection parameters, and their defaults from a service file and the environment.
 
+use super::UrlError;
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -73,7 +74,7 @@ impl Parameters {
     }
 
     /// Fills in missing parameters, first from the service file and then from the environment.
-    pub(super) fn add_defaults(&mut self, environment: Environment<'_>) -> Result<(), String> {
+    pub(super) fn add_defaults(&mut self, environment: Environment<'_>) -> Result<(), UrlError> {
         self.home = environment("HOME").map(PathBuf::from);
         let names_roots = self.get("sslrootcert").is_some();
         let service = self.values.get("service").cloned().or_else(|| environment("PGSERVICE"));
@@ -95,13 +96,13 @@ impl Parameters {
         Ok(())
     }
 
-    fn add_service(&mut self, service: &str, environment: Environment<'_>) -> Result<(), String> {
+    fn add_service(&mut self, service: &str, environment: Environment<'_>) -> Result<(), UrlError> {
         let own = environment("PGSERVICEFILE").map(PathBuf::from).or_else(|| self.in_home(".pg_service.conf"));
         let system = environment("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned());
         for file in own.into_iter().chain([Path::new(&system).join("pg_service.conf")]) {
             let text = match fs::read_to_string(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                read => read.map_err(|error| format!("cannot read {}: {error}", file.display()))?,
+                read => read.map_err(|error| UrlError::ServiceFile(file.clone(), error))?,
             };
             let mut lines = (1..).zip(text.lines().map(str::trim));
             if !lines.any(|(_, line)| line == format!("[{service}]")) {
@@ -110,13 +111,12 @@ impl Parameters {
             let section = lines.take_while(|(_, line)| !line.starts_with('['));
             for (number, line) in section.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
                 let entry = line.split_once('=').and_then(|(name, value)| Some((known(name)?, value)));
-                let (name, value) = entry
-                    .ok_or_else(|| format!("{}, line {number}: expected a known PARAMETER=VALUE", file.display()))?;
+                let (name, value) = entry.ok_or_else(|| UrlError::ServiceLine(file.clone(), number))?;
                 self.values.entry(name).or_insert_with(|| value.to_owned());
             }
             return Ok(());
         }
-        Err(format!("the service `{service}` is not defined. Add it to ~/.pg_service.conf, or set PGSERVICEFILE"))
+        Err(UrlError::UnknownService(service.to_owned()))
     }
 
     /// Returns the value. An empty value selects the built-in default, so it is `None` too.
@@ -124,19 +124,23 @@ impl Parameters {
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
-        let parse = |value: &str| value.trim().parse().map_err(|_| format!("{} must be a number", describe(name)));
+    pub(super) fn number<T: FromStr>(&self, name: &'static str) -> Result<Option<T>, UrlError> {
+        let parse = |value: &str| value.trim().parse().map_err(|_| UrlError::Invalid(name, "must be a number"));
         self.get(name).map(parse).transpose()
     }
 
     /// Returns the meaning of a parameter that has a fixed set of values.
-    pub(in crate::postgres) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+    pub(in crate::postgres) fn choice<T: Copy>(
+        &self,
+        name: &'static str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, UrlError> {
         let Some(value) = self.get(name) else { return Ok(None) };
         match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value)) {
             Some((_, meaning)) => Ok(Some(*meaning)),
             None => {
-                let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-                Err(format!("{} must be one of: {}", describe(name), words.join(", ")))
+                let words = choices.iter().map(|(word, _)| (*word).to_owned()).collect();
+                Err(UrlError::NotAChoice(name, words))
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The list of servers in the parameters `host`, `hostaddr` and `port`.
 
-use super::parameters::{Parameters, describe};
+use super::{UrlError, parameters::Parameters};
 use std::{fmt, net::IpAddr, path::Path};
 
 /// One entry of the list.
@@ -21,15 +21,15 @@ fn default_socket_directory() -> &'static str {
 
 impl Server {
     /// Returns at least one server.
-    pub(super) fn list(parameters: &Parameters) -> Result<Vec<Self>, String> {
+    pub(super) fn list(parameters: &Parameters) -> Result<Vec<Self>, UrlError> {
         let split = |name| parameters.get(name).map_or_else(Vec::new, |list| list.split(',').collect());
         let (hosts, addresses, ports) = (split("host"), split("hostaddr"), split("port"));
         let count = hosts.len().max(addresses.len()).max(1);
         if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
-            return Err(format!("{} needs one address for each host", describe("hostaddr")));
+            return Err(UrlError::Invalid("hostaddr", "needs one address for each host"));
         }
         if ports.len() > 1 && ports.len() != count {
-            return Err(format!("{} needs a single port, or one for each host", describe("port")));
+            return Err(UrlError::Invalid("port", "needs a single port, or one for each host"));
         }
         let server = |index: usize| {
             let [host, address] = [&hosts, &addresses].map(|list| list.get(index).copied().unwrap_or_default());
@@ -38,14 +38,14 @@ impl Server {
         (0..count).map(server).collect()
     }
 
-    fn new(host: &str, address: &str, port: &str) -> Result<Self, String> {
+    fn new(host: &str, address: &str, port: &str) -> Result<Self, UrlError> {
         let host = [host, address].into_iter().find(|text| !text.is_empty());
         let address = (!address.is_empty()).then(|| address.parse()).transpose();
         let port = if port.is_empty() { Some(5432) } else { port.trim().parse().ok().filter(|port| *port != 0) };
         Ok(Self {
             host: host.unwrap_or_else(|| default_socket_directory()).to_owned(),
-            address: address.map_err(|_| format!("{} must be an IP address", describe("hostaddr")))?,
-            port: port.ok_or_else(|| format!("{} must be a number from 1 to 65535", describe("port")))?,
+            address: address.map_err(|_| UrlError::Invalid("hostaddr", "must be an IP address"))?,
+            port: port.ok_or(UrlError::Invalid("port", "must be a number from 1 to 65535"))?,
         })
     }
 

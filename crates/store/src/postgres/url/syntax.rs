@@ -2,17 +2,20 @@
 //!
 //! Errors never quote a value, because a password with an unescaped character can end up in any part of the URL.
 
-use super::parameters::{self, Parameters};
+use super::{
+    UrlError,
+    parameters::{self, Parameters},
+};
 use odeon_protocol::state::unhex;
 
 /// Parses `postgres://[USER[:PASSWORD]@][HOST][:PORT][,...][/DATABASE][?NAME=VALUE[&...]]`.
-pub(super) fn parse(url: &str) -> Result<Parameters, String> {
+pub(super) fn parse(url: &str) -> Result<Parameters, UrlError> {
     let rest = ["postgres://", "postgresql://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-    let (location, query) = split_query(rest.ok_or("expected postgres://USER:PASSWORD@HOST/DATABASE")?);
+    let (location, query) = split_query(rest.ok_or(UrlError::Scheme)?);
     let (authority, database) = location.split_once('/').unwrap_or((location, ""));
     let (credentials, servers) = authority.rsplit_once('@').unwrap_or(("", authority));
     if credentials.is_empty() && servers.contains(':') && database.contains('@') {
-        return Err("the URL is ambiguous. Write `/` in a password as %2F, and `@` in a database name as %40".into());
+        return Err(UrlError::Ambiguous);
     }
     let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
     let (hosts, ports) = split_servers(servers)?;
@@ -39,7 +42,7 @@ fn split_query(text: &str) -> (&str, &str) {
 }
 
 /// Turns `one:1,[::1]:2` into the lists `one,::1` and `1,2`.
-fn split_servers(servers: &str) -> Result<(String, String), String> {
+fn split_servers(servers: &str) -> Result<(String, String), UrlError> {
     let (mut hosts, mut ports) = (Vec::new(), Vec::new());
     for server in servers.split(',') {
         let (host, port) = match server.strip_prefix('[').map(|rest| rest.split_once(']')) {
@@ -47,7 +50,7 @@ fn split_servers(servers: &str) -> Result<(String, String), String> {
             Some(Some((host, port))) if !host.is_empty() && (port.is_empty() || port.starts_with(':')) => {
                 (host, port.get(1..).unwrap_or_default())
             }
-            Some(_) => return Err("expected an IPv6 address in the form [ADDRESS] or [ADDRESS]:PORT".to_owned()),
+            Some(_) => return Err(UrlError::Ipv6),
         };
         hosts.push(host);
         ports.push(port);
@@ -55,10 +58,10 @@ fn split_servers(servers: &str) -> Result<(String, String), String> {
     Ok((hosts.join(","), ports.join(",")))
 }
 
-fn add_query(found: &mut Parameters, query: &str) -> Result<(), String> {
+fn add_query(found: &mut Parameters, query: &str) -> Result<(), UrlError> {
     let mut follows_password = false;
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').ok_or("expected NAME=VALUE. Write `&` in a value as %26")?;
+        let (name, value) = pair.split_once('=').ok_or(UrlError::QueryPair)?;
         let (name, value) = (decode(name)?, decode(value)?);
         match (name.as_str(), value.as_str()) {
             ("ssl", "true") | ("requiressl", "1") => found.set("sslmode", "require".to_owned()),
@@ -66,9 +69,9 @@ fn add_query(found: &mut Parameters, query: &str) -> Result<(), String> {
             _ => match parameters::known(&name) {
                 Some(name) => found.set(name, value),
                 None if follows_password => {
-                    return Err("an unknown parameter follows the password. Write `&` in a password as %26".into());
+                    return Err(UrlError::UnknownAfterPassword);
                 }
-                None => return Err(format!("unknown parameter `{name}`")),
+                None => return Err(UrlError::UnknownParameter(name)),
             },
         }
         follows_password |= name.ends_with("password");
@@ -77,7 +80,7 @@ fn add_query(found: &mut Parameters, query: &str) -> Result<(), String> {
 }
 
 /// Decodes `%XX`. A `%` without two hexadecimal digits stands for itself.
-fn decode(text: &str) -> Result<String, String> {
+fn decode(text: &str) -> Result<String, UrlError> {
     let mut pieces = text.split('%');
     let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
     for piece in pieces {
@@ -89,5 +92,5 @@ fn decode(text: &str) -> Result<String, String> {
         bytes.extend(rest.bytes());
     }
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "a percent-encoded value contains %00 or is not UTF-8".to_owned())
+    text.ok_or(UrlError::Encoding)
 }

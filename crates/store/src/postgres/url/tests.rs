@@ -2,7 +2,7 @@ use super::{super::tls::SslMode, *};
 
 fn parse(text: &str, variables: &[(&str, &str)]) -> Result<PostgresUrl, String> {
     let environment = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-    PostgresUrl::parse(text, &environment)
+    PostgresUrl::parse(text, &environment).map_err(|error| error.to_string())
 }
 
 /// Returns `USER PASSWORD SERVERS DATABASE`.
