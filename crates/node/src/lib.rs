@@ -22,6 +22,7 @@ mod builds;
 mod clients;
 pub mod config;
 mod controller;
+mod dead_letters;
 mod deployments;
 pub mod doctor;
 mod end;
@@ -33,6 +34,7 @@ mod http;
 mod inner_client;
 mod links;
 mod observe;
+mod operator;
 mod questions;
 pub mod recovery;
 #[cfg(feature = "simulation")]

@@ -1,25 +1,20 @@
 //! Handles operator requests, for example for lists, tokens and workers. The command line and HTTP use the same JSON requests and replies.
 
-use super::{
-    Controller,
-    drain::{move_name, order_host},
-    rebalance::rebalance_all,
-};
+use super::Controller;
 use crate::{
     config::WorkerCommand,
     deployments::{operator::Operator, report},
     host_query::PlannedStop,
     observe::commands::event_of,
-    recovery::{BackupRequest, take_backup},
+    operator::{Removal, TokenRequest},
+    recovery::BackupRequest,
     workers::UnitOrder,
 };
-use odeon_convention::ProposeError;
 use odeon_protocol::{
     Address, Reason, WorkerId,
     access::Access,
-    api::{Event, NewToken, StopReply, TokenRow},
+    api::{Event, StopReply},
     control::{FromAgent, Refusal},
-    directory::{Denied, Role, TokenId},
     limits::MOVE_WAIT,
     operator::OperatorCommand,
     peer::HostOrder,
@@ -27,10 +22,7 @@ use odeon_protocol::{
 use odeon_store::{KnownName, StateKeeper};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{path::PathBuf, time::Duration};
-
-/// The default lifetime of a join token.
-const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
+use std::path::PathBuf;
 
 /// Events keep this much of a user's name.
 const USER_BYTES_MAX: usize = 64;
@@ -107,7 +99,8 @@ impl Controller {
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn execute(&mut self, command: OperatorCommand, reply: AdminReply) {
         let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
-        let operator =
+        let service = self.operator.clone();
+        let deployer =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
         match command {
             OperatorCommand::Status => self.status(true, |status| reply(Ok(json!(status)))),
@@ -123,7 +116,7 @@ impl Controller {
             OperatorCommand::DescribeTypes { name } => self.answer(reply, self.observer().describe_types(name)),
             OperatorCommand::Logs(query) => self.answer(reply, self.observer().logs(query)),
             OperatorCommand::Events(query) => self.answer(reply, self.observer().events(query)),
-            OperatorCommand::DeadLetters => reply(Ok(json!(self.recent_letters()))),
+            OperatorCommand::DeadLetters => reply(Ok(json!(self.dead_letters.recent()))),
             OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
             OperatorCommand::Delete { name, force } => {
                 self.answer(reply, self.parts.workflows.clone().delete(name, force))
@@ -145,8 +138,8 @@ impl Controller {
             OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),
             OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
             OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
-            OperatorCommand::Links => reply(Ok(json!(self.link_list()))),
-            OperatorCommand::CloseLink { host } => reply(self.close_link(&host)),
+            OperatorCommand::Links => reply(Ok(json!(service.link_list()))),
+            OperatorCommand::CloseLink { host } => reply(service.close_link(&host)),
             OperatorCommand::Health => reply(Ok(json!(self.health()))),
             OperatorCommand::Doctor => self.doctor(reply),
             OperatorCommand::Run { path, args } => reply(self.run_worker(path, args)),
@@ -156,35 +149,36 @@ impl Controller {
                 self.stop_actor(&target, if forget { Ending::Forget } else { Ending::Stop }, reply)
             }
             OperatorCommand::CreateToken { role, ttl_ms, uses } => {
-                self.create_token(role.as_deref(), (ttl_ms, uses), reply);
+                let request = TokenRequest::new(role.as_deref(), ttl_ms, uses);
+                self.answer(reply, async move { service.create_token(request?).await });
             }
-            OperatorCommand::Tokens => reply(Ok(json!(self.token_list()))),
-            OperatorCommand::RevokeToken { id } => self.revoke_token(&id, reply),
+            OperatorCommand::Tokens => reply(Ok(json!(service.token_list()))),
+            OperatorCommand::RevokeToken { id } => self.answer(reply, service.revoke_token(id)),
             OperatorCommand::ChangeCapabilities { set, unset } => reply(self.capability_change(&set, unset)),
             OperatorCommand::Capabilities => reply(Ok(self.capability_list())),
             OperatorCommand::LogLevel { level } => {
                 self.parts.log_level.send_replace(level.clone());
                 reply(Ok(json!({ "level": level })));
             }
-            OperatorCommand::Evict { host, force, discard_unsaved } => self.evict(host, force, discard_unsaved, reply),
+            OperatorCommand::Evict { host, force, discard_unsaved } => {
+                self.answer(reply, service.evict(host, Removal { force, discard_unsaved }))
+            }
             OperatorCommand::Drain { host, dry_run: true, .. } => {
-                self.answer(reply, order_host(convention, host, HostOrder::DrainReport))
+                self.answer(reply, service.order_host(host, HostOrder::DrainReport))
             }
             OperatorCommand::Drain { host, timeout_ms, .. } => {
                 let within_ms = timeout_ms.unwrap_or(MOVE_WAIT.as_millis() as u32);
-                self.answer(reply, order_host(convention, host, HostOrder::Drain { within_ms }))
+                self.answer(reply, service.order_host(host, HostOrder::Drain { within_ms }))
             }
-            OperatorCommand::Undrain { host } => self.answer(reply, order_host(convention, host, HostOrder::Undrain)),
-            OperatorCommand::Move { target, host, .. } => {
-                self.answer(reply, move_name(convention, states, target, host))
-            }
-            OperatorCommand::Rebalance { dry_run } => self.answer(reply, rebalance_all(convention, !dry_run)),
-            OperatorCommand::Upload { upload, bytes } => self.answer(reply, operator().upload(upload, bytes)),
-            OperatorCommand::Deploy(request) => self.answer(reply, operator().deploy(*request, None)),
+            OperatorCommand::Undrain { host } => self.answer(reply, service.order_host(host, HostOrder::Undrain)),
+            OperatorCommand::Move { target, host, .. } => self.answer(reply, service.move_name(target, host)),
+            OperatorCommand::Rebalance { dry_run } => self.answer(reply, service.rebalance(!dry_run)),
+            OperatorCommand::Upload { upload, bytes } => self.answer(reply, deployer().upload(upload, bytes)),
+            OperatorCommand::Deploy(request) => self.answer(reply, deployer().deploy(*request, None)),
             OperatorCommand::RollbackTo { version, request } => {
-                self.answer(reply, operator().deploy(*request, Some(version)))
+                self.answer(reply, deployer().deploy(*request, Some(version)))
             }
-            OperatorCommand::Undeploy { name, .. } => self.answer(reply, operator().undeploy(name)),
+            OperatorCommand::Undeploy { name, .. } => self.answer(reply, deployer().undeploy(name)),
             OperatorCommand::Deployments => self.answer(reply, report::list(convention)),
             OperatorCommand::History { name } => {
                 reply(convention.directory(|directory| report::history(directory, &name)).map(|all| json!(all)))
@@ -192,20 +186,20 @@ impl Controller {
             OperatorCommand::StoredName { name } => {
                 reply(Ok(json!(convention.directory(|directory| directory.stored_name(&name)))))
             }
-            OperatorCommand::Leave { force, discard_unsaved } => self.leave(force, discard_unsaved, reply),
+            OperatorCommand::Leave { force, discard_unsaved } => self.leave(Removal { force, discard_unsaved }, reply),
             OperatorCommand::Backup { file, force, without_states } => {
-                self.backup(BackupRequest { file, force, without_states }, reply);
+                self.answer(reply, service.backup(BackupRequest { file, force, without_states }));
             }
-            OperatorCommand::Progress => reply(Ok(json!(self.operations.list()))),
+            OperatorCommand::Progress => reply(Ok(json!(service.operations.list()))),
             OperatorCommand::States { after, whole } => {
                 self.answer(reply, async move { states.list(after, whole).await })
             }
-            OperatorCommand::AdoptStore { host } => self.adopt_store(host.as_deref(), reply),
+            OperatorCommand::AdoptStore { host } => self.answer(reply, service.adopt_store(host)),
             OperatorCommand::ShowState { name } => self.answer(reply, async move { states.show(&name).await }),
             OperatorCommand::ImportState(imported) => self.import_state(imported, reply),
             OperatorCommand::EndImport => self.answer(reply, async move { states.end_import().await }),
             #[cfg(feature = "next-level")]
-            OperatorCommand::Note { text } => self.note(text, reply),
+            OperatorCommand::Note { text } => self.answer(reply, service.note(text)),
         }
     }
 
@@ -313,91 +307,5 @@ impl Controller {
             }
             Err(why) => reply(Err(why)),
         });
-    }
-}
-
-/// Cluster administration.
-impl Controller {
-    fn create_token(&self, role: Option<&str>, (ttl_ms, uses): (Option<u64>, Option<u64>), reply: AdminReply) {
-        let is_admin = role == Some("admin");
-        if is_admin && uses.is_some() {
-            return reply(Err(Refusal::new(Reason::Protocol, "an admin token cannot have a limit on its uses")));
-        }
-        let role = match if is_admin { "client" } else { role.unwrap_or("voter") }.parse::<Role>() {
-            Ok(role) => role,
-            Err(why) => return reply(Err(Refusal::new(Reason::Protocol, why))),
-        };
-        let life = ttl_ms.map_or(TOKEN_LIFE, Duration::from_millis);
-        let uses = uses.map(|uses| u32::try_from(uses).unwrap_or(u32::MAX));
-        if life.is_zero() || uses == Some(0) {
-            return reply(Err(Refusal::new(
-                Reason::Protocol,
-                "a token's lifetime and number of uses must be greater than zero",
-            )));
-        }
-        let convention = self.parts.convention.clone();
-        let join = self.join_address();
-        let created = async move {
-            if is_admin {
-                convention.create_admin_token(life).await
-            } else {
-                convention.create_token(role, life, uses).await
-            }
-        };
-        self.begin(created, move |_, made| {
-            reply(made.map(|token| json!(NewToken { token, join })).map_err(Refusal::from));
-        });
-    }
-
-    /// Returns the address that a joining host should connect to.
-    fn join_address(&self) -> String {
-        let me = self.me();
-        let known =
-            self.parts.convention.directory(|directory| directory.member(me).map(|member| member.address.clone()));
-        known.unwrap_or_else(|| self.parts.convention.listens_on().to_string())
-    }
-
-    fn token_list(&self) -> Vec<TokenRow> {
-        let entries = self.parts.convention.tokens().into_iter().map(|token| TokenRow {
-            id: token.id.to_string(),
-            role: token.role.word().to_owned(),
-            admin: token.admin,
-            expires: token.expires,
-            uses_left: token.uses,
-        });
-        entries.collect()
-    }
-
-    fn revoke_token(&self, id: &str, reply: AdminReply) {
-        let unknown = |id: &str| {
-            Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such token. See `odeon token list`"))
-        };
-        let id = match id.parse::<TokenId>().map_err(|_| unknown(id)) {
-            Ok(id) => id,
-            Err(why) => return reply(Err(why)),
-        };
-        let convention = self.parts.convention.clone();
-        self.begin(async move { convention.revoke_token(id).await }, move |_, done| {
-            reply(match done {
-                Ok(()) => Ok(json!({ "revoked": id.to_string() })),
-                Err(ProposeError::Denied(Denied::TokenUnknown(_))) => Err(unknown(&id.to_string())),
-                Err(error) => Err(error.into()),
-            });
-        });
-    }
-
-    /// Writes a backup as the agent's user. That gives nothing away, because the caller may start programs as that user.
-    fn backup(&self, request: BackupRequest, reply: AdminReply) {
-        let (convention, builds) = (self.parts.convention.clone(), self.parts.builds.clone());
-        let progress = self.operations.begin(format!("backup {}", request.file.display()));
-        let states = self.parts.states.clone();
-        self.answer(reply, async move { take_backup(&convention, &states, &builds, request, &progress?).await });
-    }
-
-    fn close_link(&self, host: &str) -> Result<Value, Refusal> {
-        if self.parts.convention.close_link(self.parts.convention.host_named(host)?) {
-            return Ok(json!({ "closed": host }));
-        }
-        Err(Refusal::new(Reason::Unreachable, format!("{host}: no data connection is open. See `odeon links`")))
     }
 }

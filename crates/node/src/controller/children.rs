@@ -8,8 +8,9 @@
 //! - **CE-3.** If a child's exit arrives before the reply to its creation, the late reply does not register the child.
 //! - **CE-4.** An anonymous child stops when its parent exits, whatever the reason for the exit.
 
-use super::{CALL_WAIT, Controller, CreationReply, RETRY_DELAY, pending_notices::PendingNotices};
+use super::{Controller, CreationReply, RETRY_DELAY, pending_notices::PendingNotices};
 use crate::controller::event::{Continuation, ControllerEvent};
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, Boot, Direct, ExitCause, NodeId,
     control::{FromAgent, Spec},

@@ -3,12 +3,13 @@
 //!
 //! - **W-1.** All creations that wait for a host are in one list. They are retried when the capabilities or actor types of a host change.
 
-use super::{CALL_WAIT, Controller, create::may_try_another};
+use super::{Controller, create::may_try_another};
 use odeon_cluster::{
     HostView, Liveness,
     names::wait_of,
     placement::{self, NoHost, PlacementQuery},
 };
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     NodeId, Reason,
     control::{Refusal, Spec},

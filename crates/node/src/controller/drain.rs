@@ -1,21 +1,17 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply, choosing::Wish};
+use super::{Controller, admin::AdminReply, choosing::Wish};
 use crate::{observe::losses, stops};
-use odeon_cluster::{
-    evacuation::{MoveKind, MovePlan},
-    names::by_key,
-};
-use odeon_convention::{ConventionHandle, ONE_MOVE};
+use odeon_cluster::evacuation::{MoveKind, MovePlan};
+use odeon_convention::{CALL_WAIT, ONE_MOVE};
 use odeon_protocol::{
-    Address, NodeId, Reason, Serial,
+    NodeId, Reason, Serial,
     activity::Discard,
-    api::{DrainReport, Moved, StayingName},
+    api::{DrainReport, StayingName},
     control::Refusal,
     limits::DRAIN_NAMES_SHOWN,
-    peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
+    peer::HostOrder,
 };
-use odeon_store::{KnownName, StateKeeper};
 use odeon_sys::clock::now;
 use serde_json::{Value, json};
 use std::{
@@ -153,60 +149,4 @@ impl Controller {
             false => reply(Ok(report)),
         }
     }
-}
-
-/// Sends an order to the host with this name.
-pub(super) async fn order_host(convention: ConventionHandle, host: String, order: HostOrder) -> Result<Value, Refusal> {
-    convention.order(convention.host_named(&host)?, order).await
-}
-
-pub(super) async fn move_name(
-    convention: ConventionHandle,
-    states: StateKeeper,
-    target: String,
-    host: String,
-) -> Result<Moved, Refusal> {
-    let Ok(Address::Named { name, .. }) = target.parse() else {
-        return Err(Refusal::new(Reason::Unsupported, format!("{target}: only an actor with a global name can move")));
-    };
-    let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
-    let mut anew = false;
-    // The actor may stop or start by itself in the meantime.
-    for _ in 0..4 {
-        let unknown =
-            || Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"));
-        let record = match states.look_up(name).await?.ok_or_else(unknown)? {
-            KnownName::Recorded(record) => *record,
-            KnownName::Archived => {
-                let spec = Box::new(by_key(name).ok_or_else(unknown)?);
-                convention.call(to, PeerRequest::Place { spec, intent: Intent::Start }, CALL_WAIT).await?;
-                continue;
-            }
-        };
-        match (record.holder, &record.declaration.on) {
-            (Some(holder), _) if holder.node == to => {
-                return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
-            }
-            (_, Some(on)) if on != host => {
-                return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
-            }
-            (Some(holder), _) => {
-                anew |=
-                    convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"] == true;
-            }
-            (None, _) => {
-                let adoption = Adoption { name: name.clone(), epoch: record.epoch, declaration: record.declaration };
-                if let PeerReply::Adopted { mut refused } =
-                    convention.call(to, PeerRequest::Adopt(vec![adoption]), CALL_WAIT).await?
-                    && let Some((_, why)) = refused.pop()
-                {
-                    return Err(why);
-                }
-            }
-        }
-    }
-    Err(Refusal::new(
-        Reason::Unreachable,
-        format!("{name} did not start on {host}. See `odeon names` and that host's log"),
-    ))
 }

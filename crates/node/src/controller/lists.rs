@@ -1,14 +1,14 @@
 //! Describes this agent's view of the cluster: its status, hosts, actors, workers, types and links.
 
-use super::{CALL_WAIT, Controller, admin::AdminReply};
+use super::{Controller, admin::AdminReply};
 use crate::doctor;
 use odeon_cluster::Liveness;
-use odeon_convention::HostState;
+use odeon_convention::{CALL_WAIT, HostState};
 use odeon_protocol::{
     Address, Boot, Direct, NodeId, Reason, WorkerId,
     api::{
-        ActorRow, BuildReview, DatabaseStatus, Health, HostRow, LinkRow, Page, StateStore, Status, StoreStatus,
-        TypeRow, WorkerRow,
+        ActorRow, BuildReview, DatabaseStatus, Health, HostRow, Page, StateStore, Status, StoreStatus, TypeRow,
+        WorkerRow,
     },
     control::{ActorInfo, Refusal, Value as Fact},
     peer::{PeerReply, PeerRequest},
@@ -174,17 +174,6 @@ impl Controller {
             type_name: info.name,
             takes: info.messages.into_iter().map(|message| message.name).collect(),
             requires: info.policy.requires,
-        });
-        rows.collect()
-    }
-
-    pub(super) fn link_list(&self) -> Vec<LinkRow> {
-        let rows = self.parts.convention.links().into_iter().map(|link| LinkRow {
-            host: self.host_name(link.node),
-            id: link.node.to_string(),
-            boot: link.boot.to_string(),
-            state: if link.connected { "up" } else { "down" }.to_owned(),
-            queued: link.queued,
         });
         rows.collect()
     }

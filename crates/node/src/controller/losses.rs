@@ -5,8 +5,9 @@
 //!   sent messages here before this host learned of it.
 //! - **LO-2.** While the last known incarnation of a host is dead, the last [`LOSSES_KEPT`] lost blocks are kept for its next incarnation.
 
-use super::{CALL_WAIT, Controller, RETRY_DELAY, pending_notices::PendingNotices};
+use super::{Controller, RETRY_DELAY, pending_notices::PendingNotices};
 use odeon_cluster::directory::Standing;
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     NodeId,
     limits::LOSSES_KEPT,

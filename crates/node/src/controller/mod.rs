@@ -22,13 +22,10 @@ mod ends;
 mod event;
 mod handle;
 mod hosts;
-mod letters;
 mod lists;
 mod losses;
 mod moves;
 mod names;
-#[cfg(feature = "next-level")]
-mod note;
 mod observe;
 mod peers;
 mod pending_notices;
@@ -37,7 +34,6 @@ mod processes;
 mod rebalance;
 mod records;
 mod remote;
-mod removal;
 mod shapes;
 mod shutdown;
 mod states;
@@ -50,9 +46,11 @@ mod watch;
 
 use crate::{
     config::AgentConfig,
+    dead_letters::DeadLetterHub,
     doctor,
     end::AgentEnd,
     observe::{events::EventLog, metrics::Metrics, traces::Tracer},
+    operator::OperatorService,
     topics::HostTopics,
     workers::{self, WorkerEvent, listeners::Listeners},
 };
@@ -69,9 +67,9 @@ use odeon_cluster::{
     siblings::Siblings,
     tiers::Deactivated,
 };
-use odeon_convention::{BootEnd, CALL_WAIT, ConventionHandle, ProposeError};
+use odeon_convention::{BootEnd, ConventionHandle, ProposeError};
 use odeon_protocol::{
-    Address, Direct, NodeId, Serial, Time, WorkerId,
+    Address, DeadLetter, Direct, NodeId, Serial, Time, WorkerId,
     access::Access,
     api::EventKind,
     control::{Placed, Policy, Refusal, ToAgent, WireCodec, decode},
@@ -163,13 +161,13 @@ pub(crate) struct Controller {
     lists: BTreeMap<u64, processes::Listing>,
     recent: RecentPlacements,
     seen_hosts: choosing::HostsSeen,
-    letters: letters::LetterForwarding,
+    dead_letters: DeadLetterHub,
     observing: observe::Observing,
     watchers: hosts::Watchers,
     watched: watch::Watched,
     /// Held while the disk is being checked.
     disk: doctor::DiskTurn,
-    operations: Operations,
+    operator: OperatorService,
     /// Its workers were told to stop.
     stopping: bool,
     /// Set if the host will leave the cluster once everything has stopped.
@@ -268,6 +266,14 @@ impl Controller {
         parts.event_log.record(crate::observe::events::event(EventKind::AgentStarted, &parts.config.name, version));
         let mut controller = Self {
             topics: HostTopics::new(&parts.convention, &parts.router),
+            operator: OperatorService {
+                convention: parts.convention.clone(),
+                states: parts.states.clone(),
+                builds: parts.builds.clone(),
+                event_log: parts.event_log.clone(),
+                operations: Operations::default(),
+            },
+            dead_letters: DeadLetterHub::new(&parts.convention, &parts.router, &parts.metrics),
             parts,
             events,
             listeners,
@@ -298,12 +304,10 @@ impl Controller {
             lists: BTreeMap::new(),
             recent: RecentPlacements::default(),
             seen_hosts: choosing::HostsSeen::default(),
-            letters: letters::LetterForwarding::default(),
             observing: observe::Observing::default(),
             watchers: hosts::Watchers::default(),
             watched,
             disk: doctor::DiskTurn::default(),
-            operations: Operations::default(),
             stopping: false,
             leaving: None,
         };
@@ -367,7 +371,10 @@ impl Controller {
             RouterEvent::TroupeMissed { troupe } => self.on_troupe_missed(troupe),
             RouterEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
             RouterEvent::TroupeBusy { troupe } => self.on_troupe_busy(troupe),
-            RouterEvent::CameBack { frame, missed } => self.on_came_back(&frame, missed),
+            RouterEvent::CameBack { frame, missed } => {
+                let letter = DeadLetter { missed, ..DeadLetter::of_frame(&frame, &self.parts.config.name) };
+                self.dead_letters.publish(&self.types.with_message_name(letter));
+            }
             RouterEvent::AnswersDropped { node } => {
                 let host = self.host_name(node);
                 warn!(host, %node, "dropping replies to a host whose queue is full; further drops are not logged");
@@ -433,8 +440,11 @@ impl Controller {
             ToAgent::Load { actors, waiting } => self.on_load(process, actors, waiting),
             ToAgent::Counts(counts) => self.on_counts(process, &counts),
             ToAgent::Listed { request, actors } => self.on_listed(process, request, actors),
-            ToAgent::ListenDeadLetters { listen } => self.on_listen(process, listen),
-            ToAgent::DeadLetter(letter) => self.on_dead_letter(*letter),
+            ToAgent::ListenDeadLetters { listen } => self.dead_letters.listen(process, listen),
+            ToAgent::DeadLetter(letter) => {
+                let letter = DeadLetter { host: self.parts.config.name.clone(), ..letter.bounded() };
+                self.dead_letters.publish(&self.types.with_message_name(letter));
+            }
             ToAgent::Listening => self.on_listening(process),
             ToAgent::WatchHosts => self.on_watch_hosts(process),
             ToAgent::AtRest { pause_at } => self.on_at_rest(process, pause_at),

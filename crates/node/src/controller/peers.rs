@@ -126,7 +126,9 @@ impl Controller {
                 done(reply);
             }
             PeerRequest::DeadLetters(letters) => {
-                self.letters_from_peer(letters);
+                for letter in letters {
+                    self.dead_letters.publish_locally(&self.types.with_message_name(letter.bounded()));
+                }
                 done(reply);
             }
             PeerRequest::Topics(changes) => {

@@ -13,12 +13,10 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Serial,
     api::{PlannedMoves, RebalanceHost},
-    control::{FromAgent, Refusal, ToAgent},
-    level::TIERS_LEVEL,
+    control::{FromAgent, ToAgent},
     limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
-    peer::HostOrder,
 };
-use odeon_sys::{clock::now, task::boxed};
+use odeon_sys::clock::now;
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};
@@ -179,34 +177,4 @@ fn by_host(moves: Vec<(Serial, NodeId)>) -> BTreeMap<NodeId, Vec<Serial>> {
     let mut by_host = BTreeMap::<NodeId, Vec<Serial>>::new();
     moves.into_iter().for_each(|(serial, to)| by_host.entry(to).or_default().push(serial));
     by_host
-}
-
-/// Asks every host that runs actors for its moves. A host that does not answer is listed with an `error`.
-pub(super) async fn rebalance_all(convention: ConventionHandle, begins: bool) -> Result<Vec<RebalanceHost>, Refusal> {
-    let mut hosts = convention.hosts();
-    hosts.retain(|host| !host.witness);
-    hosts.sort_by(|one, other| one.name.cmp(&other.name));
-    let ask = |host: HostView| {
-        let convention = convention.clone();
-        tokio::spawn(boxed(async move {
-            let level = convention.directory(|directory| directory.member(host.node).map_or(0, |member| member.level));
-            let report = match host.liveness {
-                Liveness::Down => Err("it is down".to_owned()),
-                _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
-                _ => convention.order(host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
-            };
-            let report = report.and_then(|report| serde_json::from_value(report).map_err(|error| error.to_string()));
-            let report = report.unwrap_or_else(|why| RebalanceHost { error: Some(why), ..RebalanceHost::default() });
-            RebalanceHost {
-                host: host.name,
-                names: convention.directory(|directory| directory.names_held(host.node)),
-                ..report
-            }
-        }))
-    };
-    let mut reports = Vec::new();
-    for asked in hosts.into_iter().map(ask).collect::<Vec<_>>() {
-        reports.extend(asked.await.ok());
-    }
-    Ok(reports)
 }

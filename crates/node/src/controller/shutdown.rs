@@ -1,18 +1,31 @@
 //! Carries out the steps of a [`Shutdown`].
 
-use super::Controller;
+use super::{Controller, admin::AdminReply};
+use crate::operator::Removal;
 use odeon_cluster::{
     Liveness,
     evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},
     names::NameContext,
 };
-use odeon_protocol::limits::STOP_GRACE;
+use odeon_protocol::{Reason, control::Refusal, limits::STOP_GRACE};
 use odeon_sys::clock::now;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Controller {
+    /// Stops every actor, leaves the cluster and replies. The agent then exits.
+    pub(super) fn leave(&self, removal: Removal, reply: AdminReply) {
+        self.begin(self.operator.clone().prepare_to_leave(removal), |controller, prepared| match prepared {
+            Ok(()) if controller.leaving.is_none() => {
+                controller.leaving = Some(reply);
+                controller.parts.stop.cancel();
+            }
+            Ok(()) => reply(Err(Refusal::new(Reason::Protocol, "this host is already leaving"))),
+            Err(why) => reply(Err(why)),
+        });
+    }
+
     /// Begins or continues the shutdown.
     pub(super) fn shut_down(&mut self) {
         let mut shutdown = self.evacuation.shutdown.unwrap_or_else(|| {

@@ -1,9 +1,9 @@
-//! Saves and loads the states of this host's durable actors, and forwards operator commands. Only the holder of a name may access its
+//! Saves and loads the states of this host's durable actors, and imports states. Only the holder of a name may access its
 //! state.
 
 use super::{Controller, admin::AdminReply, go_on};
 use odeon_cluster::{
-    directory::{Command, Declaration},
+    directory::Declaration,
     names::by_key,
     states::{StateOutcome, StateRequest, StateSave},
 };
@@ -73,16 +73,6 @@ impl Controller {
             return Ok(());
         }
         Err(Refusal::new(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
-    }
-
-    pub(super) fn adopt_store(&self, host: Option<&str>, reply: AdminReply) {
-        let Some(host) = host else {
-            return self.propose(Command::KeepStatesIn { database: None, adopts: true }, |_, done| {
-                reply(done.map(|_| json!({ "adopted": "built-in" })).map_err(Refusal::from));
-            });
-        };
-        let node = self.parts.convention.host_named(host);
-        self.with_states(reply, |states| async move { states.adopt(node?).await });
     }
 
     pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {

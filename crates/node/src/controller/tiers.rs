@@ -1,7 +1,8 @@
 //! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
 
-use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, admin::AdminReply};
+use super::{ActorRecord, Controller, CreationReply, admin::AdminReply};
 use odeon_cluster::{directory::Declaration, names::NameEvent, tiers::Release};
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Serial, WorkerId,
     control::{FromAgent, Signal, encode},

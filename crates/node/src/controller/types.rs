@@ -2,7 +2,7 @@
 
 use crate::workers::Build;
 use odeon_protocol::{
-    WorkerId,
+    DeadLetter, WorkerId,
     control::{Policy, TypeInfo},
     limits::TYPES_MAX,
 };
@@ -106,9 +106,17 @@ impl Types {
     }
 
     /// Returns the name of the message with this type id, if a current or former type on this host handles it.
-    pub(super) fn message_name(&self, type_id: u64) -> Option<&str> {
+    fn message_name(&self, type_id: u64) -> Option<&str> {
         let messages = self.known.values().flat_map(|known| &known.info.messages);
         messages.into_iter().find(|message| message.type_id == type_id).map(|message| &*message.name)
+    }
+
+    /// Adds the message's name to a dead letter, if a local worker knows the message type.
+    pub(super) fn with_message_name(&self, letter: DeadLetter) -> DeadLetter {
+        match letter.is_unnamed().then(|| self.message_name(letter.type_id)).flatten() {
+            Some(name) => DeadLetter { message: name.to_owned(), ..letter },
+            None => letter,
+        }
     }
 
     fn running(&self) -> impl Iterator<Item = (&Arc<str>, &KnownType)> {

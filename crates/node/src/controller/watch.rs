@@ -473,7 +473,7 @@ impl Controller {
         self.archive_due();
         self.rebalance_if_due();
         self.reconcile_deployments();
-        self.look_for_listeners();
+        self.dead_letters.reconcile();
         self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
         self.topics.reconcile();
         self.look_for_hosts();

@@ -115,7 +115,7 @@ impl Controller {
 
     pub(in crate::controller) fn on_admitted(&mut self, id: WorkerId) {
         self.count_processes();
-        self.tell_letters_wanted(id);
+        self.dead_letters.greet(id);
         let Some(worker) = self.workers.get_mut(&id) else { return };
         worker.admitted = true;
         let shown = if worker.unit == EMBEDDED { id } else { WorkerId(worker.unit) };

@@ -4,8 +4,9 @@
 //! of all members, and replaces the members that were lost.
 
 use super::IDLE_MEMBERS_WAIT;
-use crate::controller::{CALL_WAIT, Controller, admin::AdminReply, go_on};
+use crate::controller::{Controller, admin::AdminReply, go_on};
 use odeon_cluster::Liveness;
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Direct, Reason,
     control::Refusal,

@@ -3,8 +3,9 @@
 mod members;
 mod routing;
 
-use super::{ActorRecord, CALL_WAIT, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish};
 use odeon_cluster::names::NameEvent;
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     api::TroupeRow,

@@ -3,8 +3,8 @@
 //! An agent requests the list from the host that keeps the troupe. Each request also reports which members that agent has used.
 
 use super::IDLE_MEMBERS_WAIT;
-use crate::controller::{CALL_WAIT, Controller};
-use odeon_convention::CallError;
+use crate::controller::Controller;
+use odeon_convention::{CALL_WAIT, CallError};
 use odeon_protocol::{
     Direct, Reason,
     control::Refusal,

@@ -1,0 +1,103 @@
+//! Commands that move actors. The hosts that run the actors carry out the moves.
+
+use super::OperatorService;
+use odeon_cluster::{HostView, Liveness, names::by_key};
+use odeon_convention::CALL_WAIT;
+use odeon_protocol::{
+    Address, Reason,
+    api::{Moved, RebalanceHost},
+    control::Refusal,
+    level::TIERS_LEVEL,
+    peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
+};
+use odeon_store::KnownName;
+use odeon_sys::task::boxed;
+
+impl OperatorService {
+    /// Moves a named actor to a host, and returns when it has started there.
+    pub(crate) async fn move_name(self, target: String, host: String) -> Result<Moved, Refusal> {
+        let Self { convention, states, .. } = self;
+        let Ok(Address::Named { name, .. }) = target.parse() else {
+            return Err(Refusal::new(
+                Reason::Unsupported,
+                format!("{target}: only an actor with a global name can move"),
+            ));
+        };
+        let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
+        let mut anew = false;
+        // The actor may stop or start by itself in the meantime.
+        for _ in 0..4 {
+            let unknown = || {
+                Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"))
+            };
+            let record = match states.look_up(name).await?.ok_or_else(unknown)? {
+                KnownName::Recorded(record) => *record,
+                KnownName::Archived => {
+                    let spec = Box::new(by_key(name).ok_or_else(unknown)?);
+                    convention.call(to, PeerRequest::Place { spec, intent: Intent::Start }, CALL_WAIT).await?;
+                    continue;
+                }
+            };
+            match (record.holder, &record.declaration.on) {
+                (Some(holder), _) if holder.node == to => {
+                    return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
+                }
+                (_, Some(on)) if on != host => {
+                    return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
+                }
+                (Some(holder), _) => {
+                    anew |= convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"]
+                        == true;
+                }
+                (None, _) => {
+                    let adoption =
+                        Adoption { name: name.clone(), epoch: record.epoch, declaration: record.declaration };
+                    if let PeerReply::Adopted { mut refused } =
+                        convention.call(to, PeerRequest::Adopt(vec![adoption]), CALL_WAIT).await?
+                        && let Some((_, why)) = refused.pop()
+                    {
+                        return Err(why);
+                    }
+                }
+            }
+        }
+        Err(Refusal::new(
+            Reason::Unreachable,
+            format!("{name} did not start on {host}. See `odeon names` and that host's log"),
+        ))
+    }
+
+    /// Asks every host that runs actors for its moves. A host that does not answer is listed with an `error`.
+    pub(crate) async fn rebalance(self, begins: bool) -> Result<Vec<RebalanceHost>, Refusal> {
+        let convention = self.convention;
+        let mut hosts = convention.hosts();
+        hosts.retain(|host| !host.witness);
+        hosts.sort_by(|one, other| one.name.cmp(&other.name));
+        let ask = |host: HostView| {
+            let convention = convention.clone();
+            tokio::spawn(boxed(async move {
+                let level =
+                    convention.directory(|directory| directory.member(host.node).map_or(0, |member| member.level));
+                let report = match host.liveness {
+                    Liveness::Down => Err("it is down".to_owned()),
+                    _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
+                    _ => convention.order(host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
+                };
+                let report =
+                    report.and_then(|report| serde_json::from_value(report).map_err(|error| error.to_string()));
+                let report =
+                    report.unwrap_or_else(|why| RebalanceHost { error: Some(why), ..RebalanceHost::default() });
+                RebalanceHost {
+                    host: host.name,
+                    names: convention.directory(|directory| directory.names_held(host.node)),
+                    ..report
+                }
+            }))
+        };
+        let mut reports = Vec::new();
+        for asked in hosts.into_iter().map(ask).collect::<Vec<_>>() {
+            reports.extend(asked.await.ok());
+        }
+        Ok(reports)
+    }
+}
