@@ -65,7 +65,7 @@ impl Controller {
     /// Describes who has sent a request. The name of a user is the client's own claim.
     fn author(&self, process: WorkerId, json: &str) -> String {
         let host = self.remote_clients.origin(process).unwrap_or_else(|| self.parts.config.name.clone());
-        match (serde_json::from_str(json), self.workers.get(&process)) {
+        match (serde_json::from_str(json), self.processes.workers.get(&process)) {
             (Ok(Author { user }), _) => format!("{}@{host}", &user[..user.floor_char_boundary(USER_BYTES_MAX)]),
             (_, Some(worker)) => format!("the worker {} on {host}", worker.name),
             (_, None) => format!("a client on {host}"),
@@ -243,7 +243,7 @@ impl Controller {
             );
             return Err(Refusal::new(Reason::StartFailed, format!("{}: {why}", path.display())));
         }
-        let unit = self.start_unit(WorkerCommand { path: path.clone(), args }, false);
+        let unit = self.processes.start_unit(&self.parts.kit, WorkerCommand { path: path.clone(), args }, false);
         self.report_registered();
         Ok(json!({ "id": WorkerId(unit).to_string(), "path": path }))
     }
@@ -251,8 +251,9 @@ impl Controller {
     fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<Value, Refusal> {
         let unknown =
             || Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
-        let unit = self.unit_with_id(id).ok_or_else(unknown)?;
+        let unit = self.processes.unit_with_id(id).ok_or_else(unknown)?;
         if let Some(unit) = self
+            .processes
             .units
             .get(&unit)
             .filter(|unit| unit.launch.version.is_some() && unit.is_offered() && order == UnitOrder::Stop)

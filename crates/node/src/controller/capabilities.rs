@@ -86,8 +86,8 @@ impl Controller {
     /// Returns the capabilities that this host's workers declare, and those of its interpreters.
     fn said(&self) -> Map {
         let is_staged =
-            |id| self.units.get(&id).is_some_and(|unit| unit.service == super::deployments::Service::Staged);
-        let admitted = self.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
+            |id| self.processes.units.get(&id).is_some_and(|unit| unit.service == super::deployments::Service::Staged);
+        let admitted = self.processes.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
         admitted.flat_map(|worker| worker.capabilities.clone()).chain(self.parts.interpreters.capabilities()).collect()
     }
 

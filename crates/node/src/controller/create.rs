@@ -166,8 +166,10 @@ impl Controller {
         if self.is_dead(spec.parent.node, spec.parent.boot) {
             return Err(Refusal::new(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
         }
-        let serial =
-            self.next_serial(worker).ok_or_else(|| Refusal::new(Reason::WorkerLost, "the worker has just exited"))?;
+        let serial = self
+            .processes
+            .next_serial(&self.parts.router, worker)
+            .ok_or_else(|| Refusal::new(Reason::WorkerLost, "the worker has just exited"))?;
         let record = ActorRecord {
             type_name: spec.type_name.clone(),
             args: spec.args.clone(),
@@ -202,7 +204,7 @@ impl Controller {
             policy: record.policy.clone(),
             troupe: record.troupe(),
         };
-        if self.workers.get(&record.worker).is_some_and(|worker| !worker.keeps_states) {
+        if self.processes.workers.get(&record.worker).is_some_and(|worker| !worker.keeps_states) {
             strip_shape(&mut start.args);
         }
         let order = if spare_epochs == 0 {
@@ -236,21 +238,27 @@ impl Controller {
         if !own_process {
             return then(self, Ok(worker));
         }
-        let command =
-            self.workers.get(&worker).and_then(|worker| self.units.get(&worker.unit)).map(|unit| unit.launch.clone());
+        let command = self
+            .processes
+            .workers
+            .get(&worker)
+            .and_then(|worker| self.processes.units.get(&worker.unit))
+            .map(|unit| unit.launch.clone());
         let Some(command) = command else {
             return then(self, Err(Refusal::new(Reason::NoSuchType, "its worker is stopping")));
         };
-        let unit = self.start_unit(command, true);
+        let unit = self.processes.start_unit(&self.parts.kit, command, true);
         self.dedicated.0.insert(unit, then);
     }
 
     /// Of the workers that run the type, returns the one with the fewest members of `troupe`, and then with the fewest actors.
     fn pick_worker(&self, type_name: &str, troupe: Option<Direct>) -> Option<WorkerId> {
-        let able =
-            self.types.workers(type_name).filter(|id| self.workers.get(id).is_some_and(|worker| worker.takes_actors()));
+        let able = self
+            .types
+            .workers(type_name)
+            .filter(|id| self.processes.workers.get(id).is_some_and(|worker| worker.takes_actors()));
         let members = |id| troupe.map(|troupe| self.records.members_on(troupe, id));
-        able.min_by_key(|id| (members(*id), self.workers.get(id).map_or(u64::MAX, |worker| worker.actors)))
+        able.min_by_key(|id| (members(*id), self.processes.workers.get(id).map_or(u64::MAX, |worker| worker.actors)))
     }
 
     /// Whether a worker could run the type now.
@@ -261,7 +269,7 @@ impl Controller {
     /// Returns whether a worker that runs the type is expected to start or restart soon.
     pub(super) fn awaits_type(&self, type_name: &str) -> bool {
         let is_refused = |process| matches!(self.deployments.gate.admission(process, type_name), Admission::Refused(_));
-        self.units.values().any(|unit| unit.brings(type_name) && !unit.worker.is_some_and(is_refused))
+        self.processes.units.values().any(|unit| unit.brings(type_name) && !unit.worker.is_some_and(is_refused))
             || self.reviews_type(type_name)
     }
 
@@ -288,7 +296,7 @@ impl Controller {
 
     /// Stops a dedicated process after its actor has exited.
     pub(super) fn release_dedicated(&mut self, worker: WorkerId) {
-        let Some(state) = self.workers.get(&worker).filter(|worker| worker.dedicated) else { return };
+        let Some(state) = self.processes.workers.get(&worker).filter(|worker| worker.dedicated) else { return };
         let unit = state.unit;
         self.order(unit, UnitOrder::Stop);
     }

@@ -50,7 +50,7 @@ impl Controller {
             }
             HostOrder::Undrain => {
                 self.evacuation.undrain();
-                self.tell_discard(&Vec::from_iter(self.workers.keys().copied()), Discard::Nothing);
+                self.tell_discard(&Vec::from_iter(self.processes.workers.keys().copied()), Discard::Nothing);
             }
         }
         self.publish_facts();
@@ -81,7 +81,7 @@ impl Controller {
                 continue;
             };
             let (name, is_movable) =
-                (record.name.as_deref().unwrap_or_default().to_owned(), record.is_movable(&self.workers));
+                (record.name.as_deref().unwrap_or_default().to_owned(), record.is_movable(&self.processes.workers));
             let kind = (record.type_name.clone(), record.policy.requires.clone(), record.on.clone());
             match reasons.entry(kind).or_insert_with(|| self.next_host(*serial, None, &hosts).err()) {
                 Some(why) => staying.push((name, why.text.clone())),
@@ -109,7 +109,7 @@ impl Controller {
             anew: anew.len(),
             anew_names: anew.into_iter().take(DRAIN_NAMES_SHOWN).collect(),
             unserved_troupes: unserved,
-            unsaved: self.unsaved(),
+            unsaved: self.processes.unsaved(),
             pinned: self.parts.convention.directory(|directory| directory.pinned_to(&self.parts.config.name)),
             staying: staying.len(),
             staying_names: staying
@@ -128,7 +128,7 @@ impl Controller {
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(Refusal::new(why.reason, format!("{name} was not moved: {why}"))));
         }
-        let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.workers));
+        let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.processes.workers));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
         self.answer_when_moved(serial, json!({ "anew": anew }), reply);
     }
@@ -136,7 +136,7 @@ impl Controller {
     /// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.
     fn blocked_move(&self, serial: Serial) -> Option<(String, String)> {
         let record = self.records.get(&serial).filter(|_| self.evacuation.moves.is_blocked(serial))?;
-        let unsaved = self.workers.get(&record.worker)?.protects(serial, &record.type_name)?;
+        let unsaved = self.processes.workers.get(&record.worker)?.protects(serial, &record.type_name)?;
         Some((record.label(serial).to_string(), format!("{}. {}", stops::describe(unsaved), stops::REMEDY)))
     }
 

@@ -25,7 +25,7 @@ impl Controller {
     }
 
     pub(super) fn on_stopping(&mut self, process: WorkerId, serial: Serial, failed: Option<&str>) {
-        let process_stops = self.stopping || self.workers.get(&process).is_some_and(|worker| worker.stopping);
+        let process_stops = self.stopping || self.processes.workers.get(&process).is_some_and(|worker| worker.stopping);
         let Some(record) = self.records.get_mut(&serial).filter(|record| record.worker == process) else { return };
         record.stops = match self.evacuation.moves.stopping(serial, now()) {
             true => StopCause::ToMove,
@@ -68,7 +68,7 @@ impl Controller {
             ExitCause::Stopped | ExitCause::Killed if is_drained => ExitCause::Drained,
             cause => record.cause(cause),
         };
-        if record.is_durable(&self.workers) {
+        if record.is_durable(&self.processes.workers) {
             // Its name may have been declared by a version in which the type was not durable.
             record.policy.on_stop = OnStop::Dormant;
         }
@@ -170,7 +170,7 @@ impl Controller {
     }
 
     fn is_process_stopping(&self, worker: WorkerId) -> bool {
-        self.stopping || self.workers.get(&worker).is_some_and(|worker| worker.stopping && !worker.dedicated)
+        self.stopping || self.processes.workers.get(&worker).is_some_and(|worker| worker.stopping && !worker.dedicated)
     }
 
     /// Handles the loss of a worker and of all its actors.

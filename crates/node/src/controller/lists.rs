@@ -65,7 +65,7 @@ impl Controller {
             states,
             suspicions: convention.suspicions(),
             missing_links: convention.missing_links(),
-            messages: self.message_totals(),
+            messages: self.processes.message_totals(&self.parts.metrics),
             ..Status::default()
         }
     }
@@ -80,7 +80,7 @@ impl Controller {
         let missing = self.parts.convention.missing_links();
         let rows = members.into_iter().map(|host| {
             let ((actors, workers), capabilities) = if host.node == self.me() {
-                (self.own_load(), self.capabilities().clone())
+                (self.processes.own_load(), self.capabilities().clone())
             } else if matches!(host.state, HostState::Down | HostState::Left) {
                 // Its last report is out of date.
                 ((0, 0), host.capabilities)
@@ -102,10 +102,6 @@ impl Controller {
             }
         });
         rows.collect()
-    }
-
-    fn own_load(&self) -> (u64, usize) {
-        (self.workers.values().map(|worker| worker.actors).sum(), self.workers.len())
     }
 
     /// Lists the actors of all hosts that respond.
@@ -140,8 +136,8 @@ impl Controller {
     }
 
     pub(super) fn worker_list(&self) -> Vec<WorkerRow> {
-        let rows = self.units.iter().map(|(id, unit)| {
-            let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
+        let rows = self.processes.units.iter().map(|(id, unit)| {
+            let worker = unit.worker.and_then(|worker| self.processes.workers.get(&worker));
             let refused = self
                 .refused_build(|process, _| Some(process) == unit.worker)
                 .map(|why| format!("its build is refused: {why}"));
@@ -163,7 +159,7 @@ impl Controller {
                 listeners: self.listeners.of(unit.first).into_iter().collect(),
                 why: unit.why.clone().or(refused).or_else(|| unit.outdated.clone()),
                 own_process: unit.dedicated,
-                messages: worker.map(|worker| worker.said.to_json()),
+                messages: worker.map(|worker| worker.reported_counts.to_json()),
             }
         });
         rows.collect()
@@ -192,7 +188,7 @@ impl Controller {
                     state_hosts: store.as_ref().map(|store| store.hosts.clone()).unwrap_or_default(),
                     store,
                     set_aside: medium.siblings().into_iter().filter(|name| name.ends_with("-states.redb")).collect(),
-                    unsaved: controller.unsaved(),
+                    unsaved: controller.processes.unsaved(),
                     ..facts
                 };
                 let warnings = controller.parts.metrics.activity.lock().warnings();
@@ -205,8 +201,11 @@ impl Controller {
     pub(super) fn health(&self) -> Health {
         let has_started = self.parts.metrics.has_started.load(Ordering::Relaxed);
         let (workers, replica) = (self.parts.registered.borrow().clone(), self.parts.states.waits_for(!has_started));
-        let looping =
-            self.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(odeon_sys::clock::now()));
+        let looping = self
+            .processes
+            .units
+            .values()
+            .find(|unit| unit.is_offered() && unit.crashes.is_looping(odeon_sys::clock::now()));
         let waiting_for = match has_started {
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))

@@ -64,7 +64,6 @@ use odeon_cluster::{
     evacuation::Evacuation,
     names::NameEvent,
     placement::RecentPlacements,
-    siblings::Siblings,
     tiers::Deactivated,
 };
 use odeon_convention::{BootEnd, ConventionHandle, ProposeError};
@@ -80,7 +79,7 @@ use odeon_store::{Operations, StateKeeper};
 use odeon_sys::{queue::Queue, task::boxed};
 pub(crate) use peers::AgentPeerService;
 use records::Records;
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 use tokio::{sync::watch as channel, time};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -130,18 +129,11 @@ pub(crate) struct Controller {
     parts: Parts,
     events: Arc<Queue<ControllerEvent>>,
     listeners: Listeners,
-    next_block: u64,
-    next_request: u64,
     own: capabilities::Own,
     /// This host's effective capabilities.
     can: Map,
-    units: BTreeMap<u32, processes::WorkerUnit>,
-    /// The units of each worker, by the id of the first one.
-    siblings: BTreeMap<u32, Siblings>,
-    workers: BTreeMap<WorkerId, processes::WorkerProcess>,
-    clients: BTreeMap<WorkerId, processes::ClientProcess>,
+    processes: processes::ProcessTable,
     remote_clients: remote::RemoteClients,
-    messages: processes::Messages,
     types: types::Types,
     shapes: shapes::KeptShapes,
     records: Records,
@@ -157,8 +149,7 @@ pub(crate) struct Controller {
     waiting_for_host: choosing::WaitingCreations,
     children: children::Children,
     losses: losses::Losses,
-    /// The pending requests to workers for their lists of actors.
-    lists: BTreeMap<u64, processes::Listing>,
+    listings: processes::ActorListings,
     recent: RecentPlacements,
     seen_hosts: choosing::HostsSeen,
     dead_letters: DeadLetterHub,
@@ -277,16 +268,10 @@ impl Controller {
             parts,
             events,
             listeners,
-            next_block: Serial::TROUPES + 1,
-            next_request: 1,
             can: own.at_first(),
             own,
-            units: BTreeMap::new(),
-            siblings: BTreeMap::new(),
-            workers: BTreeMap::new(),
-            clients: BTreeMap::new(),
+            processes: processes::ProcessTable::default(),
             remote_clients: remote::RemoteClients::default(),
-            messages: processes::Messages::default(),
             types: types::Types::default(),
             shapes: shapes::KeptShapes::default(),
             records: Records::default(),
@@ -301,7 +286,7 @@ impl Controller {
             waiting_for_host: choosing::WaitingCreations::default(),
             children: children::Children::default(),
             losses: losses::Losses::default(),
-            lists: BTreeMap::new(),
+            listings: processes::ActorListings::default(),
             recent: RecentPlacements::default(),
             seen_hosts: choosing::HostsSeen::default(),
             observing: observe::Observing::default(),
@@ -313,7 +298,7 @@ impl Controller {
         };
         controller.troupes.number_from(Serial::first_of(Serial::TROUPES));
         for command in controller.parts.config.clone().workers.clone() {
-            controller.start_unit(command, false);
+            controller.processes.start_unit(&controller.parts.kit, command, false);
         }
         controller.report_registered();
         // Publish now, because workers may register later or never.
@@ -391,12 +376,17 @@ impl Controller {
                 let _ = reply.send(self.on_hello(process, greeting, *hello));
             }
             WorkerEvent::Admitted { process } => self.on_admitted(process),
-            WorkerEvent::UnitStarted { unit, worker, pid, build } => self.on_unit_started(unit, (worker, pid), build),
+            WorkerEvent::UnitStarted { unit, worker, pid, build } => {
+                self.parts.metrics.workers_started.add(1);
+                self.processes.unit_started(unit, worker, pid, build);
+            }
             WorkerEvent::ProcessEnded { unit, worker, admitted, end } => {
                 self.on_process_ended(unit, worker, admitted, end)
             }
             WorkerEvent::UnitWaits { unit, why } => self.on_unit_waits(unit, why),
-            WorkerEvent::UnitStopped { unit, why } => _ = self.units.get_mut(&unit).map(|unit| unit.why = why),
+            WorkerEvent::UnitStopped { unit, why } => {
+                _ = self.processes.units.get_mut(&unit).map(|unit| unit.why = why)
+            }
             WorkerEvent::UnitEnded { unit } => self.on_unit_ended(unit),
             WorkerEvent::NotWelcomed { process } => self.on_closed(process, None),
         }
@@ -420,14 +410,14 @@ impl Controller {
                 if !self.all_hosts_keep_states() {
                     strip_shape(&mut spec.args);
                 }
-                if let Some(client) = self.clients.get_mut(&process) {
+                if let Some(client) = self.processes.clients.get_mut(&process) {
                     client.has_children |= !spec.parent.is_none();
                 }
                 let reply = self.reply_to(process, request);
                 self.create(spec, reply);
             }
             ToAgent::Find { request, name } => self.on_find(process, request, &name),
-            ToAgent::Lease { request } => self.on_lease(process, request),
+            ToAgent::Lease { request } => self.processes.lease_block(&self.parts.router, process, request),
             ToAgent::Started { serial } => self.on_started(process, serial),
             ToAgent::Stopping { serial, failed } => self.on_stopping(process, serial, failed.as_deref()),
             ToAgent::Ended { serial, cause, not_found, told_to_stop } => {
@@ -437,30 +427,32 @@ impl Controller {
             ToAgent::End { target, kill, sender, flow } => self.end_behind((sender, flow), &target, kill),
             ToAgent::Admin { request, json } => self.on_admin(process, request, &json),
             ToAgent::Capabilities(capabilities) => self.on_capabilities(process, capabilities),
-            ToAgent::Load { actors, waiting } => self.on_load(process, actors, waiting),
-            ToAgent::Counts(counts) => self.on_counts(process, &counts),
+            ToAgent::Load { actors, waiting } => self.processes.load_reported(process, actors, waiting),
+            ToAgent::Counts(counts) => self.processes.counts_reported(process, &counts),
             ToAgent::Listed { request, actors } => self.on_listed(process, request, actors),
             ToAgent::ListenDeadLetters { listen } => self.dead_letters.listen(process, listen),
             ToAgent::DeadLetter(letter) => {
                 let letter = DeadLetter { host: self.parts.config.name.clone(), ..letter.bounded() };
                 self.dead_letters.publish(&self.types.with_message_name(letter));
             }
-            ToAgent::Listening => self.on_listening(process),
+            ToAgent::Listening => self.processes.log_serving(&self.listeners, process),
             ToAgent::WatchHosts => self.on_watch_hosts(process),
-            ToAgent::AtRest { pause_at } => self.on_at_rest(process, pause_at),
+            ToAgent::AtRest { pause_at } => self.processes.paused(process, pause_at),
             ToAgent::Leaving => self.on_leaving(process),
             ToAgent::LoadState { request, name, epoch } => self.on_load_state(process, request, (name, epoch)),
             ToAgent::SaveState { request, save } => self.on_save_state(process, request, *save),
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
-            ToAgent::IdleTypes(types) => _ = self.workers.get_mut(&process).map(|worker| worker.idle_types = types),
+            ToAgent::IdleTypes(types) => {
+                _ = self.processes.workers.get_mut(&process).map(|worker| worker.idle_types = types)
+            }
             ToAgent::Deactivated { serial } => self.on_deactivated(process, serial),
             ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
             ToAgent::ListedMovable { request, .. } => self.rebalancing.questions.answered(process, request, message),
             ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
             ToAgent::Deleted { serial } => self.on_deleted(process, serial),
-            ToAgent::Unsaved(unsaved) => self.on_unsaved(process, unsaved),
+            ToAgent::Unsaved(unsaved) => self.processes.unsaved_reported(process, unsaved),
             ToAgent::Described { request: deployments::GATE_REQUEST, samples } => self.on_described(process, samples),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)
@@ -509,15 +501,5 @@ impl Controller {
 
     fn host_name(&self, node: NodeId) -> String {
         self.parts.convention.host_name(node)
-    }
-
-    fn new_block(&mut self) -> u64 {
-        self.next_block += 1;
-        self.next_block - 1
-    }
-
-    fn new_request(&mut self) -> u64 {
-        self.next_request += 1;
-        self.next_request - 1
     }
 }

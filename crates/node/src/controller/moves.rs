@@ -95,7 +95,10 @@ impl Controller {
 
     fn poll_moves(&mut self) {
         let is_protected = |serial, record: &ActorRecord| {
-            self.workers.get(&record.worker).is_some_and(|worker| worker.protects(serial, &record.type_name).is_some())
+            self.processes
+                .workers
+                .get(&record.worker)
+                .is_some_and(|worker| worker.protects(serial, &record.type_name).is_some())
         };
         let progress_of = |serial, name: &str| match self.records.get(&serial) {
             Some(record) if is_protected(serial, record) => MoveProgress::Unsaved,
@@ -139,7 +142,7 @@ impl Controller {
     fn begin_move(&mut self, serial: Serial, plan: MovePlan, hosts: &[HostView]) -> Option<()> {
         let record = self.records.get(&serial).filter(|record| record.stops == StopCause::No && !self.stopping)?;
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
-        let knows_next = self.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
+        let knows_next = self.processes.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
         // Rebalancing moves a deactivated actor like an active one, because a dormant name would count for no host.
         let becomes_dormant = self.deactivated.contains(serial) && plan.kind != MoveKind::Optional;
         let kind = if becomes_dormant { MoveKind::Release } else { plan.kind };

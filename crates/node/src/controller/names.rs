@@ -205,7 +205,11 @@ impl Controller {
 
     fn claim_for(&mut self, bid: Bid, worker: WorkerId) {
         let is_troupe = bid.declaration.policy.troupe.is_some();
-        let serial = if is_troupe { Some(self.troupes.next_id()) } else { self.next_serial(worker) };
+        let serial = if is_troupe {
+            Some(self.troupes.next_id())
+        } else {
+            self.processes.next_serial(&self.parts.router, worker)
+        };
         let Some(serial) = serial else {
             let (seat, why) =
                 (WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 }, "the worker has just exited");
@@ -351,7 +355,7 @@ impl names::NameContext for Controller {
     }
 
     fn takes_actors(&self, worker: WorkerId) -> bool {
-        self.workers.get(&worker).is_some_and(super::processes::WorkerProcess::takes_actors)
+        self.processes.workers.get(&worker).is_some_and(super::processes::WorkerProcess::takes_actors)
     }
 
     fn runs(&self, type_name: &str) -> bool {

@@ -88,16 +88,12 @@ impl Controller {
         }
     }
 
-    /// Returns the id of a process that `odeon workers` shows. A worker that is embedded in the agent has none but its own.
-    fn shown_id(&self, process: WorkerId) -> WorkerId {
-        self.unit_of(process).map_or(process, WorkerId)
-    }
-
     pub(super) fn local_workers(&self, is_asked: impl Fn(WorkerId) -> bool) -> LocalWorkers {
-        let workers = self.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
+        let workers =
+            self.processes.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
         let workers = workers.map(|(process, worker)| AskedWorker {
             process: *process,
-            id: self.shown_id(*process),
+            id: self.processes.shown_id(*process),
             answers: worker.reports_activity,
         });
         LocalWorkers {
@@ -126,7 +122,7 @@ impl Controller {
         infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
         let outlines = infos.iter().filter_map(|info| {
             let process = self.types.workers(&info.name).next()?;
-            let durable = self.workers.get(&process)?.durable.contains(&info.name);
+            let durable = self.processes.workers.get(&process)?.durable.contains(&info.name);
             Some((process, outline(info, durable, |fingerprint| self.shapes.get(fingerprint))))
         });
         let outlines: Vec<_> = outlines.collect();
@@ -155,12 +151,13 @@ impl Controller {
     }
 
     pub(super) fn on_activity(&self, process: WorkerId, json: &str) {
-        let (Ok(mut report), true) = (serde_json::from_str::<Activity>(json), self.workers.contains_key(&process))
+        let (Ok(mut report), true) =
+            (serde_json::from_str::<Activity>(json), self.processes.workers.contains_key(&process))
         else {
             return;
         };
         for stuck in report.stuck.iter_mut().flatten() {
-            (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.shown_id(process).to_string());
+            (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.processes.shown_id(process).to_string());
         }
         self.parts.workflows.suspect(&report);
         self.report_lost_changes(&report.lost);

@@ -109,7 +109,7 @@ impl Controller {
                     |_, ()| {},
                 );
             }
-            PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.worker_infos()))),
+            PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.processes.worker_infos(&self.listeners)))),
             PeerRequest::Types => drop(reply.send(PeerReply::Types(self.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
             PeerRequest::Troupe { troupe, grow, used } => {
@@ -214,7 +214,7 @@ impl Controller {
     /// Stops or restarts a worker of this host.
     pub(super) fn order_worker(&mut self, worker: WorkerId, restart: bool) -> PeerReply {
         let order = if restart { UnitOrder::Restart } else { UnitOrder::Stop };
-        match self.unit_numbered(worker.0) {
+        match self.processes.unit_numbered(worker.0) {
             Some(unit) => {
                 self.order_siblings(unit, order);
                 PeerReply::Done
@@ -229,7 +229,7 @@ impl Controller {
     /// Handles the loss of a local process, and notifies the senders on other hosts.
     pub(super) fn on_blocks_lost(&mut self, process: WorkerId, blocks: Vec<u64>) {
         let (me, boot) = (self.me(), self.parts.convention.boot());
-        let client = self.clients.get(&process).map(|client| client.has_children);
+        let client = self.processes.clients.get(&process).map(|client| client.has_children);
         if client.unwrap_or(true) {
             self.orphaned(|parent| parent.node == me && parent.boot == boot && blocks.contains(&parent.serial.block()));
         }

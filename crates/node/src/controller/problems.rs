@@ -23,7 +23,8 @@ impl Controller {
     pub(super) fn own_problems(&mut self) -> HostProblems {
         let (name, now, resources) = (&*self.parts.config.name, unix_millis(), *self.parts.metrics.resources.lock());
         let mut found = self.parts.workflows.problems();
-        for unit in self.units.values().filter(|unit| unit.is_offered() && unit.state != UnitState::Stopping) {
+        for unit in self.processes.units.values().filter(|unit| unit.is_offered() && unit.state != UnitState::Stopping)
+        {
             // A worker that has failed to start has no types.
             let is_failing =
                 unit.crashes.is_looping(odeon_sys::clock::now()) || unit.why.is_some() && unit.types.is_empty();
@@ -32,7 +33,7 @@ impl Controller {
             );
         }
         found.extend(self.refused_build(|_, _| true).map(|why| host::refused_build(name, &why)));
-        found.extend(self.unsaved().iter().map(|of| host::unsaved(name, of, now)));
+        found.extend(self.processes.unsaved().iter().map(|of| host::unsaved(name, of, now)));
         let losses = self.parts.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
         found.extend(losses.iter().map(host::lost_changes));
         found.extend(self.parts.schemas.records().problems(unix_now()).iter().map(|text| host::schema_change(text)));

@@ -67,6 +67,7 @@ fn pause_reason(controller: &Controller) -> Option<&'static str> {
 fn is_uneven(controller: &Controller) -> bool {
     let (convention, hosts) = (&controller.parts.convention, controller.hosts());
     let mut types = controller
+        .processes
         .workers
         .values()
         .filter(|worker| worker.may_decline)
@@ -127,7 +128,7 @@ impl Controller {
     }
 
     fn take_survey(&self, then: impl FnOnce(&mut Self, Survey) + Send + 'static) {
-        let workers = self.workers.iter().filter(|(_, worker)| worker.may_decline && worker.takes_actors());
+        let workers = self.processes.workers.iter().filter(|(_, worker)| worker.may_decline && worker.takes_actors());
         let ask = |(worker, _): (&_, _)| {
             let (request, answer) = self.rebalancing.questions.open(*worker);
             self.parts.router.control(*worker, &FromAgent::ListMovable { request });

@@ -29,7 +29,7 @@ impl Controller {
     /// Begins or continues the shutdown.
     pub(super) fn shut_down(&mut self) {
         let mut shutdown = self.evacuation.shutdown.unwrap_or_else(|| {
-            let has_durable = self.workers.values().any(|worker| !worker.durable.is_empty());
+            let has_durable = self.processes.workers.values().any(|worker| !worker.durable.is_empty());
             Shutdown::new(now(), has_durable && self.hosts().len() > 1)
         });
         if self.evacuation.shutdown.replace(shutdown).is_none() {
@@ -37,7 +37,7 @@ impl Controller {
         }
         let may_move = !self.stopping && shutdown.may_move(now()) && self.watched.over.is_none() && !self.is_alone();
         if may_move && self.evacuation.moves.awaited() == 0 {
-            let movable = self.records.named().filter(|(_, record)| record.is_movable(&self.workers));
+            let movable = self.records.named().filter(|(_, record)| record.is_movable(&self.processes.workers));
             let serials: Vec<_> = movable.map(|(serial, _)| *serial).collect();
             self.plan_moves(serials, MovePlan { to: None, within: STOP_GRACE, kind: MoveKind::Required });
         }
@@ -51,7 +51,11 @@ impl Controller {
 
     /// Returns whether the agent has stopped.
     pub(super) fn comes_to_rest(&mut self) -> bool {
-        if !(self.evacuation.shutdown.is_some() && self.stopping && self.workers.is_empty() && self.units.is_empty()) {
+        if !(self.evacuation.shutdown.is_some()
+            && self.stopping
+            && self.processes.workers.is_empty()
+            && self.processes.units.is_empty())
+        {
             return false;
         }
         self.publish_load();

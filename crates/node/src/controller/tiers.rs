@@ -35,7 +35,8 @@ impl Controller {
     /// An idle actor with a parent or a dedicated process stops instead, because the parent is notified and the process exits.
     pub(super) fn spare_epochs(&self, declaration: &Declaration, worker: WorkerId) -> u8 {
         let is_idle_type = |name: &String| **name == *declaration.type_name;
-        let sets_idle = self.workers.get(&worker).is_some_and(|worker| worker.idle_types.iter().any(is_idle_type));
+        let sets_idle =
+            self.processes.workers.get(&worker).is_some_and(|worker| worker.idle_types.iter().any(is_idle_type));
         let is_plain = declaration.parent.is_none() && !declaration.policy.own_process;
         if sets_idle && is_plain && self.parts.convention.supports(TIERS_LEVEL) { EPOCHS_PER_GRANT - 1 } else { 0 }
     }
@@ -43,7 +44,7 @@ impl Controller {
     pub(super) fn on_deactivated(&mut self, process: WorkerId, serial: Serial) {
         let is_named = self.record_of(process, serial).is_some_and(|record| record.name.is_some());
         if is_named
-            && let Some(worker) = self.workers.get_mut(&process)
+            && let Some(worker) = self.processes.workers.get_mut(&process)
             && self.deactivated.insert(serial, now())
         {
             worker.deactivated += 1;
@@ -70,7 +71,7 @@ impl Controller {
     /// Forgets that an actor is deactivated. Returns `None` if it was not.
     pub(super) fn end_deactivation(&mut self, process: WorkerId, serial: Serial) -> Option<Release> {
         let release = self.deactivated.remove(serial)?;
-        if let Some(worker) = self.workers.get_mut(&process) {
+        if let Some(worker) = self.processes.workers.get_mut(&process) {
             worker.deactivated -= 1;
         }
         Some(release)

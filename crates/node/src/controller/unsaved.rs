@@ -22,18 +22,6 @@ impl WorkerProcess {
 }
 
 impl Controller {
-    pub(super) fn on_unsaved(&mut self, process: WorkerId, mut unsaved: Vec<UnsavedStates>) {
-        if let Some(worker) = self.workers.get_mut(&process) {
-            unsaved.retain(|of| worker.types.iter().any(|info| info.name == of.type_name));
-            worker.unsaved = unsaved;
-        }
-    }
-
-    /// This host's durable actors whose saves fail.
-    pub(super) fn unsaved(&self) -> Vec<UnsavedStates> {
-        UnsavedStates::by_type(self.workers.values().flat_map(|worker| worker.unsaved.clone()))
-    }
-
     /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
     pub(super) fn check_stop(&mut self, stop: PlannedStop, reply: AdminReply) {
         let PlannedStop { scope, discards_unsaved, is_final } = stop;
@@ -43,13 +31,13 @@ impl Controller {
             _ => None,
         };
         let is_stopped = |process: WorkerId, worker: &WorkerProcess| {
-            let unit = self.units.get(&worker.unit);
+            let unit = self.processes.units.get(&worker.unit);
             match &scope {
                 StopScope::Actor(_) | StopScope::Instance(_) => {
                     only.is_some_and(|serial| self.record_of(process, serial).is_some())
                 }
                 StopScope::Worker(id) => {
-                    let named = self.unit_with_id(id).and_then(|named| self.units.get(&named));
+                    let named = self.processes.unit_with_id(id).and_then(|named| self.processes.units.get(&named));
                     named.zip(unit).is_some_and(|(named, unit)| named.first == unit.first)
                 }
                 StopScope::Host(_) => true,
@@ -58,7 +46,7 @@ impl Controller {
                 }
             }
         };
-        let stopped = self.workers.iter().filter(|(process, worker)| is_stopped(**process, worker));
+        let stopped = self.processes.workers.iter().filter(|(process, worker)| is_stopped(**process, worker));
         let processes: Vec<_> = stopped.map(|(process, _)| *process).collect();
         let is_host = matches!(scope, StopScope::Host(_));
         let discard = match scope {
@@ -86,7 +74,8 @@ impl Controller {
         only: Option<Serial>,
         discard: Discard,
     ) -> WorkerCheck {
-        self.workers
+        self.processes
+            .workers
             .iter_mut()
             .filter(|(id, _)| processes.contains(id))
             .for_each(|(_, worker)| worker.discard = discard);
@@ -96,7 +85,8 @@ impl Controller {
     /// Prepares a check of these processes.
     fn check_workers(&self, processes: &[WorkerId], only: Option<Serial>, discard: Option<Discard>) -> WorkerCheck {
         let only_type = only.and_then(|serial| self.records.get(&serial)).map(|record| &*record.type_name);
-        let asked = self.workers.iter().filter(|(id, worker)| processes.contains(id) && !worker.durable.is_empty());
+        let asked =
+            self.processes.workers.iter().filter(|(id, worker)| processes.contains(id) && !worker.durable.is_empty());
         let reported = asked.map(|(process, worker)| {
             let unsaved = worker.unsaved.iter().filter(|of| only_type.is_none_or(|only| only == of.type_name));
             (*process, unsaved.cloned().collect())
@@ -108,7 +98,8 @@ impl Controller {
 
     /// Lets the actors of these processes move without the changes that they cannot save.
     pub(super) fn discard_unsaved(&mut self, mut processes: Vec<WorkerId>) {
-        processes.retain(|process| self.workers.get(process).is_some_and(|worker| worker.protected().is_some()));
+        processes
+            .retain(|process| self.processes.workers.get(process).is_some_and(|worker| worker.protected().is_some()));
         self.tell_discard(&processes, Discard::All);
     }
 
@@ -122,7 +113,7 @@ impl Controller {
     /// Reports the loss if an unsaved actor is killed for its move, because a worker of an earlier release does not.
     pub(super) fn report_killed(&self, serial: Serial) {
         let Some(record) = self.records.get(&serial) else { return };
-        let unsaved = self.workers.get(&record.worker).into_iter().flat_map(|worker| &worker.unsaved);
+        let unsaved = self.processes.workers.get(&record.worker).into_iter().flat_map(|worker| &worker.unsaved);
         self.report_lost_changes(&unsaved.filter(|of| *of.type_name == *record.type_name).cloned().collect::<Vec<_>>());
     }
 

@@ -188,7 +188,7 @@ impl Controller {
             WatchedChange::Lease { now, lost } => {
                 if now.pause_at != Time::ZERO {
                     self.parts.router.names_until(now.pause_at);
-                    self.workers.keys().for_each(|worker| self.tell_lease(*worker, now));
+                    self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, now));
                 }
                 if lost {
                     self.watched.lost = true;
@@ -198,7 +198,7 @@ impl Controller {
             }
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
-                self.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
+                self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
                 let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
                 self.later(if is_late { LATE_WORDS } else { LAST_WORDS }, move |controller| {
                     if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
@@ -444,11 +444,11 @@ impl Controller {
     }
 
     pub(super) fn publish_load(&mut self) {
-        self.count_actors();
+        self.processes.count_actors(&self.records);
         let load = Load {
-            actors: self.workers.values().map(|worker| worker.actors).sum(),
-            waiting: self.workers.values().map(|worker| worker.waiting).sum(),
-            workers: u32::try_from(self.workers.len()).unwrap_or(u32::MAX),
+            actors: self.processes.workers.values().map(|worker| worker.actors).sum(),
+            waiting: self.processes.workers.values().map(|worker| worker.waiting).sum(),
+            workers: u32::try_from(self.processes.workers.len()).unwrap_or(u32::MAX),
             cores: self.parts.cores,
         };
         self.parts.convention.set_load(load);
@@ -466,8 +466,8 @@ impl Controller {
         self.recent.keep_only(&hosts);
         self.say_who_is_down(&hosts);
         self.record_changes();
-        self.sum_messages();
-        *self.parts.metrics.unsaved.lock() = self.unsaved();
+        self.processes.sum_messages(&self.parts.metrics);
+        *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
         self.reconcile_troupes();
         self.reconcile_drain();
         self.archive_due();

@@ -59,8 +59,8 @@ fn split_for_rollout(controller: &Controller, named: &[Serial]) -> (Vec<Serial>,
     let mut counts = BTreeMap::<&str, usize>::new();
     named.iter().copied().partition(|serial| {
         let may_be_released = |record: &&ActorRecord| {
-            let may_decline = controller.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
-            may_decline && record.parent.is_none() && record.is_durable(&controller.workers)
+            let may_decline = controller.processes.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
+            may_decline && record.parent.is_none() && record.is_durable(&controller.processes.workers)
         };
         let record = controller.records.get(serial).filter(|_| !controller.deactivated.contains(*serial));
         record.filter(may_be_released).is_none_or(|record| {
@@ -81,11 +81,11 @@ impl Controller {
                     (self.deployments.fetches.interpreter(version.build), self.parts.builds.unpacked(version.build));
                 let bundle = python.map(|python| BundleLaunch { python, folder });
                 let launch = WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()), bundle };
-                let id = self.start_unit(launch, false);
+                let id = self.processes.start_unit(&self.parts.kit, launch, false);
                 self.deployments.handle(name, RolloutEvent::Launched(id, version));
             }
             RolloutAction::Offer(id) => {
-                let Some(WorkerUnit { launch, schema, .. }) = self.units.get(&id) else { return };
+                let Some(WorkerUnit { launch, schema, .. }) = self.processes.units.get(&id) else { return };
                 if let Some(schema) = schema {
                     let generation = self.parts.convention.directory(Directory::version);
                     let records = self.parts.schemas.records().for_deployed(schema, generation);
@@ -94,14 +94,15 @@ impl Controller {
                 self.deployments.gate.outdate();
                 let version = launch.version.as_ref().map(|version| version.number);
                 info!(deployment = name, version, "version activated");
-                self.units
+                self.processes
+                    .units
                     .values_mut()
                     .filter(|unit| unit.first == id)
                     .for_each(|unit| unit.service = Service::Offered);
                 self.activate_siblings(id);
             }
             RolloutAction::Retire(id) => {
-                for unit in self.units.values_mut().filter(|unit| unit.first == id) {
+                for unit in self.processes.units.values_mut().filter(|unit| unit.first == id) {
                     unit.service = Service::Retired;
                     if let Some(worker) = unit.worker {
                         self.types.remove(worker);
@@ -111,7 +112,7 @@ impl Controller {
             }
             RolloutAction::Stop(id) | RolloutAction::Kill(id) => {
                 let order = if action == RolloutAction::Stop(id) { UnitOrder::Stop } else { UnitOrder::Kill };
-                family_of(&self.units, id).into_iter().for_each(|(unit, _)| _ = self.order(unit, order));
+                family_of(&self.processes.units, id).into_iter().for_each(|(unit, _)| _ = self.order(unit, order));
             }
             RolloutAction::Evacuate(id, order) => {
                 let census = self.evacuate(name, id, order);
@@ -131,7 +132,8 @@ impl Controller {
 
     /// Moves the names of a retiring unit to the offered version, or to other hosts if there is none.
     fn evacuate(&mut self, name: &str, id: u32, order: Evacuate) -> Census {
-        let processes: Vec<_> = family_of(&self.units, id).into_iter().filter_map(|(_, worker)| worker).collect();
+        let processes: Vec<_> =
+            family_of(&self.processes.units, id).into_iter().filter_map(|(_, worker)| worker).collect();
         if order.is_abandoned
             || self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name))
         {
@@ -142,8 +144,11 @@ impl Controller {
         };
         let is_own = |record: &ActorRecord| processes.contains(&record.worker);
         let (me, mut named, mut starting) = (self.me(), Vec::new(), 0);
-        let is_replaced =
-            self.units.get(&id).is_some_and(|unit| configured_with(&self.units, &unit.types).next().is_some());
+        let is_replaced = self
+            .processes
+            .units
+            .get(&id)
+            .is_some_and(|unit| configured_with(&self.processes.units, &unit.types).next().is_some());
         let to = (rollout.duty().offered.is_some() || is_replaced).then_some(me);
         for (serial, record) in self.records.iter().filter(|(_, record)| is_own(record) && record.name.is_some()) {
             named.push(*serial);
@@ -167,8 +172,10 @@ impl Controller {
         self.end_nameless(is_own, order.anonymous_until);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
-        let has_unsaved =
-            processes.iter().filter_map(|process| self.workers.get(process)).any(|worker| worker.protected().is_some());
+        let has_unsaved = processes
+            .iter()
+            .filter_map(|process| self.processes.workers.get(process))
+            .any(|worker| worker.protected().is_some());
         Census { names: named.len(), starting, is_awaited, has_unsaved }
     }
 
@@ -181,13 +188,13 @@ impl Controller {
         let attempt = duty.attempt;
         let review = self.review_of(&name, id, duty);
         self.begin(async move { review?.run().await }, move |controller, reviewed| {
-            let Some(unit) = controller.units.get_mut(&id) else { return };
+            let Some(unit) = controller.processes.units.get_mut(&id) else { return };
             unit.schema = reviewed.clone().ok();
             // The worker has reported which types are durable before it described them.
             let types = reviewed.and_then(|_| {
                 let worker = unit
                     .worker
-                    .and_then(|worker| controller.workers.get(&worker))
+                    .and_then(|worker| controller.processes.workers.get(&worker))
                     .ok_or("the new version's worker has exited")?;
                 let is_movable =
                     |info: &TypeInfo| info.policy.troupe.is_some() || worker.keeps_or_has_no_state(&info.name);
@@ -199,14 +206,21 @@ impl Controller {
     }
 
     fn review_of(&mut self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, String> {
-        let (deployment, new) =
-            self.deployments.by_name.get(name).zip(self.units.get(&id)).ok_or("the new version's worker has exited")?;
+        let (deployment, new) = self
+            .deployments
+            .by_name
+            .get(name)
+            .zip(self.processes.units.get(&id))
+            .ok_or("the new version's worker has exited")?;
         let process = |unit: &WorkerUnit| {
-            unit.worker.filter(|_| unit.state == UnitState::Running).and_then(|id| Some((id, self.workers.get(&id)?)))
+            unit.worker
+                .filter(|_| unit.state == UnitState::Running)
+                .and_then(|id| Some((id, self.processes.workers.get(&id)?)))
         };
-        let mut old: Vec<_> = deployment.rollout.offered().and_then(|id| self.units.get(&id)).into_iter().collect();
+        let mut old: Vec<_> =
+            deployment.rollout.offered().and_then(|id| self.processes.units.get(&id)).into_iter().collect();
         let mut notes = Vec::new();
-        for (_, unit) in configured_with(&self.units, &new.types) {
+        for (_, unit) in configured_with(&self.processes.units, &new.types) {
             let path = unit.launch.program().display();
             if let Some(other) = unit.types.iter().find(|own| !new.types.contains(own)) {
                 return Err(format!(
@@ -223,12 +237,13 @@ impl Controller {
             notes.push(format!("the version replaces the --worker {path}. Remove that setting afterwards"));
             old.push(unit);
         }
-        let is_embedded = |worker| self.unit_of(worker).is_none();
+        let is_embedded = |worker| self.processes.unit_of(worker).is_none();
         if let Some(own) = new.types.iter().find(|own| self.types.workers(own).any(is_embedded)) {
             return Err(format!("the type {own} is provided by a worker inside the agent, which cannot be replaced"));
         }
-        let replaced = old.iter().filter(|unit| unit.first != id).flat_map(|unit| self.siblings_of(unit.first));
-        let workers: Vec<_> = replaced.filter_map(|unit| self.units.get(&unit)?.worker).collect();
+        let replaced =
+            old.iter().filter(|unit| unit.first != id).flat_map(|unit| self.processes.siblings_of(unit.first));
+        let workers: Vec<_> = replaced.filter_map(|unit| self.processes.units.get(&unit)?.worker).collect();
         let is_anonymous = |record: &ActorRecord| {
             record.name.is_none() && record.troupe().is_none() && workers.contains(&record.worker)
         };

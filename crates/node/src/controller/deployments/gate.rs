@@ -30,7 +30,7 @@ fn with_remedy(why: &str) -> String {
 impl Controller {
     /// Begins the review of a process that has listed its durable types.
     pub(in crate::controller) fn review_process(&mut self, process: WorkerId) {
-        let worker = self.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let worker = self.processes.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
         let Some(worker) = worker else { return };
         if !worker.durable.is_empty() || worker.types.iter().any(|info| self.parts.schemas.records().has(&info.name)) {
             return self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
@@ -40,7 +40,7 @@ impl Controller {
     }
 
     pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
-        let worker = self.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let worker = self.processes.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
         let Some(worker) = worker else { return };
         if let Some(review) = self.deployments.gate.described(process, WorkerSchema::new(samples, &worker.types)) {
             self.run_review(review, false);
@@ -87,7 +87,7 @@ impl Controller {
 
     /// Returns the process, the type and the admission of everything that the gate holds back.
     pub(in crate::controller) fn withheld(&self) -> impl Iterator<Item = (WorkerId, &str, Admission<'_>)> {
-        let workers = self.workers.iter().filter(|(_, worker)| !worker.dedicated && worker.takes_actors());
+        let workers = self.processes.workers.iter().filter(|(_, worker)| !worker.dedicated && worker.takes_actors());
         let types = workers.flat_map(|(process, worker)| worker.types.iter().map(|info| (*process, &*info.name)));
         types
             .map(|(process, name)| (process, name, self.deployments.gate.admission(process, name)))

@@ -210,7 +210,7 @@ impl Controller {
 
     /// Passes an event about an actor to the deployment of its worker, if it has one.
     pub(super) fn tell_rollout(&mut self, worker: WorkerId, event: impl FnOnce(Arc<WorkerVersion>) -> RolloutEvent) {
-        let unit = self.workers.get(&worker).and_then(|worker| self.units.get(&worker.unit));
+        let unit = self.processes.workers.get(&worker).and_then(|worker| self.processes.units.get(&worker.unit));
         if let Some(WorkerLaunch { name, version: Some(version), .. }) = unit.map(|unit| &unit.launch) {
             self.deployments.handle(name, event(version.clone()));
         }
@@ -218,9 +218,10 @@ impl Controller {
 
     /// Explains why a retired version keeps running, if the cause is an actor that cannot be saved.
     fn blocked_retirement(&self, name: &str, rollout: &HostRollout) -> Option<String> {
-        let is_retired = |id: &u32| self.units.get(id).is_some_and(|unit| unit.service == Service::Retired);
-        let processes = rollout.unit_ids().filter(is_retired).flat_map(|id| units::family_of(&self.units, id));
-        let mut unsaved = processes.filter_map(|(_, process)| self.workers.get(&process?)?.protected());
+        let is_retired = |id: &u32| self.processes.units.get(id).is_some_and(|unit| unit.service == Service::Retired);
+        let processes =
+            rollout.unit_ids().filter(is_retired).flat_map(|id| units::family_of(&self.processes.units, id));
+        let mut unsaved = processes.filter_map(|(_, process)| self.processes.workers.get(&process?)?.protected());
         let cause = stops::describe(unsaved.find(|of| of.seconds >= BLOCKED_AFTER.as_secs())?);
         let is_discarding =
             self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name));

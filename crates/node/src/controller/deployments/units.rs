@@ -52,12 +52,17 @@ impl Controller {
             deployment.replaced.clear();
         }
         if duty.has_failed && duty.offered.is_none() {
-            std::mem::take(&mut deployment.replaced).into_iter().for_each(|launch| _ = self.start_unit(launch, false));
+            std::mem::take(&mut deployment.replaced)
+                .into_iter()
+                .for_each(|launch| _ = self.processes.start_unit(&self.parts.kit, launch, false));
             return false;
         }
-        let Some(offered) = deployment.rollout.offered().and_then(|id| self.units.get(&id)) else { return false };
-        let replaced: Vec<_> =
-            configured_with(&self.units, &offered.types).map(|(id, unit)| (id, unit.launch.clone())).collect();
+        let Some(offered) = deployment.rollout.offered().and_then(|id| self.processes.units.get(&id)) else {
+            return false;
+        };
+        let replaced: Vec<_> = configured_with(&self.processes.units, &offered.types)
+            .map(|(id, unit)| (id, unit.launch.clone()))
+            .collect();
         if duty.current.is_none() {
             deployment.replaced.extend(replaced.iter().map(|(_, launch)| launch.clone()));
         }
@@ -80,7 +85,7 @@ impl Controller {
         hello: &mut Hello,
         keeps_states: bool,
     ) -> Result<DeployedListeners, String> {
-        let Some(launch) = self.units.get(&id).map(|unit| unit.launch.clone()) else {
+        let Some(launch) = self.processes.units.get(&id).map(|unit| unit.launch.clone()) else {
             return Ok(DeployedListeners::default());
         };
         let shares_a_type = |unit: &WorkerUnit| hello.types.iter().any(|info| unit.types.contains(&info.name));
@@ -89,7 +94,8 @@ impl Controller {
             (Some(_), None) => shares_a_type(unit),
             (None, _) => unit.service != Service::Offered && shares_a_type(unit),
         };
-        let other_versions = self.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
+        let other_versions =
+            self.processes.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
         if let WorkerLaunch { name, version: Some(version), .. } = launch {
             if !keeps_states {
                 return Err(

@@ -3,7 +3,8 @@
 //! When a process exits, its last counts stay in the totals. Messages that were outstanding in its last report have an *unknown* outcome.
 //! The same is true of everything that it sent, accepted or handled after that report.
 
-use crate::controller::Controller;
+use super::ProcessTable;
+use crate::observe::metrics::Metrics;
 use odeon_protocol::{Counts, WorkerId};
 use serde_json::{Map, Value, json};
 use std::collections::VecDeque;
@@ -14,13 +15,13 @@ const ENDED_NAMED: usize = 16;
 
 /// The latest report of a process.
 #[derive(Debug, Default)]
-pub(in crate::controller) struct Said {
+pub(in crate::controller) struct ReportedCounts {
     counts: Counts,
     /// Whether inconsistent counts have been logged. They are logged only once.
     unbalanced: bool,
 }
 
-impl Said {
+impl ReportedCounts {
     pub(in crate::controller) fn to_json(&self) -> Value {
         to_json(&self.counts).into()
     }
@@ -41,59 +42,58 @@ pub(in crate::controller) struct Messages {
 
 impl Messages {
     /// Adds the counts of a process that has exited.
-    pub(super) fn end(&mut self, process: WorkerId, (name, pid): (&str, u32), said: Said) {
+    pub(super) fn end(&mut self, process: WorkerId, (name, pid): (&str, u32), reported_counts: ReportedCounts) {
         self.processes += 1;
-        if said.counts == Counts::default() {
+        if reported_counts.counts == Counts::default() {
             return;
         }
-        self.ended.add(&said.counts);
+        self.ended.add(&reported_counts.counts);
         self.changed = true;
         if self.last.len() == ENDED_NAMED {
             self.last.pop_front();
         }
-        let (id, messages) = (process.to_string(), ended_to_json(&said.counts));
+        let (id, messages) = (process.to_string(), ended_to_json(&reported_counts.counts));
         self.last.push_back(json!({ "id": id, "name": name, "pid": pid, "messages": messages }));
     }
 }
 
-impl Controller {
-    pub(in crate::controller) fn on_counts(&mut self, process: WorkerId, counts: &Counts) {
-        let (name, said) = if let Some(worker) = self.workers.get_mut(&process) {
-            (&worker.name, &mut worker.said)
+impl ProcessTable {
+    pub(in crate::controller) fn counts_reported(&mut self, process: WorkerId, counts: &Counts) {
+        let (name, reported_counts) = if let Some(worker) = self.workers.get_mut(&process) {
+            (&worker.name, &mut worker.reported_counts)
         } else if let Some(client) = self.clients.get_mut(&process) {
-            (&client.name, &mut client.said)
+            (&client.name, &mut client.reported_counts)
         } else {
             return;
         };
         // Adding merges repeated entries for the same reason.
-        said.counts = Counts::default();
-        said.counts.add(counts);
+        reported_counts.counts = Counts::default();
+        reported_counts.counts.add(counts);
         self.messages.changed = true;
-        if let Err(why) = said.counts.check()
-            && !std::mem::replace(&mut said.unbalanced, true)
+        if let Err(why) = reported_counts.counts.check()
+            && !std::mem::replace(&mut reported_counts.unbalanced, true)
         {
             error!(%process, name, "the message counts of a process are inconsistent: {why}");
         }
     }
 
-    /// Sets the metrics, if anything has changed.
-    pub(in crate::controller) fn sum_messages(&mut self) {
-        if std::mem::take(&mut self.messages.changed) {
-            let mut living = self.clients_counts();
-            self.workers.values().for_each(|worker| living.add(&worker.said.counts));
-            self.parts.metrics.set_messages(&living, &self.messages.ended);
-        }
-    }
-
     fn clients_counts(&self) -> Counts {
         let mut counts = Counts::default();
-        self.clients.values().for_each(|client| counts.add(&client.said.counts));
+        self.clients.values().for_each(|client| counts.add(&client.reported_counts.counts));
         counts
     }
 
+    /// Sets the metrics, if anything has changed.
+    pub(in crate::controller) fn sum_messages(&mut self, metrics: &Metrics) {
+        if std::mem::take(&mut self.messages.changed) {
+            let mut living = self.clients_counts();
+            self.workers.values().for_each(|worker| living.add(&worker.reported_counts.counts));
+            metrics.set_messages(&living, &self.messages.ended);
+        }
+    }
+
     /// Returns this host's message counts, except for those of running workers.
-    pub(in crate::controller) fn message_totals(&self) -> Value {
-        let metrics = &self.parts.metrics;
+    pub(in crate::controller) fn message_totals(&self, metrics: &Metrics) -> Value {
         let returned: Map<_, _> =
             metrics.router.returned_for.all().map(|(reason, count)| word(reason, count)).collect();
         let mut ended = ended_to_json(&self.messages.ended);
@@ -153,9 +153,9 @@ mod tests {
         let returned = vec![(Reason::Full, 2)];
         let counts = Counts { accepted: 9, settled: 3, returned, outstanding: 4, ..Counts::default() };
         for number in 0..20 {
-            let said = Said { counts: counts.clone(), unbalanced: false };
-            messages.end(WorkerId(number), ("w", 100 + number), said);
-            messages.end(WorkerId(100 + number), ("silent", 1), Said::default());
+            let reported_counts = ReportedCounts { counts: counts.clone(), unbalanced: false };
+            messages.end(WorkerId(number), ("w", 100 + number), reported_counts);
+            messages.end(WorkerId(100 + number), ("silent", 1), ReportedCounts::default());
         }
         assert_eq!((messages.processes, messages.last.len()), (40, ENDED_NAMED));
         assert_eq!((messages.ended.accepted, messages.ended.check()), (180, Ok(())));

@@ -21,14 +21,14 @@ impl Controller {
         self.forget_watcher(process);
         self.remote_clients.remove(process);
         self.topics.forget_process(process);
-        if let Some(client) = self.clients.remove(&process) {
+        if let Some(client) = self.processes.clients.remove(&process) {
             if let Some(why) = why {
                 warn!(%process, name = client.name, "client closed: {why}");
             }
-            self.messages.end(process, (&client.name, client.pid), client.said);
-            return self.count_processes();
+            self.processes.messages.end(process, (&client.name, client.pid), client.reported_counts);
+            return self.processes.count_processes(&self.parts.metrics);
         }
-        let Some(worker) = self.workers.get_mut(&process) else { return };
+        let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         worker.closed = true;
         let unit = worker.unit;
         if unit == EMBEDDED {
@@ -49,7 +49,7 @@ impl Controller {
 
     /// Handles a worker that begins to stop, for any reason.
     pub(in crate::controller) fn on_leaving(&mut self, process: WorkerId) {
-        let Some(worker) = self.workers.get_mut(&process) else { return };
+        let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         if !std::mem::replace(&mut worker.stopping, true) {
             // Place no more actors there.
             self.types.remove(process);
@@ -58,7 +58,7 @@ impl Controller {
     }
 
     fn end_deaf(&mut self, unit: u32, process: WorkerId) {
-        if self.workers.get(&process).is_some_and(|worker| worker.ended.is_none()) {
+        if self.processes.workers.get(&process).is_some_and(|worker| worker.ended.is_none()) {
             warn!(%process, "killing a worker that closed its link but did not exit");
             self.order(unit, UnitOrder::Kill);
         }
@@ -72,7 +72,7 @@ impl Controller {
         end: ProcessEnd,
     ) {
         let id = WorkerId(unit);
-        if let Some(unit) = self.units.get_mut(&unit) {
+        if let Some(unit) = self.processes.units.get_mut(&unit) {
             unit.worker = None;
             let how = if end.asked { "stopped".to_owned() } else { format!("failed: {}", end.cause) };
             let event =
@@ -82,14 +82,14 @@ impl Controller {
         if admitted && !end.asked {
             self.parts.metrics.workers_lost.add(1);
         }
-        let Some(worker) = self.workers.get_mut(&process) else { return };
+        let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         worker.ended = Some(end.cause.clone());
         if !admitted || worker.closed {
             return self.worker_lost(process, &end.cause);
         }
         // Its last frames are still being read.
         self.later(LINK_WAIT, move |controller| {
-            if controller.workers.contains_key(&process) {
+            if controller.processes.workers.contains_key(&process) {
                 controller.parts.router.detach(process);
                 controller.worker_lost(process, &end.cause);
             }
@@ -97,14 +97,14 @@ impl Controller {
     }
 
     fn worker_lost(&mut self, process: WorkerId, cause: &ExitCause) {
-        let Some(worker) = self.workers.remove(&process) else { return };
+        let Some(worker) = self.processes.workers.remove(&process) else { return };
         self.report_lost_changes(&worker.unsaved);
         self.deployments.gate.release(process);
-        self.messages.end(process, (&worker.name, worker.pid), worker.said);
+        self.processes.messages.end(process, (&worker.name, worker.pid), worker.reported_counts);
         self.types.remove(process);
-        self.count_processes();
+        self.processes.count_processes(&self.parts.metrics);
         self.parts.metrics.activity.lock().forget_worker(process);
-        self.forget_listing(process);
+        self.listings.forget(process);
         self.actors_lost(process, cause);
         self.capabilities_changed();
         self.rest_if_quiet();
@@ -113,17 +113,11 @@ impl Controller {
         }
     }
 
-    /// Records that the named actors of a process have paused because the lease expired at `pause_at`.
-    pub(in crate::controller) fn on_at_rest(&mut self, process: WorkerId, pause_at: Time) {
-        if let Some(worker) = self.workers.get_mut(&process) {
-            worker.rests_since = Some(pause_at);
-        }
-    }
-
     /// Kills the workers whose named actors have not paused since `pause_at`, because this host may no longer run those actors.
     pub(in crate::controller) fn kill_restless(&mut self, pause_at: Time) {
-        let rests =
-            |worker: &WorkerId| self.workers.get(worker).is_some_and(|worker| worker.rests_since == Some(pause_at));
+        let rests = |worker: &WorkerId| {
+            self.processes.workers.get(worker).is_some_and(|worker| worker.rests_since == Some(pause_at))
+        };
         let (resting, restless): (BTreeSet<_>, BTreeSet<_>) = self.workers_with_names().into_iter().partition(rests);
         if !resting.is_empty() {
             warn!(workers = resting.len(), "the lease was not renewed in time; named actors are paused");
@@ -155,9 +149,9 @@ impl Controller {
 
     fn kill_workers(&mut self, workers: BTreeSet<WorkerId>, why: &str) {
         for worker in workers {
-            let name = self.workers.get(&worker).map_or("", |worker| &worker.name);
+            let name = self.processes.workers.get(&worker).map_or("", |worker| &worker.name);
             warn!(%worker, name, "killing a worker: {why}");
-            match self.unit_of(worker) {
+            match self.processes.unit_of(worker) {
                 Some(unit) => drop(self.order(unit, UnitOrder::Kill)),
                 // An embedded worker cannot be killed, so close its link.
                 None => self.parts.router.detach(worker),

@@ -2,24 +2,27 @@
 
 mod admission;
 mod counts;
+mod listings;
 mod lists;
 mod loss;
 mod siblings;
+mod table;
 mod units;
 
 use super::deployments::Service;
 use crate::workers::{Build, UnitOrder, WorkerLaunch};
-pub(super) use counts::Messages;
-use counts::Said;
+use counts::ReportedCounts;
+pub(super) use listings::ActorListings;
 use odeon_cluster::rollout::{CrashLog, WorkerSchema};
 use odeon_protocol::{
     ExitCause, Serial, Time, WorkerId,
     activity::Discard,
-    control::{ActorInfo, Hello, TypeInfo, Value},
+    control::{Hello, TypeInfo, Value},
     state::UnsavedStates,
 };
 use std::{sync::Arc, time::Duration};
-use tokio::sync::{mpsc, oneshot};
+pub(super) use table::ProcessTable;
+use tokio::sync::mpsc;
 
 /// Workers that do not list their actors within this time are left out of the list.
 const LIST_WAIT: Duration = Duration::from_secs(2);
@@ -112,7 +115,7 @@ pub(super) struct WorkerProcess {
     pub(super) actors: u64,
     pub(super) waiting: u64,
     /// Its latest message counts.
-    pub(super) said: Said,
+    pub(super) reported_counts: ReportedCounts,
     /// The number of actors in its latest report.
     reported: u64,
     /// The next serial for actors placed here.
@@ -146,17 +149,9 @@ pub(super) struct ClientProcess {
     name: String,
     pid: u32,
     /// Its latest message counts.
-    said: Said,
+    reported_counts: ReportedCounts,
     /// Whether its actors have created children.
     pub(super) has_children: bool,
-}
-
-/// A list of actors that is being collected.
-#[derive(Debug)]
-pub(super) struct Listing {
-    missing: Vec<WorkerId>,
-    found: Vec<(WorkerId, ActorInfo)>,
-    reply: oneshot::Sender<Vec<(WorkerId, ActorInfo)>>,
 }
 
 impl WorkerProcess {
@@ -175,7 +170,7 @@ impl WorkerProcess {
             capabilities: hello.capabilities.clone(),
             actors: 0,
             waiting: 0,
-            said: Said::default(),
+            reported_counts: ReportedCounts::default(),
             reported: 0,
             next: Serial(0),
             last: Serial(0),
