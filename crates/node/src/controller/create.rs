@@ -1,11 +1,9 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::Wish};
 use crate::workers::UnitOrder;
 use odeon_cluster::{
-    Requirement,
     names::{NameEvent, wait_of},
-    requirement,
     rollout::{RolloutEvent, start::Admission},
 };
 use odeon_convention::CallError;
@@ -45,7 +43,7 @@ impl Controller {
             return reply(Err(Refusal::new(Reason::Unreachable, "the agent is stopping")));
         }
         let reply = self.notice_away(&spec, reply);
-        if self.wants_troupe(&spec) {
+        if self.types.wants_troupe(&spec) {
             return self.create_troupe(spec, reply);
         }
         match spec.global_name.clone() {
@@ -98,35 +96,10 @@ impl Controller {
         );
     }
 
-    /// Returns the combined host requirement of the creation and the type.
-    pub(super) fn requires_of(&self, spec: &Spec) -> Result<Requirement, Refusal> {
-        let policy = self.policy_of(spec);
-        policy
-            .requires
-            .parse()
-            .map_err(|error| Refusal::new(Reason::Decode, format!("the requirement cannot be parsed: {error}")))
-    }
-
-    /// Returns an actor's policy. The creation's policy replaces the type's, unless it contains only a requirement. In that case the
-    /// requirement is added to the type's policy.
-    pub(super) fn policy_of(&self, spec: &Spec) -> Policy {
-        let declared = self.types.policy(&spec.type_name).cloned().unwrap_or_default();
-        let Some(asked) = spec.policy.clone() else { return declared };
-        if asked != (Policy { requires: asked.requires.clone(), ..Policy::default() }) {
-            return asked;
-        }
-        Policy { requires: requirement::both(&declared.requires, &asked.requires), ..declared }
-    }
-
-    /// Returns whether the actor's policy is unknown, because the creation has none and the type has never run on this host.
-    pub(super) fn says_no_policy(&self, spec: &Spec) -> bool {
-        spec.policy.is_none() && self.types.policy(&spec.type_name).is_none()
-    }
-
     /// Whether this host may run the actor.
     pub(super) fn check_here(&self, spec: &Spec) -> Result<(), Refusal> {
         let config = &self.parts.config;
-        let requires = self.requires_of(spec)?;
+        let requires = self.types.requires_of(spec)?;
         let lacks =
             if config.witness { Some("it is a witness".to_owned()) } else { requires.explain(self.capabilities()) };
         match lacks {
@@ -142,7 +115,7 @@ impl Controller {
         if let Err(why) = self.check_here(&spec) {
             return reply(Err(why));
         }
-        let policy = self.policy_of(&spec);
+        let policy = self.types.policy_of(&spec);
         let type_name = spec.type_name.clone();
         self.with_worker(
             &type_name,

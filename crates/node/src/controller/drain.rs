@@ -1,6 +1,6 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
-use super::{Controller, admin::AdminReply, choosing::Wish};
+use super::{Controller, admin::AdminReply, placer::Wish};
 use crate::{observe::losses, stops};
 use odeon_cluster::evacuation::{MoveKind, MovePlan};
 use odeon_convention::{CALL_WAIT, ONE_MOVE};

@@ -29,6 +29,7 @@ mod names;
 mod observe;
 mod peers;
 mod pending_notices;
+mod placer;
 mod problems;
 mod processes;
 mod rebalance;
@@ -63,7 +64,6 @@ use odeon_cluster::{
     directory::{Answer, Command},
     evacuation::Evacuation,
     names::NameEvent,
-    placement::RecentPlacements,
     tiers::Deactivated,
 };
 use odeon_convention::{BootEnd, ConventionHandle, ProposeError};
@@ -146,12 +146,10 @@ pub(crate) struct Controller {
     topics: HostTopics,
     troupes: troupes::Troupes,
     dedicated: create::Dedicated,
-    waiting_for_host: choosing::WaitingCreations,
+    placer: placer::Placer<choosing::WithHost>,
     children: children::Children,
     losses: losses::Losses,
     listings: processes::ActorListings,
-    recent: RecentPlacements,
-    seen_hosts: choosing::HostsSeen,
     dead_letters: DeadLetterHub,
     observing: observe::Observing,
     watchers: hosts::Watchers,
@@ -283,12 +281,10 @@ impl Controller {
             deployments,
             troupes: troupes::Troupes::default(),
             dedicated: create::Dedicated::default(),
-            waiting_for_host: choosing::WaitingCreations::default(),
+            placer: placer::Placer::default(),
             children: children::Children::default(),
             losses: losses::Losses::default(),
             listings: processes::ActorListings::default(),
-            recent: RecentPlacements::default(),
-            seen_hosts: choosing::HostsSeen::default(),
             observing: observe::Observing::default(),
             watchers: hosts::Watchers::default(),
             watched,

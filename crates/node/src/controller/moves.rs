@@ -1,6 +1,6 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, choosing::Wish, go_on, processes::WorkerProcess};
+use super::{ActorRecord, Controller, StopCause, go_on, placer::Wish, processes::WorkerProcess};
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},

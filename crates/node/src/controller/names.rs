@@ -1,6 +1,6 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, choosing::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::Wish};
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Declaration, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
@@ -112,7 +112,7 @@ impl Controller {
                 KnownName::Recorded(record) => Some(*record),
                 KnownName::Archived => {
                     let spec = names::by_key(&name)?;
-                    let policy = controller.policy_of(&spec);
+                    let policy = controller.types.policy_of(&spec);
                     Some(NameRecord { host: controller.me(), ..archived_record(name, spec, policy) })
                 }
             });
@@ -371,11 +371,11 @@ impl names::NameContext for Controller {
     }
 
     fn policy(&self, spec: &Spec) -> Policy {
-        self.policy_of(spec)
+        self.types.policy_of(spec)
     }
 
     fn knows_no_policy(&self, spec: &Spec) -> bool {
-        self.says_no_policy(spec)
+        self.types.lacks_policy(spec)
     }
 
     fn is_stopping(&self) -> bool {

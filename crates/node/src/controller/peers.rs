@@ -165,7 +165,7 @@ impl Controller {
         }
         let answer = self.until_given_up(&spec, answer);
         // The creator's host may never have run the type, and so may not know that it is a troupe.
-        if !spec.parent.serial.is_troupe() && self.wants_troupe(&spec) {
+        if !spec.parent.serial.is_troupe() && self.types.wants_troupe(&spec) {
             return self.create_troupe(spec, answer);
         }
         self.place_here(spec, answer);

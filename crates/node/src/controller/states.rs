@@ -86,8 +86,8 @@ impl Controller {
         let exported = declaration.as_deref().and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
         // An older export has no declarations. A name that starts by its key needs only its type's policy.
         let derived = || {
-            let spec = by_key(&name).filter(|spec| !self.says_no_policy(spec))?;
-            let policy = self.policy_of(&spec);
+            let spec = by_key(&name).filter(|spec| !self.types.lacks_policy(spec))?;
+            let policy = self.types.policy_of(&spec);
             let Spec { type_name, args, codec, on, parent, .. } = spec;
             Some(Declaration { type_name, args, codec, policy, on, parent })
         };

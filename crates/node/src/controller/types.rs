@@ -1,9 +1,10 @@
 //! The actor types that this host's workers run.
 
 use crate::workers::Build;
+use odeon_cluster::{Requirement, requirement};
 use odeon_protocol::{
-    DeadLetter, WorkerId,
-    control::{Policy, TypeInfo},
+    DeadLetter, Reason, WorkerId,
+    control::{Policy, Refusal, Spec, TypeInfo},
     limits::TYPES_MAX,
 };
 use std::{
@@ -109,6 +110,35 @@ impl Types {
     fn message_name(&self, type_id: u64) -> Option<&str> {
         let messages = self.known.values().flat_map(|known| &known.info.messages);
         messages.into_iter().find(|message| message.type_id == type_id).map(|message| &*message.name)
+    }
+
+    /// Returns the combined host requirement of the creation and the type.
+    pub(super) fn requires_of(&self, spec: &Spec) -> Result<Requirement, Refusal> {
+        let policy = self.policy_of(spec);
+        policy
+            .requires
+            .parse()
+            .map_err(|error| Refusal::new(Reason::Decode, format!("the requirement cannot be parsed: {error}")))
+    }
+
+    /// Returns an actor's policy. The creation's policy replaces the type's, unless it contains only a requirement. In that case the
+    /// requirement is added to the type's policy.
+    pub(super) fn policy_of(&self, spec: &Spec) -> Policy {
+        let declared = self.policy(&spec.type_name).cloned().unwrap_or_default();
+        let Some(asked) = spec.policy.clone() else { return declared };
+        if asked != (Policy { requires: asked.requires.clone(), ..Policy::default() }) {
+            return asked;
+        }
+        Policy { requires: requirement::both(&declared.requires, &asked.requires), ..declared }
+    }
+
+    /// Returns whether the actor's policy is unknown, because the creation has none and the type has never run on this host.
+    pub(super) fn lacks_policy(&self, spec: &Spec) -> bool {
+        spec.policy.is_none() && self.policy(&spec.type_name).is_none()
+    }
+
+    pub(super) fn wants_troupe(&self, spec: &Spec) -> bool {
+        spec.global_name.is_none() && self.policy_of(spec).troupe.is_some()
     }
 
     /// Adds the message's name to a dead letter, if a local worker knows the message type.

@@ -463,7 +463,7 @@ impl Controller {
         self.parts.metrics.hosts_up.set(up as u64);
         self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
-        self.recent.keep_only(&hosts);
+        self.placer.keep_only(&hosts);
         self.say_who_is_down(&hosts);
         self.record_changes();
         self.processes.sum_messages(&self.parts.metrics);

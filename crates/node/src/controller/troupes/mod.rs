@@ -3,7 +3,7 @@
 mod members;
 mod routing;
 
-use super::{ActorRecord, Controller, CreationReply, Placement, RETRY_DELAY, choosing::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, RETRY_DELAY, placer::Wish};
 use odeon_cluster::names::NameEvent;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
@@ -87,10 +87,6 @@ type Grown = Box<dyn FnOnce(&mut Controller, Result<(), Refusal>) + Send>;
 
 /// Managing local troupes.
 impl Controller {
-    pub(super) fn wants_troupe(&self, spec: &Spec) -> bool {
-        spec.global_name.is_none() && self.policy_of(spec).troupe.is_some()
-    }
-
     pub(super) fn is_troupe_here(&self, place: Direct) -> bool {
         self.is_here(place) && self.troupes.kept.contains_key(&place.serial)
     }
@@ -98,7 +94,7 @@ impl Controller {
     /// Creates an anonymous troupe. Replies once the first member is placed, after a short wait for the other idle members.
     pub(super) fn create_troupe(&mut self, spec: Spec, reply: CreationReply) {
         let serial = self.troupes.next_id();
-        let policy = self.policy_of(&spec);
+        let policy = self.types.policy_of(&spec);
         self.keep(serial, spec, &policy, None);
         let place = self.place(serial);
         let host = self.parts.config.name.clone();
