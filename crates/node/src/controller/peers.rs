@@ -86,7 +86,7 @@ impl Controller {
                 done(reply);
             }
             PeerRequest::ChildrenEnded { boot, of, first, ends } => {
-                self.take_ends((from, boot), of, (first, ends));
+                self.take_ends((from, boot), of, first, ends);
                 done(reply);
             }
             PeerRequest::Actors => {

@@ -1,0 +1,145 @@
+//! Notifies a parent exactly once when a child on another host exits.
+//!
+//! The child's host keeps the exit notification until the parent's host acknowledges it or that host's incarnation is dead. The parent's
+//! host records where the children of its actors run. If the incarnation of a child's host dies, the parent's host reports the loss itself.
+//!
+//! - **CE-1.** Notifications from one agent incarnation to another are numbered and sent one batch at a time. None is accepted twice.
+//! - **CE-2.** Notifications from a dead incarnation are ignored, because its children have already been reported as lost.
+//! - **CE-3.** If a child's exit arrives before the reply to its creation, the late reply does not register the child.
+//! - **CE-4.** An anonymous child stops when its parent exits, whatever the reason for the exit.
+
+mod table;
+
+pub(super) use table::Children;
+
+use super::{Controller, CreationReply, RETRY_DELAY};
+use crate::controller::event::{Continuation, ControllerEvent};
+use odeon_convention::CALL_WAIT;
+use odeon_protocol::{
+    Address, Boot, Direct, ExitCause, NodeId,
+    control::{FromAgent, Spec},
+    peer::{ChildEnd, PeerReply, PeerRequest},
+};
+use table::Incarnation;
+use tracing::info;
+
+impl Controller {
+    /// Remembers a child that is placed on another host, so that its parent learns of that host's loss.
+    pub(super) fn notice_away(&mut self, spec: &Spec, reply: CreationReply) -> CreationReply {
+        let parent = spec.parent;
+        if !self.is_here(parent) {
+            return reply;
+        }
+        let (me, events, creation) = (self.me(), self.events.clone(), self.children.creations.begin());
+        Box::new(move |result| {
+            let away = result.as_ref().ok().filter(|placement| {
+                placement.placed.created && placement.place.node != me && !placement.place.is_none()
+            });
+            let away = away.map(|placement| (placement.place, placement.placed.address.clone()));
+            let note = move |controller: &mut Self| {
+                if let Some((place, child)) = away {
+                    controller.lives_away(parent, place, child);
+                }
+                controller.children.creations.end(creation);
+            };
+            events.push(ControllerEvent::Done(Continuation(Box::new(note))));
+            reply(result);
+        })
+    }
+
+    fn lives_away(&mut self, parent: Direct, place: Direct, child: Address) {
+        if self.children.creations.has_ended(parent, &child) {
+            return;
+        }
+        if self.is_dead(place.node, place.boot) {
+            return self.tell_end(parent, child, ExitCause::HostLost);
+        }
+        self.children.add(parent, child, place);
+    }
+
+    /// Stops the local anonymous children and troupe members whose parent or troupe was lost with its host or process. Nothing else would
+    /// stop them.
+    pub(super) fn orphaned(&mut self, lost: impl Fn(Direct) -> bool) {
+        let orphans = self.records.iter().filter(|(_, record)| record.name.is_none() && lost(record.parent));
+        let mut orphans: Vec<_> = orphans.map(|(serial, _)| self.place(*serial)).collect();
+        orphans.sort_unstable();
+        for orphan in orphans {
+            info!(%orphan, "stopping an actor whose parent or troupe was lost");
+            self.end(&Address::Direct(orphan), false);
+        }
+        self.troupes_orphaned(lost);
+    }
+
+    /// Notifies a local or remote parent that a child on this host has exited.
+    pub(super) fn child_exited(&mut self, parent: Direct, child: Address, cause: ExitCause) {
+        if parent.is_none() || self.is_dead(parent.node, parent.boot) {
+            return;
+        }
+        if self.is_here(parent) {
+            self.children.forget(parent, &child);
+            return self.tell_end(parent, child, cause);
+        }
+        if parent.node == self.me() {
+            return;
+        }
+        match self.children.queue(ChildEnd { parent, child, cause }) {
+            Some(ChildEnd { child, .. }) => {
+                tracing::error!(%parent, %child, "exit notification dropped: queue to parent's host is full")
+            }
+            None => self.send_ends((parent.node, parent.boot)),
+        }
+    }
+
+    /// Sends the next batch of exit notifications, unless a batch is in flight.
+    fn send_ends(&mut self, to: Incarnation) {
+        let (convention, boot) = (self.parts.convention.clone(), self.parts.convention.boot());
+        let Some((first, ends)) = self.children.begin_batch(to) else { return };
+        let count = ends.len();
+        let request = PeerRequest::ChildrenEnded { boot, of: to.1, first, ends };
+        self.begin(async move { convention.call(to.0, request, CALL_WAIT).await }, move |controller, answer| {
+            let has_arrived = matches!(answer, Ok(PeerReply::Done));
+            match controller.children.end_batch(to, if has_arrived { count } else { 0 }) {
+                true if has_arrived => controller.send_ends(to),
+                true => controller.later(RETRY_DELAY, move |controller| controller.send_ends(to)),
+                false => {}
+            }
+        });
+    }
+
+    /// Handles another agent incarnation's exit notifications for children of local actors.
+    pub(super) fn take_ends(&mut self, from: Incarnation, of: Boot, first: u64, ends: Vec<ChildEnd>) {
+        if self.is_dead(from.0, from.1) || of != self.parts.convention.boot() {
+            return;
+        }
+        for ChildEnd { parent, child, cause } in self.children.accept(from, first, ends) {
+            if self.is_here(parent) {
+                self.children.exited(parent, &child);
+                self.tell_end(parent, child, cause);
+            }
+        }
+    }
+
+    /// Handles the death of a host's incarnation. The children there are lost, and so are the parents there of local children.
+    pub(super) fn children_lost(&mut self, node: NodeId, boot: Boot) {
+        for (parent, child) in self.children.host_dead(node, boot) {
+            self.tell_end(parent, child, ExitCause::HostLost);
+        }
+    }
+
+    fn tell_end(&mut self, parent: Direct, child: Address, cause: ExitCause) {
+        tracing::debug!(%parent, %child, %cause, "notifying the parent of a child's exit");
+        match child {
+            Address::Direct(member) if self.is_troupe_here(parent) => {
+                if let ExitCause::NeverStarted(why) = &cause {
+                    self.member_failed(parent, why);
+                }
+                self.member_ended(parent, member);
+            }
+            child => {
+                if let Some(process) = self.parts.router.process_of(parent) {
+                    self.parts.router.control(process, &FromAgent::ChildExited { parent, child, cause });
+                }
+            }
+        }
+    }
+}
