@@ -38,6 +38,7 @@ mod remote;
 mod shapes;
 mod shutdown;
 mod states;
+mod tick;
 mod tiers;
 mod troupes;
 mod types;

@@ -1,0 +1,44 @@
+//! The controller's periodic work.
+
+use super::Controller;
+use odeon_cluster::{Liveness, Load, names::NameEvent};
+
+impl Controller {
+    pub(super) fn on_tick(&mut self) {
+        let convention = self.parts.convention.clone();
+        self.parts.router.spawn(async move { convention.serves() });
+        self.publish_load();
+        let hosts = self.parts.convention.hosts();
+        let up = hosts.iter().filter(|host| host.liveness == Liveness::Up).count();
+        self.parts.metrics.hosts_up.set(up as u64);
+        self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
+        self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
+        self.placer.keep_only(&hosts);
+        self.say_who_is_down(&hosts);
+        self.record_changes();
+        self.processes.sum_messages(&self.parts.metrics);
+        *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
+        self.reconcile_troupes();
+        self.reconcile_drain();
+        self.archive_due();
+        self.rebalance_if_due();
+        self.reconcile_deployments();
+        self.dead_letters.reconcile();
+        self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
+        self.topics.reconcile();
+        self.look_for_hosts();
+        self.on_name(NameEvent::Tick);
+        self.tell_of_hosts();
+    }
+
+    pub(super) fn publish_load(&mut self) {
+        self.processes.count_actors(&self.records);
+        let load = Load {
+            actors: self.processes.workers.values().map(|worker| worker.actors).sum(),
+            waiting: self.processes.workers.values().map(|worker| worker.waiting).sum(),
+            workers: u32::try_from(self.processes.workers.len()).unwrap_or(u32::MAX),
+            cores: self.parts.cores,
+        };
+        self.parts.convention.set_load(load);
+    }
+}

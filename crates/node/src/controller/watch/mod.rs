@@ -1,0 +1,239 @@
+//! Reacts to changes of the name directory, the lease and other hosts.
+
+mod directory;
+mod incarnations;
+
+use super::Controller;
+use incarnations::Incarnations;
+use odeon_cluster::lease::TIMING;
+use odeon_convention::{BootEnd, ConventionHandle, Lease, NameSet};
+use odeon_protocol::{Boot, NodeId, Time, WorkerId, control::FromAgent};
+use odeon_router::NamePlace;
+use std::{future::pending, sync::Arc, time::Duration};
+use tokio::{sync::watch, time};
+use tracing::{error, info};
+
+/// Changes of the name directory are collected for this long and then processed together.
+const GATHER: Duration = Duration::from_millis(20);
+/// The time allowed for reading the pause reports that workers sent before the lease expired, even if this agent was stalled.
+const LAST_WORDS: Duration = Duration::from_millis(20);
+/// Replaces `LAST_WORDS` if other hosts may already hold the names, because the machine and its workers may have been suspended.
+const LATE_WORDS: Duration = Duration::from_millis(400);
+/// The maximum number of names that are remembered for the next pass. Beyond that, all names are scanned.
+const NEWS_MAX: usize = 16 << 10;
+
+/// What the controller watches.
+pub(super) struct Watched {
+    receivers: Option<Receivers>,
+    /// Whether a pass over the name directory is scheduled.
+    dirty: bool,
+    /// The name directory's version at the last pass.
+    looked_at: u64,
+    /// The names with new information since the last pass, or `None` if all names have to be scanned.
+    news: Option<NameSet>,
+    /// Remote addresses that were replaced, each with its name. They are kept until the local view of the name directory agrees.
+    replaced: Vec<(Arc<str>, NamePlace)>,
+    /// The names that remain in the current full scan.
+    rest: Vec<Arc<str>>,
+    /// Whether another full scan is needed after the current one.
+    again: bool,
+    incarnations: Incarnations,
+    /// Whether this host has lost its names and is still stopping their actors.
+    lost: bool,
+    /// Why this incarnation has to end.
+    pub(super) over: Option<BootEnd>,
+}
+
+/// See [`Receivers::next`].
+pub(super) struct Receivers {
+    directory: watch::Receiver<u64>,
+    lease: watch::Receiver<Lease>,
+    over: watch::Receiver<Option<BootEnd>>,
+    hosts: watch::Receiver<u64>,
+    /// The last lease that was reported. None may be skipped, because the workers' pause reports are compared with it.
+    told: Lease,
+    /// The lease whose expiry was reported.
+    ended: Option<Lease>,
+}
+
+/// A change that the controller reacts to.
+pub(super) enum WatchedChange {
+    Directory,
+    /// It is time to kill the workers whose named actors have not paused.
+    LeaseEnded(Lease),
+    /// The lease was renewed, or `lost` to other hosts.
+    Lease {
+        now: Lease,
+        lost: bool,
+    },
+    Over(BootEnd),
+    /// The capabilities or actor types of hosts have changed.
+    Hosts,
+}
+
+impl Watched {
+    pub(super) fn new(convention: &ConventionHandle) -> Self {
+        let mut lease = convention.lease();
+        let told = *lease.borrow_and_update();
+        let (directory, over) = (convention.changes(), convention.over());
+        let hosts = convention.host_changes();
+        let receivers = Receivers { directory, lease, over, hosts, told, ended: None };
+        Self {
+            receivers: Some(receivers),
+            dirty: false,
+            looked_at: 0,
+            news: None,
+            replaced: Vec::new(),
+            rest: Vec::new(),
+            again: false,
+            incarnations: Incarnations::default(),
+            lost: false,
+            over: None,
+        }
+    }
+
+    /// Marks a name to be compared with the name directory in the next pass.
+    pub(super) fn news(&mut self, name: &Arc<str>) {
+        if let Some(news) = &mut self.news {
+            news.insert(name.clone());
+        }
+        // The set can grow large if the name directory does not change for a long time. Fall back to a full scan then.
+        self.news.take_if(|news| news.len() > NEWS_MAX);
+    }
+
+    /// Records the former address of a name that has moved. If that address was lost, its senders have not been notified yet.
+    pub(super) fn replaced(&mut self, name: &Arc<str>, former: NamePlace) {
+        if self.replaced.len() < NEWS_MAX {
+            self.replaced.push((name.clone(), former));
+        }
+    }
+
+    pub(super) fn take_receivers(&mut self) -> Receivers {
+        // Taken once, by the loop.
+        self.receivers.take().expect("the controller loop runs only once")
+    }
+}
+
+impl Receivers {
+    /// Waits for the next change. This method is cancel safe.
+    pub(super) async fn next(&mut self) -> WatchedChange {
+        loop {
+            let told = self.told;
+            let ends = async {
+                if told.kill_at == Time::ZERO || self.ended == Some(told) {
+                    return pending().await;
+                }
+                let left = told.kill_at.since(odeon_sys::clock::now());
+                time::sleep(left).await;
+            };
+            tokio::select! {
+                Ok(()) = self.directory.changed() => return WatchedChange::Directory,
+                Ok(()) = self.hosts.changed() => return WatchedChange::Hosts,
+                Ok(()) = self.lease.changed() => {
+                    self.told = *self.lease.borrow_and_update();
+                    // A second loss may follow before the recovery from the first was observed. The generation distinguishes them.
+                    let known = told.lost && told.generation == self.told.generation;
+                    return WatchedChange::Lease { now: self.told, lost: self.told.lost && !known };
+                }
+                Ok(()) = self.over.changed() => {
+                    if let Some(over) = *self.over.borrow_and_update() {
+                        return WatchedChange::Over(over);
+                    }
+                }
+                () = ends => {
+                    self.ended = Some(told);
+                    return WatchedChange::LeaseEnded(told);
+                }
+                else => return pending().await,
+            }
+        }
+    }
+}
+
+impl Controller {
+    pub(super) fn on_change(&mut self, change: WatchedChange) {
+        match change {
+            WatchedChange::Directory if self.watched.dirty => {}
+            WatchedChange::Directory => {
+                self.watched.dirty = true;
+                self.later(GATHER, Self::look_through);
+            }
+            WatchedChange::Hosts => {
+                self.look_for_hosts();
+                self.tell_of_hosts();
+            }
+            WatchedChange::Lease { now, lost } => {
+                if now.pause_at != Time::ZERO {
+                    self.parts.router.names_until(now.pause_at);
+                    self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, now));
+                }
+                if lost {
+                    self.watched.lost = true;
+                    self.end_named();
+                    self.rest_if_quiet();
+                }
+            }
+            WatchedChange::LeaseEnded(lease) => {
+                // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
+                self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
+                let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
+                self.later(if is_late { LATE_WORDS } else { LAST_WORDS }, move |controller| {
+                    if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
+                        controller.kill_restless(lease.pause_at);
+                    }
+                });
+            }
+            WatchedChange::Over(over) => {
+                let why = match over {
+                    BootEnd::BootOver => "the cluster declared this agent dead because it was unreachable for too long",
+                    BootEnd::Failed => "a component of the agent has failed",
+                    BootEnd::Superseded => "the cluster's name directory was recovered without this host",
+                    BootEnd::OldCopy | BootEnd::VoterIsOldCopy => "the only voter has an old copy of its data",
+                    BootEnd::Forked => "this host has changes that the running voters have lost",
+                    BootEnd::Outdated { .. } => {
+                        "this version of Odeon is too old for the features that the cluster now uses"
+                    }
+                    _ => "this host is no longer a member of its cluster",
+                };
+                error!("stopping the agent: {why}");
+                self.watched.over = Some(over);
+                if over == BootEnd::BootOver {
+                    // Kill them, because they cannot stop gracefully while they are paused without a lease.
+                    self.end_named();
+                }
+                self.parts.stop.cancel();
+            }
+        }
+    }
+
+    /// Tells a worker until when its named actors may run.
+    pub(super) fn tell_lease(&self, worker: WorkerId, lease: Lease) {
+        // Before the first lease they may not run at all.
+        let message = FromAgent::Lease { pause_at: lease.pause_at, kill_at: lease.kill_at };
+        self.parts.router.control(worker, &message);
+    }
+
+    /// Returns whether this host has lost its names and some of their actors are still running.
+    pub(super) fn names_are_lost(&self) -> bool {
+        self.watched.lost
+    }
+
+    /// Notifies the cluster layer once no actor runs under a name of the lost lease.
+    pub(super) fn rest_if_quiet(&mut self) {
+        if self.watched.lost && self.records.named().next().is_none() {
+            self.watched.lost = false;
+            info!("all named actors of the lost lease have stopped");
+            self.parts.convention.rested();
+        }
+    }
+
+    /// Returns whether this incarnation of another agent is known to be permanently dead.
+    pub(super) fn is_dead(&self, node: NodeId, boot: Boot) -> bool {
+        self.watched.incarnations.is_dead(node, boot)
+    }
+
+    pub(super) fn on_reachable(&self, node: NodeId, reachable: bool) {
+        info!(host = self.host_name(node), reachable, "link state changed");
+        self.parts.router.set_reachable(node, reachable);
+    }
+}
