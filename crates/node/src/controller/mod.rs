@@ -293,7 +293,6 @@ impl Controller {
             stopping: false,
             leaving: None,
         };
-        controller.troupes.number_from(Serial::first_of(Serial::TROUPES));
         for command in controller.parts.config.clone().workers.clone() {
             controller.processes.start_unit(&controller.parts.kit, command, false);
         }
@@ -350,9 +349,10 @@ impl Controller {
                 drop(waits);
             }
             RouterEvent::Missed { name, starts, stale } => self.on_name(NameEvent::Missed { name, starts, stale }),
-            RouterEvent::TroupeMissed { troupe } => self.on_troupe_missed(troupe),
+            RouterEvent::TroupeMissed { troupe } | RouterEvent::TroupeBusy { troupe } => {
+                self.refresh_troupe(troupe, true)
+            }
             RouterEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
-            RouterEvent::TroupeBusy { troupe } => self.on_troupe_busy(troupe),
             RouterEvent::CameBack { frame, missed } => {
                 let letter = DeadLetter { missed, ..DeadLetter::of_frame(&frame, &self.parts.config.name) };
                 self.dead_letters.publish(&self.types.with_message_name(letter));

@@ -206,7 +206,7 @@ impl Controller {
     fn claim_for(&mut self, bid: Bid, worker: WorkerId) {
         let is_troupe = bid.declaration.policy.troupe.is_some();
         let serial = if is_troupe {
-            Some(self.troupes.next_id())
+            Some(self.troupes.kept.next_id())
         } else {
             self.processes.next_serial(&self.parts.router, worker)
         };

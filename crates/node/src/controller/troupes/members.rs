@@ -46,11 +46,11 @@ impl Controller {
     }
 
     pub(in crate::controller) fn own_troupe_members(&mut self, troupe: Direct, reply: MembersReply) {
-        let Some(kept) = self.troupes.kept.get(&troupe.serial).filter(|_| self.is_here(troupe)) else {
+        let Some(kept) = self.troupes.kept.get(troupe.serial).filter(|_| self.is_here(troupe)) else {
             return reply(Err(no_such_troupe(troupe)));
         };
-        let (members, missing) = (kept.places(), kept.idle.max(1).saturating_sub(kept.members.len() + kept.creating));
-        self.note_used(troupe.serial, &members);
+        let (members, missing) = (kept.places(), kept.missing());
+        self.troupes.note_used(troupe.serial, &members);
         (0..missing).for_each(|_| self.grow(troupe.serial, Box::new(|_, _| {})));
         let events = self.events.clone();
         let answer = move |controller: &mut Self, ()| reply(controller.reachable_members(troupe));
@@ -62,12 +62,12 @@ impl Controller {
     }
 
     fn reachable_members(&self, troupe: Direct) -> Result<Vec<Direct>, Refusal> {
-        let kept = self.troupes.kept.get(&troupe.serial).ok_or_else(|| no_such_troupe(troupe))?;
+        let kept = self.troupes.kept.get(troupe.serial).ok_or_else(|| no_such_troupe(troupe))?;
         let mut members = kept.places();
         members
             .retain(|member| member.node == self.me() || self.parts.convention.liveness(member.node) != Liveness::Down);
         let none = || Refusal::new(Reason::Unreachable, format!("odeon:troupe/{troupe} has no reachable member"));
-        if members.is_empty() { Err(kept.rests().unwrap_or_else(none)) } else { Ok(members) }
+        if members.is_empty() { Err(kept.backoff(self.troupes.now()).unwrap_or_else(none)) } else { Ok(members) }
     }
 }
 

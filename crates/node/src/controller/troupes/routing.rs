@@ -4,6 +4,7 @@
 
 use super::IDLE_MEMBERS_WAIT;
 use crate::controller::Controller;
+use odeon_cluster::troupe::KeptTroupe;
 use odeon_convention::{CALL_WAIT, CallError};
 use odeon_protocol::{
     Direct, Reason,
@@ -15,16 +16,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 impl Controller {
-    pub(in crate::controller) fn on_troupe_missed(&mut self, troupe: Direct) {
-        self.refresh(troupe, true);
-    }
-
-    pub(in crate::controller) fn on_troupe_busy(&mut self, troupe: Direct) {
-        self.refresh(troupe, true);
-    }
-
     /// Updates the router's list of members. If `grow` is set, also requests another member.
-    pub(super) fn refresh(&mut self, troupe: Direct, grow: bool) {
+    pub(in crate::controller) fn refresh_troupe(&mut self, troupe: Direct, grow: bool) {
         if self.is_here(troupe) {
             return self.refresh_own(troupe, grow);
         }
@@ -53,7 +46,7 @@ impl Controller {
                     }
                     controller.parts.router.troupe(troupe, &members, room);
                     if grow_then && !grow {
-                        controller.refresh(troupe, true);
+                        controller.refresh_troupe(troupe, true);
                     }
                     return;
                 }
@@ -77,7 +70,7 @@ impl Controller {
 
     fn refresh_own(&mut self, troupe: Direct, grow: bool) {
         let serial = troupe.serial;
-        if !self.troupes.kept.contains_key(&serial) {
+        if self.troupes.kept.get(serial).is_none() {
             let why = Why::not_run(Reason::NoSuchActor, format!("odeon:troupe/{troupe}: there is no such troupe"));
             return self.parts.router.troupe_missing(troupe, &why);
         }
@@ -87,7 +80,7 @@ impl Controller {
         self.grow(
             serial,
             Box::new(move |controller, grown| {
-                let empty = controller.troupes.kept.get(&serial).is_none_or(|kept| kept.members.is_empty());
+                let empty = controller.troupes.kept.get(serial).is_none_or(KeptTroupe::is_empty);
                 match grown {
                     Err(why) if empty => {
                         controller.parts.router.troupe_missing(troupe, &Why::not_run(why.reason, why.text));
@@ -110,7 +103,7 @@ impl Controller {
         used: &[Direct],
         reply: Box<dyn FnOnce(PeerReply) + Send>,
     ) {
-        self.note_used(troupe.serial, used);
+        self.troupes.note_used(troupe.serial, used);
         let known = self.is_troupe_here(troupe);
         if !known {
             return reply(PeerReply::Refused(Refusal::new(
@@ -120,12 +113,12 @@ impl Controller {
         }
         let serial = troupe.serial;
         let answer = move |controller: &mut Self, grown: Result<(), Refusal>| {
-            let Some(kept) = controller.troupes.kept.get(&serial) else {
+            let Some(kept) = controller.troupes.kept.get(serial) else {
                 return reply(PeerReply::Refused(Refusal::new(Reason::ActorStopped, "the troupe was stopped")));
             };
             match grown {
-                Err(why) if kept.members.is_empty() => reply(PeerReply::Refused(why)),
-                _ => reply(PeerReply::Troupe { members: kept.places(), room: kept.has_room() }),
+                Err(why) if kept.is_empty() => reply(PeerReply::Refused(why)),
+                _ => reply(PeerReply::Troupe { members: kept.places(), room: kept.has_room(controller.troupes.now()) }),
             }
         };
         if grow { self.grow(serial, Box::new(answer)) } else { answer(self, Ok(())) }

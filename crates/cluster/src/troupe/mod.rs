@@ -1,5 +1,11 @@
 //! Decides which member of a troupe (pool) receives a message, when to add a member, and when to retire idle members.
 
+#[cfg(feature = "agent")]
+mod keeper;
+
+#[cfg(feature = "agent")]
+pub use keeper::{Growth, Keeper, KeptTroupe, START_BACKOFF};
+
 use crate::placement::mix;
 use odeon_protocol::{Direct, NodeId, Time, control::Troupe};
 use std::time::Duration;
