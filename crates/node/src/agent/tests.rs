@@ -133,7 +133,7 @@ async fn who_gives_up_before_the_welcome_keeps_no_place() {
 async fn connect_as(agent: &Agent, greeting: ProcessGreeting, role: Role) -> Result<Socket, String> {
     let (kit, (ours, mut theirs)) = (&agent.handle.kit, Socket::memory());
     say_hello(&mut theirs, role).await;
-    workers::greet(kit, kit.next_id(), greeting, ours).await.map(|()| theirs)
+    workers::greet(kit, kit.next_id(), greeting, ours).await.map(|()| theirs).map_err(|error| error.to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Checks that a file is a complete executable, and finds its CPU architecture.
 
+use super::BuildError;
 use std::{fs::File, os::unix::fs::FileExt};
 
 /// The values of `e_machine`, with Rust's name for each architecture.
@@ -14,20 +15,14 @@ const MACHINES: [(u64, &str); 7] = [
 ];
 
 /// Returns the CPU architecture of a file of `bytes` bytes, if it is a known one. An error explains why the file cannot run on any host.
-pub(super) fn machine(file: &File, bytes: u64) -> Result<Option<&'static str>, String> {
+pub(super) fn machine(file: &File, bytes: u64) -> Result<Option<&'static str>, BuildError> {
     let mut head = [0; 64];
-    file.read_at(&mut head, 0).map_err(|error| error.to_string())?;
+    file.read_at(&mut head, 0)?;
     if head.starts_with(b"#!") {
-        return Err(
-            "the file is a script, and the programs that it starts would not be copied to other hosts. Deploy the \
-             worker's executable, or give `odeon deploy` the path of a .py file"
-                .to_owned(),
-        );
+        return Err(BuildError::Script);
     }
     if !head.starts_with(b"\x7fELF") {
-        return Err("the file is not a Linux executable. Deploy the output of `cargo build --release` on Linux, or \
-             give `odeon deploy` the path of a .py file"
-            .to_owned());
+        return Err(BuildError::NotExecutable);
     }
     let number =
         |at: usize, length: usize| head[at..at + length].iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte));
@@ -35,7 +30,7 @@ pub(super) fn machine(file: &File, bytes: u64) -> Result<Option<&'static str>, S
     let end =
         if head[4..6] == [2, 1] { number(40, 8).saturating_add(number(58, 2) * number(60, 2)) } else { 0 }.max(64);
     if bytes < end {
-        return Err(format!("the file is truncated ({bytes} of {end} bytes). Build or copy it again"));
+        return Err(BuildError::Truncated { bytes, needed: end });
     }
     Ok(MACHINES.iter().find(|(known, _)| *known == number(18, 2)).map(|(_, name)| *name))
 }

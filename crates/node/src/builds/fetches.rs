@@ -1,6 +1,6 @@
 //! Fetches the builds that this host needs, and removes unused builds.
 
-use super::{BuildStore, Interpreters};
+use super::{BuildError, BuildStore, Interpreters};
 use odeon_cluster::{Directory, rollout::BuildState};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::deployment::BuildId;
@@ -25,7 +25,7 @@ enum Fetch {
     Running(Arc<AtomicU64>),
     /// Holds the interpreter, if the build is a bundle.
     Ready(Option<PathBuf>),
-    Unusable(String),
+    Unusable(BuildError),
 }
 
 /// See the module documentation. Clones share everything.
@@ -60,7 +60,7 @@ impl Fetches {
         match fetch {
             Fetch::Running(bytes) => BuildState::Fetching(bytes.load(Ordering::Relaxed)),
             Fetch::Ready(_) => BuildState::Ready,
-            Fetch::Unusable(why) => BuildState::Unusable(why.clone()),
+            Fetch::Unusable(why) => BuildState::Unusable(why.to_string()),
         }
     }
 
@@ -79,10 +79,11 @@ impl Fetches {
 
     async fn fetch(self, build: BuildId, bytes: Arc<AtomicU64>) {
         let fetched = self.store.fetch(&self.convention, build, &bytes).await;
-        let checked = fetched.clone().and_then(|platform| platform.check(&self.interpreters));
+        let should_retry = fetched.is_err();
+        let checked = fetched.and_then(|platform| platform.check(&self.interpreters));
         self.builds.lock().insert(build, checked.map_or_else(Fetch::Unusable, Fetch::Ready));
         (self.notify)();
-        if fetched.is_err() {
+        if should_retry {
             let builds = self.builds;
             drop(self.convention);
             sleep(RETRY_DELAY).await;

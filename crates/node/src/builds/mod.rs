@@ -5,11 +5,13 @@
 //!   agent started.
 
 mod elf;
+mod error;
 mod fetches;
 mod platform;
 mod unpacked;
 
 pub(crate) use elf::interpreter;
+pub(crate) use error::BuildError;
 pub(crate) use fetches::Fetches;
 pub use platform::Interpreters;
 
@@ -40,7 +42,7 @@ const KEPT_FOR: Duration = Duration::from_secs(120);
 /// The folder of the data directory that holds the unpacked bundles.
 const UNPACKED: &str = "unpacked";
 
-/// See the module documentation. Each error is one line with the cause and any advice.
+/// See the module documentation.
 #[derive(Clone)]
 pub(crate) struct BuildStore {
     folder: PathBuf,
@@ -68,32 +70,31 @@ impl BuildStore {
 
     async fn on_disk<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, String> {
+        work: impl FnOnce(&Self) -> Result<T, BuildError> + Send + 'static,
+    ) -> Result<T, BuildError> {
         let store = self.clone();
         let done = match self.is_simulated {
             true => work(&store),
-            false => tokio::task::spawn_blocking(move || work(&store)).await.unwrap_or_else(|error| Err(error.into())),
+            false => tokio::task::spawn_blocking(move || work(&store))
+                .await
+                .unwrap_or_else(|error| Err(io::Error::from(error).into())),
         };
-        done.map_err(|error| match error.kind() {
-            io::ErrorKind::Other => error.to_string(),
-            io::ErrorKind::StorageFull => format!("{}: {error}. Free some disk space there", self.folder.display()),
-            _ => format!("{}: {error}", self.folder.display()),
+        done.map_err(|error| match error {
+            BuildError::Io(error) => BuildError::Disk { folder: self.folder.clone(), error },
+            error => error,
         })
     }
 
     /// Appends to an upload, or begins one. Returns the upload's number.
-    pub(crate) async fn append(&self, upload: Option<u32>, bytes: StateBytes) -> Result<u32, String> {
+    pub(crate) async fn append(&self, upload: Option<u32>, bytes: StateBytes) -> Result<u32, BuildError> {
         let number = upload.unwrap_or_else(|| random() as u32);
         self.on_disk(move |store| {
             fs::create_dir_all(&store.folder)?;
             let mut file =
                 File::options().append(true).create_new(upload.is_none()).mode(0o700).open(store.part(number))?;
             let written = match file.metadata()?.len() + bytes.0.len() as u64 > BUILD_BYTES_MAX {
-                true => {
-                    Err(io::Error::other(format!("the file is larger than {BUILD_BYTES_MAX} bytes. Run `strip` on it")))
-                }
-                false => file.write_all(&bytes.0),
+                true => Err(BuildError::TooLarge),
+                false => file.write_all(&bytes.0).map_err(BuildError::Io),
             };
             // Remove a failed upload, because the name directory's log needs the disk space.
             written.map(|()| number).inspect_err(|_| drop(fs::remove_file(store.part(number))))
@@ -102,14 +103,15 @@ impl BuildStore {
     }
 
     /// Stores a complete upload under its hash, if it is an executable or a bundle.
-    pub(crate) async fn keep(&self, upload: u32) -> Result<(BuildId, Platform), String> {
+    pub(crate) async fn keep(&self, upload: u32) -> Result<(BuildId, Platform), BuildError> {
         self.on_disk(move |store| {
             let part = store.part(upload);
             let (build, platform) = examine(&part).inspect_err(|_| drop(fs::remove_file(&part)))?;
             let sync = |path: &Path| if store.is_simulated { Ok(()) } else { File::open(path)?.sync_all() };
             sync(&part)?;
             fs::rename(part, store.path(build))?;
-            sync(&store.folder).map(|()| (build, platform))
+            sync(&store.folder)?;
+            Ok((build, platform))
         })
         .await
     }
@@ -119,7 +121,8 @@ impl BuildStore {
         let read = self.on_disk(move |store| {
             let (mut file, mut chunk) = (File::open(store.path(build))?, Vec::with_capacity(BUILD_CHUNK_BYTES));
             file.seek(SeekFrom::Start(offset))?;
-            file.take(BUILD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map(|_| chunk.into())
+            file.take(BUILD_CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
+            Ok(chunk.into())
         });
         read.await.ok()
     }
@@ -130,7 +133,7 @@ impl BuildStore {
         convention: &ConventionHandle,
         build: BuildId,
         fetched: &AtomicU64,
-    ) -> Result<Platform, String> {
+    ) -> Result<Platform, BuildError> {
         let mut hosts = convention.hosts();
         hosts.retain(|host| host.node != convention.me() && host.liveness != Liveness::Down);
         // Shuffle, so that hosts do not all fetch from the same source.
@@ -141,8 +144,7 @@ impl BuildStore {
             {
                 return Ok(platform);
             }
-            let host =
-                hosts.pop().ok_or_else(|| format!("no reachable host has build {build}. Deploy its file again"))?;
+            let host = hosts.pop().ok_or(BuildError::NotFound(build))?;
             self.fetch_from(convention, host.node, build, fetched).await?;
         }
     }
@@ -154,7 +156,7 @@ impl BuildStore {
         host: NodeId,
         build: BuildId,
         fetched: &AtomicU64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BuildError> {
         let (mut upload, mut offset) = (None, 0);
         while offset < build.bytes
             && let Ok(PeerReply::Build(Some(chunk))) =
@@ -167,7 +169,7 @@ impl BuildStore {
         }
         match upload {
             Some(upload) if offset == build.bytes => self.keep(upload).await.map(drop),
-            Some(upload) => self.on_disk(move |store| fs::remove_file(store.part(upload))).await,
+            Some(upload) => self.on_disk(move |store| Ok(fs::remove_file(store.part(upload))?)).await,
             None => Ok(()),
         }
     }
@@ -176,7 +178,7 @@ impl BuildStore {
     pub(crate) async fn sweep_unpacked(&self, needed: Vec<BuildId>) {
         let needed: Vec<_> = needed.into_iter().map(|build| self.unpacked(build)).collect();
         // The folder may not exist, or a bundle may be starting.
-        drop(self.on_disk(move |store| unpacked::sweep(&store.folder.with_file_name(UNPACKED), &needed)).await);
+        drop(self.on_disk(move |store| Ok(unpacked::sweep(&store.folder.with_file_name(UNPACKED), &needed)?)).await);
     }
 
     /// Removes the old files that are not in `needed`.
@@ -195,9 +197,9 @@ impl BuildStore {
     }
 }
 
-fn examine(path: &Path) -> io::Result<(BuildId, Platform)> {
+fn examine(path: &Path) -> Result<(BuildId, Platform), BuildError> {
     let file = File::open(path)?;
     let bytes = file.metadata()?.len();
-    let platform = Platform::of(&file, bytes).map_err(io::Error::other)?;
+    let platform = Platform::of(&file, bytes)?;
     Ok((BuildId { hash: blake3::Hasher::new().update_reader(file)?.finalize().into(), bytes }, platform))
 }

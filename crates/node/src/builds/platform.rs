@@ -1,6 +1,6 @@
 //! What a build needs from a host, and whether this host has it.
 
-use super::elf;
+use super::{BuildError, elf};
 use odeon_cluster::capability::{Map, Value};
 use odeon_protocol::bundle::{BundleHeader, HEADER_BYTES_MAX, PythonVersion};
 use std::{collections::BTreeMap, env::consts::ARCH, fs::File, os::unix::fs::FileExt, path::PathBuf};
@@ -41,28 +41,27 @@ pub(crate) struct Platform {
 
 impl Platform {
     /// Examines a file of `bytes` bytes. An error explains why it cannot run on any host.
-    pub(super) fn of(file: &File, bytes: u64) -> Result<Self, String> {
+    pub(super) fn of(file: &File, bytes: u64) -> Result<Self, BuildError> {
         let (mut head, mut end) = ([0; HEADER_BYTES_MAX], [0; 4]);
-        file.read_at(&mut head, 0).map_err(|error| error.to_string())?;
-        let Some(BundleHeader { python, machine }) = BundleHeader::parse(&head)? else {
+        file.read_at(&mut head, 0)?;
+        let Some(BundleHeader { python, machine }) = BundleHeader::parse(&head).map_err(BuildError::BundleHeader)?
+        else {
             return Ok(Self { machine: elf::machine(file, bytes)?.map(str::to_owned), python: None });
         };
-        file.read_at(&mut end, bytes.saturating_sub(ZIP_END.1)).map_err(|error| error.to_string())?;
+        file.read_at(&mut end, bytes.saturating_sub(ZIP_END.1))?;
         if end != ZIP_END.0 {
-            return Err("the bundle is truncated. Pack or copy it again".to_owned());
+            return Err(BuildError::TruncatedBundle);
         }
         Ok(Self { machine: Some(machine), python: Some(python) })
     }
 
     /// Checks that this host can run the build. Returns the interpreter, if the build needs one.
-    pub(super) fn check(&self, interpreters: &Interpreters) -> Result<Option<PathBuf>, String> {
+    pub(super) fn check(&self, interpreters: &Interpreters) -> Result<Option<PathBuf>, BuildError> {
         if let Some(machine) = self.machine.as_ref().filter(|machine| *machine != ARCH) {
-            return Err(format!("the file is built for {machine}, but this host is {ARCH}. Build it for {ARCH}"));
+            return Err(BuildError::OtherMachine(machine.clone()));
         }
         let Some(python) = self.python else { return Ok(None) };
-        interpreters.get(python).cloned().map(Some).ok_or_else(|| {
-            format!("the agent has not found {python}. Install it or name it with --python, and restart the agent")
-        })
+        interpreters.get(python).cloned().map(Some).ok_or(BuildError::NoInterpreter(python))
     }
 }
 
@@ -70,7 +69,7 @@ impl Platform {
 mod tests {
     use super::*;
 
-    fn check(line: &str, end_bytes: usize) -> Result<Option<PathBuf>, String> {
+    fn check(line: &str, end_bytes: usize) -> Result<Option<PathBuf>, BuildError> {
         let bytes = [format!("#odeon-bundle 1 {line}\nPK\x05\x06").into_bytes(), vec![0; end_bytes]].concat();
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(&bytes, 0).unwrap();
@@ -80,9 +79,9 @@ mod tests {
 
     #[test]
     fn a_bundle_must_be_complete_and_match_the_host() {
-        assert_eq!(check(&format!("python3.12 {ARCH}"), 18), Ok(Some("python".into())));
-        assert!(check(&format!("python3.12 {ARCH}"), 17).unwrap_err().contains("truncated"));
-        assert!(check(&format!("python3.13 {ARCH}"), 18).unwrap_err().contains("not found python3.13"));
-        assert!(check("python3.12 vax", 18).unwrap_err().contains("built for vax"));
+        assert_eq!(check(&format!("python3.12 {ARCH}"), 18).unwrap(), Some("python".into()));
+        assert!(check(&format!("python3.12 {ARCH}"), 17).unwrap_err().to_string().contains("truncated"));
+        assert!(check(&format!("python3.13 {ARCH}"), 18).unwrap_err().to_string().contains("not found python3.13"));
+        assert!(check("python3.12 vax", 18).unwrap_err().to_string().contains("built for vax"));
     }
 }

@@ -1,6 +1,6 @@
 //! Keeps remote clients within the rights of their tokens.
 
-use crate::workers::Kit;
+use crate::workers::{AdmissionError, Kit};
 use odeon_convention::{ConventionHandle, RemoteClient, access_of};
 use odeon_protocol::{WorkerId, access::Access, control::FromAgent, limits::REMOTE_CLIENTS_MAX};
 use odeon_router::RouterHandle;
@@ -12,10 +12,10 @@ use tracing::info;
 pub(super) struct RemoteClients(BTreeMap<WorkerId, RemoteClient>);
 
 impl RemoteClients {
-    pub(super) fn check_room(&self) -> Result<(), String> {
+    pub(super) fn check_room(&self) -> Result<(), AdmissionError> {
         match self.0.len() < REMOTE_CLIENTS_MAX {
             true => Ok(()),
-            false => Err(format!("this agent has reached its limit of {REMOTE_CLIENTS_MAX} remote clients")),
+            false => Err(AdmissionError::TooManyRemoteClients),
         }
     }
 

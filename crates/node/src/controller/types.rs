@@ -1,6 +1,6 @@
 //! The actor types that this host's workers run.
 
-use crate::workers::Build;
+use crate::workers::{AdmissionError, Build};
 use odeon_cluster::{Requirement, requirement};
 use odeon_protocol::{
     DeadLetter, Reason, WorkerId,
@@ -33,15 +33,15 @@ pub(super) struct Types {
 }
 
 impl Types {
-    /// Checks whether a worker with these types may be admitted. An error is one line with the cause and any advice.
-    pub(super) fn check(types: &[TypeInfo]) -> Result<(), String> {
+    /// Checks whether a worker with these types may be admitted.
+    pub(super) fn check(types: &[TypeInfo]) -> Result<(), AdmissionError> {
         if types.len() > TYPES_MAX {
-            return Err(format!("it has {} actor types, which exceeds the limit of {TYPES_MAX}", types.len()));
+            return Err(AdmissionError::TooManyTypes(types.len()));
         }
         let mut seen = BTreeSet::new();
         for info in types {
             if !seen.insert(&info.name) {
-                return Err(format!("it lists the type {} twice. Give each type a unique name", info.name));
+                return Err(AdmissionError::DuplicateType(info.name.clone()));
             }
         }
         Ok(())
@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn a_worker_lists_each_type_once() {
-        assert_eq!(Types::check(&[info("a", 5), info("b", 6)]), Ok(()));
-        assert!(Types::check(&[info("c", 6), info("c", 6)]).unwrap_err().contains("twice"));
+        assert!(Types::check(&[info("a", 5), info("b", 6)]).is_ok());
+        assert!(Types::check(&[info("c", 6), info("c", 6)]).unwrap_err().to_string().contains("twice"));
     }
 
     #[test]

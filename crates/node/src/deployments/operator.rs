@@ -55,8 +55,7 @@ impl Operator {
         self.check_role()?;
         let bytes =
             unhex(&bytes).ok_or_else(|| Refusal::new(Reason::Protocol, "the upload is not a hexadecimal string"))?;
-        let upload =
-            self.builds.append(upload, bytes.into()).await.map_err(|why| Refusal::new(Reason::StartFailed, why))?;
+        let upload = self.builds.append(upload, bytes.into()).await?;
         Ok(json!({ "upload": upload }))
     }
 
@@ -80,7 +79,7 @@ impl Operator {
         version: Option<u64>,
     ) -> Result<(Target, Option<String>), Refusal> {
         let Some(upload) = options.upload else { return Ok((version.map_or(Target::Previous, Target::Version), None)) };
-        let (build, platform) = self.builds.keep(upload).await.map_err(|why| Refusal::new(Reason::StartFailed, why))?;
+        let (build, platform) = self.builds.keep(upload).await?;
         if platform.python.is_some() {
             // Earlier agents refuse to store a bundle, and any host with a voter token has to.
             let voters = self.convention.voters().into_iter().collect();

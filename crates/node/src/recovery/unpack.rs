@@ -4,7 +4,7 @@ use super::{
     BackupError, RestoreError,
     archive::{ArchiveReader, Section},
 };
-use crate::builds::BuildStore;
+use crate::builds::{BuildError, BuildStore};
 use odeon_cluster::states::StateSave;
 use odeon_protocol::ConventionId;
 use odeon_store::{PostgresRestore, StoreError, offline::NewReplica};
@@ -78,16 +78,17 @@ pub(super) async fn unpack(
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
     let ((_, mut reader), mut upload) = (ArchiveReader::open(file)?, None);
+    let unwritable = |error: BuildError| RestoreError::Write(error.to_string());
     while let Some(section) = reader.next_section()? {
         match section {
             Section::States(page) => states.write(&page).await?,
             Section::Build(build, chunk) => {
                 let (number, written) = upload.take().unzip();
                 let written = written.unwrap_or(0) + chunk.0.len() as u64;
-                let number = builds.append(number, chunk).await.map_err(RestoreError::Write)?;
+                let number = builds.append(number, chunk).await.map_err(unwritable)?;
                 match written < build.bytes {
                     true => upload = Some((number, written)),
-                    false => drop(builds.keep(number).await.map_err(RestoreError::Write)?),
+                    false => drop(builds.keep(number).await.map_err(unwritable)?),
                 }
             }
             Section::Directory(_) | Section::BeginStates { .. } | Section::End => {}

@@ -1,6 +1,6 @@
 //! What the tasks of units and handshakes report to the controller.
 
-use super::{Build, ProcessEnd};
+use super::{AdmissionError, Build, ProcessEnd};
 use odeon_convention::RemoteClient;
 use odeon_protocol::{
     WorkerId,
@@ -18,7 +18,7 @@ pub(crate) enum WorkerEvent {
         process: WorkerId,
         greeting: ProcessGreeting,
         hello: Box<ProcessHello>,
-        reply: oneshot::Sender<Result<HelloAnswer, String>>,
+        reply: oneshot::Sender<Result<HelloAnswer, AdmissionError>>,
     },
     /// The router now owns the process's link, so frames can be sent to it.
     Admitted { process: WorkerId },

@@ -5,10 +5,29 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs},
     os::fd::{AsFd, OwnedFd},
 };
 use tracing::info;
+
+/// Why a worker cannot have one of its listeners.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ListenerError {
+    /// Its deployment has an address for a listener that it does not declare.
+    #[error("it has no listener {name:?}. Its listeners are {declared:?}")]
+    Unknown { name: String, declared: Vec<String> },
+    #[error("listener {name:?}: another worker already uses this name (on {address}). Rename one of the two listeners")]
+    NameInUse { name: String, address: SocketAddr },
+    /// The address from `--worker-listen` cannot be bound.
+    #[error("listener {name:?} on {address}: {why}. Choose another address with --worker-listen {name}=ADDR")]
+    Chosen { name: String, address: String, why: io::Error },
+    /// The address that the worker or its deployment declares cannot be bound.
+    #[error("listener {name:?} on {address}: {why}. Choose an address with --worker-listen {name}=ADDR")]
+    Declared { name: String, address: String, why: io::Error },
+    #[error("listener {name:?}: {error}")]
+    Socket { name: String, error: io::Error },
+}
 
 #[derive(Debug)]
 struct Bound {
@@ -44,16 +63,19 @@ impl Listeners {
         Self { asked, host, bound: Vec::new() }
     }
 
-    /// Returns the sockets that a unit's worker declares, and binds them if necessary. An error is one line with the cause and any advice.
+    /// Returns the sockets that a unit's worker declares, and binds them if necessary.
     pub(crate) fn take(
         &mut self,
         unit: u32,
         declared: &[(String, String)],
         deployed: &DeployedListeners,
-    ) -> Result<Vec<OwnedFd>, String> {
+    ) -> Result<Vec<OwnedFd>, ListenerError> {
         let names: Vec<&String> = declared.iter().map(|(name, _)| name).collect();
         if let Some(unknown) = deployed.addresses.keys().find(|name| !names.contains(name)) {
-            return Err(format!("it has no listener {unknown:?}. Its listeners are {names:?}"));
+            return Err(ListenerError::Unknown {
+                name: unknown.clone(),
+                declared: names.into_iter().cloned().collect(),
+            });
         }
         declared.iter().map(|(name, default)| self.one(unit, (name, default), deployed)).collect()
     }
@@ -83,7 +105,7 @@ impl Listeners {
         unit: u32,
         (name, default): (&str, &str),
         deployed: &DeployedListeners,
-    ) -> Result<OwnedFd, String> {
+    ) -> Result<OwnedFd, ListenerError> {
         let wanted = self.asked.get(name).or(deployed.addresses.get(name)).map_or(default, String::as_str);
         for bound in self.bound.iter_mut().filter(|bound| bound.name == name) {
             if bound.units.contains(&unit) {
@@ -91,10 +113,7 @@ impl Listeners {
             }
             if !bound.units.iter().all(|other| deployed.other_versions.contains(other)) {
                 let address = bound.address;
-                return Err(format!(
-                    "listener {name:?}: another worker already uses this name (on {address}). Rename one of the two \
-                     listeners"
-                ));
+                return Err(ListenerError::NameInUse { name: name.to_owned(), address });
             }
             if bound.wanted == wanted {
                 bound.units.push(unit);
@@ -102,12 +121,14 @@ impl Listeners {
             }
         }
         let socket = match self.asked.get(name) {
-            Some(asked) => bind(asked).map_err(|why| {
-                format!("listener {name:?} on {asked}: {why}. Choose another address with --worker-listen {name}=ADDR")
+            Some(asked) => resolve(asked).and_then(TcpListener::bind).map_err(|why| ListenerError::Chosen {
+                name: name.to_owned(),
+                address: asked.clone(),
+                why,
             })?,
             None => self.bind_default(name, wanted, !deployed.addresses.contains_key(name))?,
         };
-        let address = socket.local_addr().map_err(|error| format!("listener {name:?}: {error}"))?;
+        let address = socket.local_addr().map_err(|error| ListenerError::Socket { name: name.to_owned(), error })?;
         info!(listener = name, %address, "listening");
         let passed = copy(&socket, name);
         self.bound.push(Bound { socket, address, name: name.to_owned(), wanted: wanted.to_owned(), units: vec![unit] });
@@ -115,10 +136,8 @@ impl Listeners {
     }
 
     /// Binds a declared address. If that fails and `may_move` is set, binds a free port instead.
-    fn bind_default(&self, name: &str, default: &str, may_move: bool) -> Result<TcpListener, String> {
-        let fault = |why: String| {
-            format!("listener {name:?} on {default}: {why}. Choose an address with --worker-listen {name}=ADDR")
-        };
+    fn bind_default(&self, name: &str, default: &str, may_move: bool) -> Result<TcpListener, ListenerError> {
+        let fault = |why| ListenerError::Declared { name: name.to_owned(), address: default.to_owned(), why };
         let mut address = resolve(default).map_err(fault)?;
         if let Some(host) = self.host
             && address.ip().is_loopback()
@@ -127,26 +146,21 @@ impl Listeners {
         }
         TcpListener::bind(address).or_else(|taken| {
             if !may_move {
-                return Err(fault(taken.to_string()));
+                return Err(fault(taken));
             }
-            let socket = TcpListener::bind((address.ip(), 0)).map_err(|error| fault(error.to_string()))?;
+            let socket = TcpListener::bind((address.ip(), 0)).map_err(fault)?;
             info!(listener = name, %address, why = %taken, "the declared port is unavailable; using another port");
             Ok(socket)
         })
     }
 }
 
-fn bind(address: &str) -> Result<TcpListener, String> {
-    TcpListener::bind(resolve(address)?).map_err(|error| error.to_string())
+fn resolve(address: &str) -> io::Result<SocketAddr> {
+    address.to_socket_addrs()?.next().ok_or_else(|| io::Error::other("the host name does not resolve to an address"))
 }
 
-fn resolve(address: &str) -> Result<SocketAddr, String> {
-    let mut found = address.to_socket_addrs().map_err(|error| error.to_string())?;
-    found.next().ok_or_else(|| "the host name does not resolve to an address".to_owned())
-}
-
-fn copy(socket: &TcpListener, name: &str) -> Result<OwnedFd, String> {
-    socket.as_fd().try_clone_to_owned().map_err(|error| format!("listener {name:?}: {error}"))
+fn copy(socket: &TcpListener, name: &str) -> Result<OwnedFd, ListenerError> {
+    socket.as_fd().try_clone_to_owned().map_err(|error| ListenerError::Socket { name: name.to_owned(), error })
 }
 
 #[cfg(test)]
@@ -172,6 +186,7 @@ mod tests {
             listeners
                 .take(2, &declared("127.0.0.1:0"), &DeployedListeners::default())
                 .unwrap_err()
+                .to_string()
                 .contains("another worker")
         );
         listeners.release(1);
@@ -185,7 +200,8 @@ mod tests {
         assert!(listeners(&[]).take(1, &declared(&address), &DeployedListeners::default()).is_ok());
         let refused = listeners(&[("http", &address)])
             .take(1, &declared("127.0.0.1:0"), &DeployedListeners::default())
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("--worker-listen"), "{refused}");
     }
 

@@ -3,35 +3,33 @@
 //! A *unit* is a worker executable that the agent keeps running. Each launch of a unit is a process with its own worker id. One task per
 //! unit manages that process. The controller decides which processes to admit, and tells the task when to stop or restart.
 
+mod admission;
 mod backoff;
 mod causes;
 mod event;
+mod handshake;
 mod launch;
 pub(crate) mod listeners;
 pub(crate) mod output;
 mod process;
 mod spawner;
 
+pub(crate) use admission::AdmissionError;
 use backoff::Backoff;
 use causes::oom_kills;
 pub(crate) use event::{HelloAnswer, ProcessGreeting, ProcessHello, WorkerEvent};
+use handshake::HandshakeError;
+pub(crate) use handshake::greet;
 pub(crate) use launch::{BundleLaunch, WorkerLaunch};
-use odeon_protocol::{
-    ExitCause, PROTOCOL_VERSION, WorkerId,
-    control::{FromAgent, ToAgent, decode, encode},
-    frame::{Class, Extension, Frame, Header, Kind, flags},
-    limits::{HELLO_WAIT, STOP_GRACE},
-    program::ProgramInfo,
-};
-use odeon_router::{LinkedProcess, RouterHandle};
+use odeon_protocol::{ExitCause, WorkerId, control::FromAgent, limits::STOP_GRACE};
+use odeon_router::RouterHandle;
 use odeon_sys::{queue::Sender, task::boxed};
-use odeon_transport::{shared::SharedMemory, socket::Socket, unix};
+use odeon_transport::socket::Socket;
 use output::Tail;
 use process::WatchedProcess;
 pub use process::{SimulatedProcess, SpawnSimulated};
 pub(crate) use spawner::Spawner;
 use std::{
-    os::fd::{AsFd, OwnedFd},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -49,9 +47,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A process that is suspended for this long is killed and restarted.
 const STOPPED_FOR: Duration = Duration::from_secs(10);
 
-/// The error of a process that closes its socket without a `Hello`.
-const CLOSED_EARLY: &str = "it closed its socket before the handshake";
-/// The time for such a process to print its error and exit.
+/// The time for a process that closes its socket before the handshake to print its error and exit.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Everything a unit's task needs of the agent.
@@ -117,6 +113,26 @@ pub(crate) struct ProcessEnd {
     pub(crate) cause: ExitCause,
     /// Whether it was asked to stop.
     pub(crate) asked: bool,
+}
+
+/// Why the process of a unit was not admitted.
+#[derive(Debug, thiserror::Error)]
+enum StartupError {
+    #[error("it has no socket")]
+    NoSocket,
+    #[error(transparent)]
+    Socket(std::io::Error),
+    #[error(transparent)]
+    Handshake(HandshakeError),
+    #[error(
+        "it terminated before the handshake: {0}. Run it manually to see why. A worker has to call `Worker::run`, or in \
+         Python `odeon.run`"
+    )]
+    Terminated(ExitCause),
+    #[error("it did not complete the handshake within {} s. Check that it is an Odeon worker", .0.as_secs())]
+    Late(Duration),
+    #[error("it was stopped during startup")]
+    Stopped,
 }
 
 /// Starts a unit's task, and returns the channel for its orders.
@@ -210,7 +226,7 @@ impl UnitTask {
         let last = tail.last(3).join(" | ");
         let advice = causes::of_end(&self.launch, &cause, admitted.is_ok(), oom_kills() > earlier_kills);
         let ended = match admitted {
-            Err(why) if last.is_empty() => Err(why),
+            Err(why) if last.is_empty() => Err(why.to_string()),
             Err(why) => Err(format!("{why} (last output: {last})")),
             Ok(()) if asked => Ok(()),
             Ok(()) => Err(format!(
@@ -222,38 +238,31 @@ impl UnitTask {
     }
 
     /// Performs the handshake, and then hands the process's link to the router.
-    async fn admit(&mut self, id: WorkerId, process: &mut WatchedProcess) -> Result<(), String> {
-        let socket = process.take_socket().ok_or("it has no socket")?;
+    async fn admit(&mut self, id: WorkerId, process: &mut WatchedProcess) -> Result<(), StartupError> {
+        let socket = process.take_socket().ok_or(StartupError::NoSocket)?;
         let (done, mut result) = oneshot::channel();
         let (unit, kit, pid) = (self.unit, self.kit.clone(), process.pid());
         self.kit.router.spawn(async move {
             let admitted = match socket.open() {
-                Ok(socket) => greet(&kit, id, ProcessGreeting::Worker { unit, pid }, socket).await,
-                Err(error) => Err(error.to_string()),
+                Ok(socket) => greet(&kit, id, ProcessGreeting::Worker { unit, pid }, socket)
+                    .await
+                    .map_err(StartupError::Handshake),
+                Err(error) => Err(StartupError::Socket(error)),
             };
             // The unit may have stopped waiting in the meantime.
             let _ = done.send(admitted);
         });
         let started = Instant::now();
-        let terminated = |cause| {
-            format!(
-                "it terminated before the handshake: {cause}. Run it manually to see why. A worker has to call \
-                 `Worker::run`, or in Python `odeon.run`"
-            )
-        };
         tokio::select! {
-            result = &mut result => match result.map_err(|_| "the agent is stopping".to_owned())? {
-                Err(why) if why == CLOSED_EARLY => {
-                    Err(time::timeout(EXIT_WAIT, process.wait()).await.map_or(why, terminated))
+            result = &mut result => match result.map_err(|_| StartupError::Handshake(AdmissionError::Stopping.into()))? {
+                Err(why @ StartupError::Handshake(HandshakeError::ClosedEarly)) => {
+                    Err(time::timeout(EXIT_WAIT, process.wait()).await.map_or(why, StartupError::Terminated))
                 }
                 result => result,
             },
-            cause = process.wait() => Err(terminated(cause)),
-            () = time::sleep_until(started + self.launch.start_wait()) => {
-                let seconds = self.launch.start_wait().as_secs();
-                Err(format!("it did not complete the handshake within {seconds} s. Check that it is an Odeon worker"))
-            }
-            () = ordered_to_end(&mut self.orders, &mut self.after) => Err("it was stopped during startup".to_owned()),
+            cause = process.wait() => Err(StartupError::Terminated(cause)),
+            () = time::sleep_until(started + self.launch.start_wait()) => Err(StartupError::Late(self.launch.start_wait())),
+            () = ordered_to_end(&mut self.orders, &mut self.after) => Err(StartupError::Stopped),
         }
     }
 
@@ -330,125 +339,4 @@ impl UnitTask {
 async fn ordered_to_end(orders: &mut mpsc::Receiver<UnitOrder>, after: &mut Option<UnitOrder>) {
     let order = orders.recv().await.unwrap_or(UnitOrder::Stop);
     *after = Some(order);
-}
-
-/// Reads a process's `Hello`, asks the controller to admit it, replies, and hands the link to the router. Runs on the router's thread,
-/// which owns the socket. An error is one line with the cause and any advice.
-pub(crate) async fn greet(
-    kit: &Kit,
-    id: WorkerId,
-    greeting: ProcessGreeting,
-    mut socket: Socket,
-) -> Result<(), String> {
-    let wait = match greeting {
-        // The unit has its own deadline.
-        ProcessGreeting::Worker { .. } => launch::START_WAIT_MAX,
-        _ => HELLO_WAIT,
-    };
-    let hello = match time::timeout(wait, hello(&mut socket)).await {
-        Ok(Ok(hello)) => hello,
-        Ok(Err(why)) => {
-            refuse(&mut socket, &why).await;
-            return Err(why);
-        }
-        Err(_) => return Err(format!("no handshake was received within {} s", wait.as_secs())),
-    };
-    admit(kit, id, greeting, hello, socket).await
-}
-
-async fn admit(
-    kit: &Kit,
-    id: WorkerId,
-    greeting: ProcessGreeting,
-    (hello, memory): (ProcessHello, Option<OwnedFd>),
-    mut socket: Socket,
-) -> Result<(), String> {
-    let process = LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
-    let (reply, answer) = oneshot::channel();
-    kit.events.push(WorkerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
-    let admission = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
-    let HelloAnswer { welcome, name, descriptors, is_staged } = match admission {
-        Ok(admission) => admission,
-        Err(why) => {
-            refuse(&mut socket, &why).await;
-            return Err(why);
-        }
-    };
-    let blocks = [welcome.block, welcome.placed_block];
-    let frame = control_frame(&FromAgent::Welcome(*welcome));
-    let staged = if is_staged { flags::STAGED } else { 0 };
-    let has_room = descriptors.len() < unix::DESCRIPTORS_MAX;
-    let bell = memory.filter(|_| has_room).and_then(|memory| share_memory(&mut socket, &memory, &name));
-    let shares = if bell.is_some() { flags::SHARES_MEMORY } else { 0 };
-    let frame = frame.with_header(Header { flags: frame.header.flags | staged | shares, ..frame.header });
-    let passed: Vec<_> = descriptors.iter().map(AsFd::as_fd).chain(bell.iter().map(AsFd::as_fd)).collect();
-    let sent = match time::timeout(HELLO_WAIT, socket.send_first(frame.bytes(), &passed)).await {
-        Ok(sent) => sent.map_err(|error| format!("socket error: {error}")),
-        Err(_) => Err("it is not reading from its socket".to_owned()),
-    };
-    // The controller has already admitted the process, and there is no link that would report its exit.
-    sent.inspect_err(|_| kit.events.push(WorkerEvent::NotWelcomed { process: id }))?;
-    kit.router.attach((process, &name), socket, &blocks, || kit.events.push(WorkerEvent::Admitted { process: id }));
-    Ok(())
-}
-
-/// Switches the link to the shared memory that its process offers. Returns the descriptor that the process needs for it.
-fn share_memory(socket: &mut Socket, offered: &OwnedFd, process: &str) -> Option<OwnedFd> {
-    let accepted = SharedMemory::accept(offered);
-    let (memory, bell) = accepted
-        .inspect_err(|error| info!(process, %error, "cannot share memory with the process; its link will be slower"))
-        .ok()?;
-    socket.share(memory);
-    Some(bell)
-}
-
-/// Reads a process's `Hello` and the shared memory that it offers.
-async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), String> {
-    let (bytes, mut descriptors) = socket.receive_first().await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => CLOSED_EARLY.to_owned(),
-        _ => format!("failed to read its handshake: {error}"),
-    })?;
-    let frame = Frame::read(bytes.freeze()).map_err(|error| error.to_string())?;
-    match decode::<ToAgent>(&frame.body()) {
-        Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
-            let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
-            let [keeps_states, may_decline, reports_activity, has_workflows] =
-                [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY, flags::WORKFLOWS]
-                    .map(|flag| frame.header.has(flag));
-            let program = ProgramInfo::of_frame(&frame).map_err(|error| error.to_string())?;
-            Ok((ProcessHello { hello, program, keeps_states, may_decline, reports_activity, has_workflows }, memory))
-        }
-        Ok(ToAgent::Hello(hello)) => Err(format!(
-            "it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \
-             Rebuild it with the agent's version of Odeon",
-            hello.protocol,
-            hello.version,
-            env!("CARGO_PKG_VERSION")
-        )),
-        Ok(_) => Err("its first message is not a handshake".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-async fn refuse(socket: &mut Socket, why: &str) {
-    let frame = control_frame(&FromAgent::Refused { text: why.to_owned() });
-    // A process that sent garbage may not read either.
-    let _ = time::timeout(Duration::from_secs(1), socket.send_first(frame.bytes(), &[])).await;
-}
-
-fn control_frame(message: &FromAgent) -> Frame {
-    Frame::new(
-        Header {
-            class: Class::Urgent,
-            flags: flags::WIDE
-                | flags::KEEPS_STATES
-                | flags::DEACTIVATES
-                | flags::REPORTS_ACTIVITY
-                | flags::WORKFLOWS
-                | flags::TOPICS,
-            ..Header::new(Kind::Control)
-        },
-        &[Extension::Program(&[])],
-        &encode(message),
-    )
 }

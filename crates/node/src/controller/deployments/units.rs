@@ -2,7 +2,7 @@
 
 use crate::{
     controller::{Controller, processes::WorkerUnit},
-    workers::{UnitOrder, WorkerLaunch, listeners::DeployedListeners},
+    workers::{AdmissionError, UnitOrder, WorkerLaunch, listeners::DeployedListeners},
 };
 use odeon_cluster::rollout::{RolloutAction, RolloutEvent};
 use odeon_protocol::{
@@ -84,7 +84,7 @@ impl Controller {
         id: u32,
         hello: &mut Hello,
         keeps_states: bool,
-    ) -> Result<DeployedListeners, String> {
+    ) -> Result<DeployedListeners, AdmissionError> {
         let Some(launch) = self.processes.units.get(&id).map(|unit| unit.launch.clone()) else {
             return Ok(DeployedListeners::default());
         };
@@ -98,9 +98,7 @@ impl Controller {
             self.processes.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
         if let WorkerLaunch { name, version: Some(version), .. } = launch {
             if !keeps_states {
-                return Err(
-                    "it was built with a version of Odeon that does not support deployments. Rebuild it".to_owned()
-                );
+                return Err(AdmissionError::TooOldToDeploy);
             }
             hello.name = name;
             return Ok(DeployedListeners { other_versions, addresses: version.settings.listen.clone() });
@@ -121,6 +119,6 @@ impl Controller {
             );
             self.order_siblings(id, UnitOrder::Stop);
         }
-        Err(format!("its type {own} belongs to the deployment {owner}. Use `odeon deploy {owner}`"))
+        Err(AdmissionError::TypeIsDeployed { type_name: own.clone(), owner: owner.clone() })
     }
 }

@@ -4,7 +4,7 @@ use super::{EMBEDDED, UnitState, WorkerProcess};
 use crate::{
     controller::{Controller, types::Types},
     observe::events::event,
-    workers::{Build, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello},
+    workers::{AdmissionError, Build, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello},
 };
 use odeon_cluster::{
     names::NameEvent,
@@ -26,9 +26,9 @@ impl Controller {
         id: WorkerId,
         greeting: ProcessGreeting,
         ProcessHello { mut hello, program, keeps_states, may_decline, reports_activity, has_workflows }: ProcessHello,
-    ) -> Result<HelloAnswer, String> {
+    ) -> Result<HelloAnswer, AdmissionError> {
         if self.stopping {
-            return Err("the agent is stopping".to_owned());
+            return Err(AdmissionError::Stopping);
         }
         let (block, placed_block) = (self.processes.new_block(), self.processes.new_block());
         let (mut listeners, mut descriptors, mut dedicated) = (Vec::new(), Vec::new(), false);
@@ -37,9 +37,9 @@ impl Controller {
             (Role::Worker, ProcessGreeting::Worker { unit, .. }) => {
                 // Refuse a process that has already exited, because its exit would not be reported again.
                 let state = self.processes.units.get(&unit).filter(|unit| unit.worker == Some(id));
-                let first = state.ok_or("its process has exited")?.first;
+                let first = state.ok_or(AdmissionError::Exited)?.first;
                 if self.processes.workers.len() >= WORKERS_MAX {
-                    return Err(format!("this agent has reached its limit of {WORKERS_MAX} workers"));
+                    return Err(AdmissionError::TooManyWorkers);
                 }
                 Types::check(&hello.types)?;
                 dedicated = self.processes.units.get(&unit).is_some_and(|unit| unit.dedicated);
@@ -64,7 +64,7 @@ impl Controller {
                     .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
             }
             (Role::Worker, _) => {
-                return Err("workers must be started by their agent. Use `odeon run PATH` or --worker".to_owned());
+                return Err(AdmissionError::NotStartedByAgent);
             }
             (_, ProcessGreeting::Remote(client)) => {
                 self.remote_clients.check_room()?;
@@ -93,10 +93,14 @@ impl Controller {
     }
 
     /// Applies what a unit's process declares about its program. Returns whether the process has to wait before it serves.
-    fn admit_program(&mut self, id: u32, program: ProgramInfo) -> Result<bool, String> {
-        let processes = program.processes.checked()?.on_host(self.parts.cores as usize);
+    fn admit_program(&mut self, id: u32, program: ProgramInfo) -> Result<bool, AdmissionError> {
+        let processes = program
+            .processes
+            .checked()
+            .map_err(AdmissionError::InvalidProcessCount)?
+            .on_host(self.parts.cores as usize);
         self.resize_siblings(id, processes)?;
-        let unit = self.processes.units.get_mut(&id).ok_or("its process has exited")?;
+        let unit = self.processes.units.get_mut(&id).ok_or(AdmissionError::Exited)?;
         unit.build = match (&unit.launch.version, program.built) {
             (Some(_), _) => DEPLOYED_BUILD,
             (None, Some(built)) => (built, 0),

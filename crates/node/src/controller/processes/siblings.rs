@@ -1,7 +1,10 @@
 //! Carries out the decisions of [`Siblings`] for the processes of one worker.
 
 use super::WorkerUnit;
-use crate::{controller::Controller, workers::UnitOrder};
+use crate::{
+    controller::Controller,
+    workers::{AdmissionError, UnitOrder},
+};
 use odeon_cluster::{
     rollout::{ProcessState, RolloutEvent},
     siblings::{Resize, Siblings},
@@ -17,17 +20,14 @@ impl Controller {
     }
 
     /// Starts or stops siblings, because the process of `unit` asks for `wanted` processes.
-    pub(super) fn resize_siblings(&mut self, unit: u32, wanted: usize) -> Result<(), String> {
+    pub(super) fn resize_siblings(&mut self, unit: u32, wanted: usize) -> Result<(), AdmissionError> {
         let Some(&WorkerUnit { first, service, ref launch, .. }) = self.processes.units.get(&unit) else {
             return Ok(());
         };
         let Resize { start, stop } =
             self.processes.siblings.get(&first).map(|all| all.resize(unit, wanted)).unwrap_or_default();
         if start > WORKERS_MAX.saturating_sub(self.processes.units.len()) {
-            return Err(format!(
-                "its {wanted} processes would exceed this agent's limit of {WORKERS_MAX} workers. Set ODEON_PROCESSES \
-                 to a lower number"
-            ));
+            return Err(AdmissionError::TooManyProcesses(wanted));
         }
         for launch in vec![launch.clone(); start] {
             let (id, unit) = WorkerUnit::start(&self.parts.kit, launch, false);

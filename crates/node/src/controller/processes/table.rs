@@ -4,7 +4,7 @@ use super::{ClientProcess, ReportedCounts, UnitState, WorkerProcess, WorkerUnit,
 use crate::{
     controller::{records::Records, types::Types},
     observe::metrics::Metrics,
-    workers::{Build, Kit, WorkerLaunch, listeners::Listeners},
+    workers::{AdmissionError, Build, Kit, WorkerLaunch, listeners::Listeners},
 };
 use odeon_cluster::siblings::Siblings;
 use odeon_protocol::{
@@ -109,9 +109,9 @@ impl ProcessTable {
 
 /// Processes.
 impl ProcessTable {
-    pub(in crate::controller) fn admit_client(&mut self, id: WorkerId, hello: &Hello) -> Result<(), String> {
+    pub(in crate::controller) fn admit_client(&mut self, id: WorkerId, hello: &Hello) -> Result<(), AdmissionError> {
         if self.clients.len() >= CLIENTS_MAX {
-            return Err(format!("this agent has reached its limit of {CLIENTS_MAX} clients. Close some of them"));
+            return Err(AdmissionError::TooManyClients);
         }
         let client = ClientProcess {
             name: hello.name.clone(),
