@@ -6,6 +6,7 @@ mod durable;
 #[expect(dead_code, reason = "the other test targets use the rest")]
 mod harness;
 mod kept_data;
+mod layers;
 mod one_host;
 mod processes;
 mod reference;

@@ -68,7 +68,7 @@ const DOING: [&str; 12] = [
     "rand::rng",
 ];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
@@ -92,7 +92,7 @@ fn files(directory: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     }
 }
 
-fn rust_files(directory: &str) -> Vec<(PathBuf, String)> {
+pub(crate) fn rust_files(directory: &str) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     files(&root().join(directory), &[".rs"], &mut found);
     assert!(!found.is_empty(), "nothing in {directory}");

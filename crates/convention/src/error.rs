@@ -177,3 +177,30 @@ impl From<CallError> for Refusal {
         }
     }
 }
+
+/// The reason why this agent's incarnation has ended. The agent must then stop its workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BootEnd {
+    /// The agent was unreachable for too long and was declared dead. A new incarnation may start.
+    BootOver,
+    /// The host was evicted or has left.
+    NotMember,
+    /// The name directory was recovered without this host's log.
+    Superseded,
+    /// It is the only voter, and its standby has a newer log.
+    OldCopy,
+    /// It is a standby, and the only voter has an older log.
+    VoterIsOldCopy,
+    /// It has committed entries that a quorum of the voters has lost.
+    Forked,
+    /// The agent is too old for the commands that the log may contain.
+    Outdated {
+        /// The agent's feature level.
+        has: u16,
+        /// The name directory's feature level.
+        needs: u16,
+    },
+    /// An essential part of the agent has failed. The agent's log has the details.
+    Failed,
+}

@@ -2,16 +2,14 @@
 
 use crate::{
     Backup,
-    error::{CallError, ProposeError},
+    doctor::report::DoctorFacts,
+    error::{BootEnd, CallError, ProposeError},
     health::{
         missing::MissingLink,
-        report::DoctorFacts,
         status::{HostState, HostStatus, Status},
     },
     log::{
         backup::NoBackup,
-        copies::Changed,
-        lease::Lease,
         proposals::{self, NameLookup},
     },
     membership::tokens,
@@ -19,7 +17,8 @@ use crate::{
         links::{LinkStatus, Unsent},
         service::PeerService,
     },
-    shared::ConventionCore,
+    raft::copies::Changed,
+    shared::{ConventionCore, lease::Lease},
 };
 use bytes::{Bytes, BytesMut};
 use odeon_cluster::{
@@ -48,33 +47,6 @@ use tokio::sync::watch;
 #[derive(Clone, Debug)]
 pub struct ConventionHandle {
     pub(super) shared: Arc<ConventionCore>,
-}
-
-/// The reason why this agent's incarnation has ended. The agent must then stop its workers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum BootEnd {
-    /// The agent was unreachable for too long and was declared dead. A new incarnation may start.
-    BootOver,
-    /// The host was evicted or has left.
-    NotMember,
-    /// The name directory was recovered without this host's log.
-    Superseded,
-    /// It is the only voter, and its standby has a newer log.
-    OldCopy,
-    /// It is a standby, and the only voter has an older log.
-    VoterIsOldCopy,
-    /// It has committed entries that a quorum of the voters has lost.
-    Forked,
-    /// The agent is too old for the commands that the log may contain.
-    Outdated {
-        /// The agent's feature level.
-        has: u16,
-        /// The name directory's feature level.
-        needs: u16,
-    },
-    /// An essential part of the agent has failed. The agent's log has the details.
-    Failed,
 }
 
 impl ConventionHandle {
@@ -208,7 +180,7 @@ impl ConventionHandle {
 
     /// Returns by how many microseconds another host's time of day is ahead of this host's, if it responds.
     pub async fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        crate::health::doctor::clock_ahead(&self.shared, node).await
+        crate::doctor::clock_ahead(&self.shared, node).await
     }
 
     /// Returns whether a host has stopped because of a fork, and has not rejoined since.
@@ -316,7 +288,7 @@ impl ConventionHandle {
 
     /// Runs the cluster checks of `odeon doctor`. It queries the other hosts and asks some of them to dial back, which takes at most 7 s.
     pub async fn examine(&self) -> DoctorFacts {
-        crate::health::doctor::examine(&self.shared).await
+        crate::doctor::examine(&self.shared).await
     }
 
     /// Replaces this host's capabilities, and publishes them to all agents.

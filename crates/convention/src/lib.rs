@@ -7,57 +7,74 @@
 //!  data ─────────────┘   (data connections here)          └─ control connections
 //! ```
 //!
+//! A module imports only those that are listed below it.
+//!
 //! | module | responsibility |
 //! |---|---|
-//! | [`identity`] | the data directory and the agent's identity |
-//! | `log` | the replicated log of the name directory, leadership and leases |
+//! | `start`, `handle`, `tasks` | starting and stopping, and the interface for the rest of the agent |
+//! | `server` | answers the requests of other agents |
+//! | `doctor` | diagnostics |
 //! | `membership` | membership, and how hosts join |
+//! | `log` | proposals, elections, leases and the change stream |
+//! | `health` | failure detection and capabilities |
+//! | `shared` | the state that all these tasks share |
+//! | `raft` | this agent's Raft instance |
 //! | `peers` | the connections and requests between agents |
-//! | `health` | failure detection, capabilities and diagnostics |
+//! | `wire` | the messages between agents |
+//! | `storage` | the Raft log and its snapshots on disk |
+//! | [`identity`] | the data directory and the agent's identity |
 //!
 //! The rest of the agent calls [`ConventionHandle`] and implements [`PeerService`].
 
 mod config;
+mod doctor;
 mod error;
+mod files;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
 mod handle;
-pub(crate) mod health;
+mod health;
 pub mod identity;
-pub(crate) mod log;
+mod log;
 mod membership;
 #[cfg(feature = "next-level")]
 mod note;
 pub mod offline;
 mod orders;
 mod peers;
+mod raft;
 mod runtime;
+mod server;
 mod shared;
 #[cfg(feature = "simulation")]
 mod simulated;
 mod start;
+mod storage;
 mod tasks;
-pub(crate) mod wire;
+mod wire;
 
 pub use config::{Bind, ConventionConfig};
-pub use error::SUPERSEDED;
-pub use error::{CallError, ConventionStartError, ProposeError};
-pub use handle::{BootEnd, ConventionHandle};
-pub use health::missing::MissingLink;
-pub use health::report::{
+pub use doctor::report::{
     CertificateReport, ClockReport, DialBack, DiskReport, DoctorFacts, HostReport, Silence, SocketReport, WriteTimes,
 };
-pub use health::status::{HostRole, HostState, HostStatus, Status};
-pub use log::backup::{Backup, NoBackup};
-pub use log::copies::{Changed, NameSet};
-pub use log::lease::Lease;
-pub use log::proposals::NameLookup;
-pub use membership::admission::authority;
-pub use membership::after_recovery::{FinishRecoveryError, adopt_recovered_log, finish_recovery};
-pub use membership::probe;
-pub use membership::remote::RemoteClient;
-pub use membership::remote::access_of;
+pub use error::{BootEnd, CallError, ConventionStartError, ProposeError, SUPERSEDED};
+pub use files::text_of;
+pub use handle::ConventionHandle;
+pub use health::{
+    missing::MissingLink,
+    status::{HostRole, HostState, HostStatus, Status},
+};
+pub use log::{
+    backup::{Backup, NoBackup},
+    proposals::NameLookup,
+};
+pub use membership::{
+    admission::authority,
+    after_recovery::{FinishRecoveryError, adopt_recovered_log, finish_recovery},
+    probe,
+    remote::access_of,
+};
 pub use odeon_sys::clock::now;
 #[doc(hidden)]
 pub use odeon_sys::medium::SimulatedDisk;
@@ -65,10 +82,14 @@ pub use orders::{CALL_WAIT, ONE_MOVE, SUSPECT_WAIT};
 pub use peers::link_calls::are_small_saves;
 #[cfg(feature = "simulation")]
 pub use peers::links::{DOWN_MAX, replaced};
-pub use peers::links::{LinkStatus, Unsent};
-pub use peers::service::{Answering, PeerService};
+pub use peers::service::RemoteClient;
+pub use peers::{
+    links::{LinkStatus, Unsent},
+    service::{Answering, PeerService},
+};
+pub use raft::copies::{Changed, NameSet};
+pub use shared::lease::Lease;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub use simulated::{SimulatedMachine, admit_simulated, start_simulated};
 pub use start::start;
-pub use start::text_of;

@@ -3,30 +3,30 @@
 use crate::{
     ConventionConfig,
     error::ConventionStartError,
+    files::kept_in,
     finish_recovery,
     handle::ConventionHandle,
-    health::{gossip::GossipView, missing::MissingLinks},
     identity::{Belonging, DataDir},
-    log::{
-        copies::DirectoryCopies,
-        fork::ForkCheck,
-        leader::Leading,
-        leadership::LeadershipView,
-        lease::Lease,
-        lineage::LineageCheck,
-        proposals::{Proposal, Proposals},
-        raft,
-        store::Medium,
-    },
     membership::{
-        accept::Entrance,
         admission::{JoinDesk, authority},
         joining,
         remote::ClientDesk,
     },
-    peers::{connections::PeerConnections, server::Server},
+    peers::connections::PeerConnections,
     probe::convention_at,
-    shared::ConventionCore,
+    raft::{copies::DirectoryCopies, group, leadership::LeadershipView},
+    server::{Server, accept::Entrance},
+    shared::{
+        ConventionCore,
+        forks::ForkCheck,
+        gossip::GossipView,
+        leading::Leading,
+        lease::Lease,
+        lineage::LineageCheck,
+        missing::MissingLinks,
+        proposals::{Proposal, Proposals},
+    },
+    storage::Medium,
     tasks,
 };
 use odeon_protocol::{ConventionId, NodeId, directory::Role, limits::DIAL_BACKS_MAX};
@@ -213,21 +213,6 @@ async fn nobody_there(config: &ConventionConfig) -> Result<(), ConventionStartEr
     }
 }
 
-/// Reads a file, without the byte order mark that some editors add.
-pub fn text_of(file: &Path) -> io::Result<String> {
-    std::fs::read_to_string(file).map(|text| text.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// Reads a file. Returns an empty string if it does not exist or is not a regular file.
-pub(super) fn kept_in(file: &Path) -> io::Result<String> {
-    match std::fs::metadata(file) {
-        Ok(about) if about.is_file() => text_of(file),
-        Ok(_) => Ok(String::new()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Creates the id and the certificate authority of a new cluster. The name directory is initialized once the Raft group runs.
 pub(super) fn form(data: &DataDir, key: &NodeKey) -> Result<Belonging, ConventionStartError> {
     let other = |error: &dyn std::fmt::Display| ConventionStartError::Other(error.to_string());
@@ -310,7 +295,7 @@ fn end(runtime: Runtime) {
 }
 
 /// Signs the newest recovery that this voter knows from its log or from peers, if it has the CA key.
-fn recovery_of(group: &raft::RaftGroup, heard: u64) -> Result<Option<Recovery>, ConventionStartError> {
+fn recovery_of(group: &group::RaftGroup, heard: u64) -> Result<Option<Recovery>, ConventionStartError> {
     let number = group.log.recovery().max(heard);
     let Some(authority) = authority(&group.machine.read().directory).filter(|_| number != 0) else { return Ok(None) };
     Recovery::sign(number, &authority).map(Some).map_err(|error| other(&error))
@@ -328,7 +313,7 @@ pub(super) async fn build(
     let version = Arc::new(watch::Sender::new(0));
     let group = match belonging.voter {
         true => {
-            let started = raft::start(me, &medium, peers.clone(), version.clone()).await;
+            let started = group::start(me, &medium, peers.clone(), version.clone()).await;
             let group = started.map_err(|error| other(&error))?;
             // Simulated connections have no handshake that could carry the number, so every simulated agent keeps the number 0.
             if let (Some(own), Medium::File(_)) = (recovery_of(&group, belonging.recovery)?, &medium) {

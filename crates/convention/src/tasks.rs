@@ -1,22 +1,23 @@
 //! The tasks that run on the convention's thread, from startup to shutdown.
 
 use crate::{
-    ConventionConfig, ProposeError,
-    handle::BootEnd,
+    ConventionConfig,
+    error::BootEnd,
     health::{facts, gossip, status},
     identity::{Belonging, KnownPeer},
-    log::{
-        compaction, elections, find_leader, follow, leader, lease,
-        proposals::{self, Proposal},
-        raft::RaftGroup,
+    log::{elections, follow, leader, lease, proposals},
+    membership::{
+        certificates, find_leader,
+        registration::{RETRY, be_known},
+        token_out,
     },
-    membership::{certificates, token_out},
-    shared::ConventionCore,
+    raft::{compaction, group::RaftGroup},
+    shared::{ConventionCore, proposals::Proposal},
     wire::{ConventionReply, Request},
 };
 use odeon_cluster::{
     HostView, Liveness,
-    directory::{Answer, Command, Convention, Denied, Directory, Joiner, Role, Secret, Standing},
+    directory::{Answer, Command, Convention, Directory, Joiner, Role, Secret, Standing},
     voters::size,
 };
 use odeon_protocol::NodeId;
@@ -30,8 +31,6 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// The delay between two attempts, for example to register with the name directory.
-const RETRY: Duration = Duration::from_millis(200);
 /// How long shutdown waits for the data links to deliver their frames.
 const DRAIN: Duration = Duration::from_secs(1);
 /// How long a stopping leader waits for its successor. This is enough for two elections.
@@ -252,35 +251,6 @@ async fn follow_lease(shared: Arc<ConventionCore>, generation: u64) {
     tokio::select! {
         () = lease::hold(shared, generation) => {}
         () = stop.cancelled() => {}
-    }
-}
-
-/// Registers this incarnation again after a recovery, in case the new group does not know it.
-pub(crate) async fn be_known_again(shared: Arc<ConventionCore>) {
-    tokio::select! {
-        generation = be_known(&shared) => tracing::debug!(?generation, "incarnation registered again"),
-        () = shared.stop.cancelled() => {}
-    }
-}
-
-/// Registers this incarnation. Returns its lease generation, or `None` if the cluster rejects it.
-async fn be_known(shared: &ConventionCore) -> Option<u64> {
-    loop {
-        match shared.proposals.propose(shared.start_at(shared.says_address())).await {
-            Ok(Answer::Booted { generation }) => return Some(generation),
-            Ok(answer) => tracing::warn!(?answer, "unexpected reply to this agent's registration"),
-            Err(ProposeError::Denied(denied)) => {
-                tracing::error!(%denied, "the cluster rejected this agent");
-                shared.over.send_replace(Some(match denied {
-                    Denied::BootOver { .. } => BootEnd::BootOver,
-                    Denied::Outdated { has, needs, .. } => BootEnd::Outdated { has, needs },
-                    _ => BootEnd::NotMember,
-                }));
-                return None;
-            }
-            Err(error) => tracing::info!(why = %error, "waiting for the cluster's leader"),
-        }
-        sleep(RETRY).await;
     }
 }
 

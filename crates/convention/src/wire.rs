@@ -3,10 +3,7 @@
 
 use crate::{
     error::CallError,
-    log::{
-        fork::Comparison,
-        store::{EntryMark, SnapshotMeta, TypeConfig, Vote},
-    },
+    storage::{EntryMark, SnapshotMeta, TypeConfig, Vote},
 };
 use odeon_cluster::directory::{Delta, History};
 #[cfg(feature = "next-level")]
@@ -54,7 +51,7 @@ pub(crate) enum Request {
     About,
     /// Asks the agent to dial the sender's registered address from a new port, to test whether the sender is reachable.
     DialBack,
-    /// To a voter: relays a request to the leader, which the sender cannot reach. See [`crate::peers::relay`].
+    /// To a voter: relays a request to the leader, which the sender cannot reach. See [`crate::shared::relay`].
     HandOn(PeerRequest),
     /// To the leader, from a voter: another host's relayed request, with the address that it came from.
     OnBehalf {
@@ -62,7 +59,7 @@ pub(crate) enum Request {
         seen_at: SocketAddr,
         request: PeerRequest,
     },
-    /// Between a single voter and its standby. See [`crate::log::lineage`].
+    /// Between a single voter and its standby. See [`crate::shared::lineage`].
     History {
         standby: NodeId,
     },
@@ -72,7 +69,7 @@ pub(crate) enum Request {
     Compare(EntryMark),
     /// This incarnation of the sender stops, because it has committed entries that the quorum lacks.
     Forked(Boot),
-    /// From a leader whose Raft waits for a disk. See [`crate::log::pulse`].
+    /// From a leader whose Raft waits for a disk. See [`crate::raft::pulse`].
     Pulse(Vote),
 }
 
@@ -179,6 +176,17 @@ pub(crate) enum FollowStep {
     Deltas(Vec<Arc<Delta>>),
     /// The current leadership. It is sent at least once a second, so a silent stream is broken.
     Leadership(Leadership),
+}
+
+/// The reply to [`Request::Compare`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    /// Whether the asker's entry contradicts the committed entries of the host that replies.
+    pub(crate) is_contradicted: bool,
+    /// That host's last committed entry.
+    pub(crate) committed: Option<EntryMark>,
+    /// Its history with the asker's watermark, which is still there when the entries have been purged.
+    pub(crate) history: History,
 }
 
 #[cfg(test)]

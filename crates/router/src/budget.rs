@@ -15,6 +15,8 @@ use odeon_transport::frame_io::FrameGate;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
+/// The interval at which held frames and open asks are checked for timeouts.
+const TICK: Duration = Duration::from_millis(500);
 /// The minimum interval between two measurements of the queued bytes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -61,7 +63,7 @@ impl Budget {
 
     /// Returns the time until the next tick, which is shorter while backpressure is applied.
     pub(super) fn pause(&self) -> Duration {
-        if self.is_open() { super::TICK } else { POLL_INTERVAL }
+        if self.is_open() { TICK } else { POLL_INTERVAL }
     }
 }
 

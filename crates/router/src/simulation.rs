@@ -1,7 +1,7 @@
 //! A simulated agent, which runs the production router without threads or sockets. The simulation acts as the controller, and delivers the
 //! frames that are queued in lanes and in links to processes.
 
-use crate::{NamePlace, PeerFrames, Router, RouterEvent, RouterMetrics, Why};
+use crate::{NamePlace, PeerFrames, RouterEvent, RouterMetrics, Why, forward::Router};
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, Serial, Time, WorkerId,

@@ -34,7 +34,7 @@ const LIST_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Where this agent saves and loads states.
 #[derive(Clone)]
-pub(super) enum StateBackend {
+pub(crate) enum StateBackend {
     /// The built-in store.
     Replicas(ConventionHandle),
     Postgres(Arc<PostgresStore>),
@@ -50,7 +50,7 @@ pub enum StateCut {
 
 impl StateBackend {
     /// Returns the parties that have to agree on a request. A database is a single party that never moves.
-    pub(super) fn quorum(&self) -> StateCopies {
+    pub(crate) fn quorum(&self) -> StateCopies {
         match self {
             Self::Replicas(convention) => convention.directory(|directory| directory.state_copies().clone()),
             Self::Postgres(_) => StateCopies { number: 1, now: vec![NodeId::default()], ..StateCopies::default() },
@@ -58,7 +58,7 @@ impl StateBackend {
     }
 
     /// Sends a batch to one of those parties. The boot is set if the party accepts requests over the data link.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &self,
         party: (NodeId, Option<Boot>),
         number: u64,
@@ -80,7 +80,7 @@ impl StateBackend {
     }
 
     /// Returns some states after a name, and the name after which the next page begins. `whole` includes their bytes.
-    pub(super) async fn page(
+    pub(crate) async fn page(
         &self,
         after: Option<Arc<str>>,
         whole: bool,
@@ -104,7 +104,7 @@ impl StateBackend {
     }
 
     /// Returns the entries of the due index after one that are due at `until`.
-    pub(super) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, StoreError> {
+    pub(crate) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, StoreError> {
         let pages = match self {
             Self::Replicas(convention) => {
                 let request = |_| PeerRequest::Replica(ReplicaRequest::Due { after: after.clone(), until });
@@ -117,7 +117,7 @@ impl StateBackend {
         Ok(DuePage::merge(pages, until))
     }
 
-    pub(super) async fn cut(&self) -> Result<StateCut, StoreError> {
+    pub(crate) async fn cut(&self) -> Result<StateCut, StoreError> {
         match self {
             Self::Replicas(convention) => ReplicaCut::take(convention).await.map(StateCut::Replicas),
             Self::Postgres(database) => {

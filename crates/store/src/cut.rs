@@ -26,14 +26,14 @@ pub struct ReplicaCut {
     /// The last name that was returned, or `None` after the last page.
     position: Option<Option<Arc<str>>>,
     /// Whether the snapshots have every committed save of one moment.
-    pub(super) is_consistent: bool,
+    pub(crate) is_consistent: bool,
     /// The number of states, roughly.
-    pub(super) states: u64,
+    pub(crate) states: u64,
 }
 
 impl ReplicaCut {
     /// Takes a consistent cut if a quorum is up. Otherwise it takes the snapshots of the replicas that are up.
-    pub(super) async fn take(convention: &ConventionHandle) -> Result<Self, StoreError> {
+    pub(crate) async fn take(convention: &ConventionHandle) -> Result<Self, StoreError> {
         let mut attempt = 1;
         loop {
             let view = convention.directory(odeon_cluster::Directory::replicas);
@@ -101,7 +101,7 @@ impl ReplicaCut {
     }
 
     /// Returns the next states in the order of their names, and an empty page at the end.
-    pub(super) async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
+    pub(crate) async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
         while let Some(after) = self.position.clone() {
             let mut replies = self.ask_all(&ReplicaRequest::SnapshotPage { id: self.id, after }).await;
             let page_of = |node: &NodeId| match replies.remove(node) {

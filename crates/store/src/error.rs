@@ -2,7 +2,7 @@
 
 use crate::{
     engine::EngineError,
-    postgres::{FaultKind, PostgresFault},
+    postgres_fault::{FaultKind, PostgresFault},
 };
 use odeon_convention::CallError;
 use odeon_protocol::{Reason, control::Refusal};

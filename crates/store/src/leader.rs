@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-pub(super) async fn run(convention: &ConventionHandle) {
+pub(crate) async fn run(convention: &ConventionHandle) {
     let (mut changes, mut planner, mut purge_checked) =
         (convention.changes(), ReplicaPlanner::default(), Instant::now());
     loop {

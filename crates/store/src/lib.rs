@@ -8,238 +8,36 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `client`, `backend` | saves and loads |
+//! | `keeper` | the agent's interface: saves and loads, archiving, handovers and operators' commands |
+//! | `backend` | one interface to both stores |
 //! | `replica`, `engine` | this host's replica and its files |
-//! | `reload`, `archive` | reactivating, finding and archiving actors that are not running |
 //! | `postgres` | the other store |
-//! | `leader`, `handover` | where the replicas are, and moving them off a host that leaves |
+//! | `leader` | where the replicas are |
 //! | `observe` | the replicas' reports |
-//! | `admin`, `cut`, `offline`, `progress` | operators' commands, backups and restores |
+//! | `cut`, [`offline`], `progress` | backups and restores |
 
 #![expect(missing_debug_implementations, reason = "the handles of files and connections have nothing useful to print")]
 
-mod admin;
-mod archive;
 mod backend;
-mod client;
 mod cut;
 mod engine;
 mod error;
-mod handover;
+mod keeper;
 mod leader;
 mod metrics;
 mod observe;
 pub mod offline;
 mod postgres;
+mod postgres_fault;
 mod progress;
-mod reload;
 mod replica;
 
-pub use admin::Import;
-pub use archive::KnownName;
 pub use backend::StateCut;
-pub(crate) use client::StateReplyTo;
 pub use engine::EngineError;
 pub use error::StoreError;
+pub use keeper::{Import, KnownName, StateKeeper};
 pub use metrics::{KeptStates, StoreMetrics};
 pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
-pub use postgres::PostgresUrl;
-pub use postgres::{PostgresFault, UrlError};
-pub use postgres::{PostgresRestore, PostgresSnapshot};
+pub use postgres::{PostgresRestore, PostgresSnapshot, PostgresUrl, UrlError};
+pub use postgres_fault::PostgresFault;
 pub use progress::{Operations, Progress};
-
-use backend::StateBackend;
-use client::{ClientDriver, ClientMessage, Requester, StoreView};
-use odeon_cluster::{
-    directory::Role,
-    states::{ClientEvent, StateRequest},
-};
-use odeon_convention::ConventionHandle;
-use odeon_protocol::{
-    Reason,
-    control::Refusal,
-    peer::{PeerReply, PeerRequest},
-};
-use odeon_router::{RouterHandle, WorkerSave};
-use odeon_sys::{queue::Queue, task::boxed};
-use postgres::PostgresStore;
-use replica::Replica;
-use std::{sync::Arc, time::Duration};
-use tokio::{
-    runtime,
-    time::{Instant, sleep, timeout},
-};
-use tokio_util::sync::CancellationToken;
-
-/// A host that has just started waits this long for the leader to give it a replica, if it expects one.
-const REPLICA_EXPECTED_WITHIN: Duration = Duration::from_secs(2);
-const DATABASE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// See the module documentation. Clones share everything.
-#[derive(Clone)]
-pub struct StateKeeper {
-    convention: ConventionHandle,
-    backend: StateBackend,
-    asked: Arc<Queue<ClientMessage>>,
-    replica: Arc<Replica>,
-    /// The database of `--state`, for people.
-    configured_database: Option<Arc<str>>,
-    stopped: CancellationToken,
-}
-
-impl StateKeeper {
-    /// Starts the tasks on the current runtime and on the router's. They end with [`Self::stop`]. An error is about the database.
-    pub async fn start(
-        convention: &ConventionHandle,
-        router: &RouterHandle,
-        metrics: &Arc<StoreMetrics>,
-        url: Option<&PostgresUrl>,
-    ) -> Result<Self, StoreError> {
-        let backend = match url {
-            Some(url) => {
-                StateBackend::Postgres(PostgresStore::open(url.clone(), convention.clone(), metrics.clone()).await?)
-            }
-            None => StateBackend::Replicas(convention.clone()),
-        };
-        let keeper = Self {
-            convention: convention.clone(),
-            backend,
-            asked: Arc::default(),
-            replica: Replica::start(convention, metrics.clone()),
-            configured_database: url.map(|url| url.to_string().into()),
-            stopped: CancellationToken::new(),
-        };
-        keeper.start_client(router.clone(), metrics.clone());
-        let (convention, stopped) = (convention.clone(), keeper.stopped.clone());
-        tokio::spawn(boxed(async move { _ = stopped.run_until_cancelled(leader::run(&convention)).await }));
-        Ok(keeper)
-    }
-
-    fn start_client(&self, router: RouterHandle, metrics: Arc<StoreMetrics>) {
-        let (asked, view, main_runtime) = (self.asked.clone(), StoreView::of(self), runtime::Handle::current());
-        router.pass_saves_to(Box::new(move |save| asked.push(ClientMessage::Save(save))));
-        let client =
-            ClientDriver { keeper: self.clone(), router: router.clone(), metrics, main_runtime, view: view.clone() };
-        router.spawn(client.run());
-        let keeper = self.clone();
-        tokio::spawn(boxed(async move { _ = keeper.stopped.run_until_cancelled(view.follow(&keeper)).await }));
-    }
-
-    /// Returns the database that keeps the states, for people.
-    pub fn database(&self) -> Option<String> {
-        let known = self.convention.directory(|directory| Some(directory.state_database()?.label.clone()));
-        known.or_else(|| self.configured_database.as_deref().map(str::to_owned))
-    }
-
-    /// Returns whether the built-in store is in use.
-    pub(crate) fn has_replicas(&self) -> bool {
-        self.convention
-            .directory(|directory| directory.state_copies().number != 0 && directory.state_database().is_none())
-    }
-
-    /// Returns whether no durable actor has ever asked for a store.
-    pub fn is_unused(&self) -> bool {
-        !self.has_replicas() && self.database().is_none()
-    }
-
-    /// Refuses if the states are in a database that this agent was not given.
-    fn check_backend(&self) -> Result<(), StoreError> {
-        let (StateBackend::Replicas(_), Some(database)) = (&self.backend, self.database()) else { return Ok(()) };
-        Err(StoreError::DatabaseNotConfigured { database, host: self.convention.name().to_owned() })
-    }
-
-    /// Returns why the database cannot be used now, if there is one.
-    pub async fn database_fault(&self) -> Option<String> {
-        let checked = match &self.backend {
-            StateBackend::Postgres(database) => database.check().await,
-            StateBackend::Replicas(_) => self.check_backend(),
-        };
-        checked.err().map(|error| error.to_string())
-    }
-
-    /// Does the same as [`Self::database_fault`], but does not wait for a database that hangs.
-    pub async fn database_fault_now(&self) -> Option<String> {
-        self.database()?;
-        let keeper = self.clone();
-        // The check finishes by itself, because dropping it would close the connection that the saves use.
-        let check = tokio::spawn(boxed(async move { keeper.database_fault().await }));
-        match timeout(DATABASE_CHECK_TIMEOUT, check).await {
-            Ok(Ok(fault)) => fault,
-            _ => Some(format!("the database has not responded for {DATABASE_CHECK_TIMEOUT:?}. Run `odeon doctor`")),
-        }
-    }
-
-    /// Asks every replica for its condition. Returns `None` if the built-in store is not in use.
-    pub async fn status(&self) -> Option<StoreStatus> {
-        if self.has_replicas() { Some(observe::status(&self.convention).await) } else { None }
-    }
-
-    /// Returns why this host's replica keeps it from being ready.
-    pub fn waits_for(&self, is_starting: bool) -> Option<String> {
-        self.replica.waits_for(is_starting).filter(|_| self.has_replicas())
-    }
-
-    /// Returns once this host's replica, if it is to have one, is complete and has caught up.
-    pub async fn ready(&self) {
-        let (began, me) = (Instant::now(), self.convention.me());
-        let expects_replica = || {
-            let is_voter = self.convention.voters().contains(&me);
-            self.convention.directory(|directory| {
-                let view = directory.replicas();
-                let may_keep = directory.member(me).is_some_and(|own| own.role == Role::Voter);
-                may_keep && !view.has(me) && (is_voter || view.members().len() < 2)
-            })
-        };
-        while !self.stopped.is_cancelled()
-            && self.has_replicas()
-            && (self.waits_for(true).is_some() || began.elapsed() < REPLICA_EXPECTED_WITHIN && expects_replica())
-        {
-            sleep(READY_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Saves or loads a state. `reply` is called once, on any thread.
-    pub fn ask(&self, request: StateRequest, reply: StateReplyTo) {
-        if let Err(why) = self.check_backend() {
-            return reply(Err(why.into()));
-        }
-        if matches!(request, StateRequest::Load { .. }) && self.awaits_import() {
-            return reply(Err(Refusal { reason: Reason::NoQuorum, text: replica::AWAITS_IMPORT.to_owned() }));
-        }
-        self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply: Requester::Agent(reply) }));
-    }
-
-    /// Saves a state, and sends the result to the worker.
-    pub fn save_for_worker(&self, save: WorkerSave) {
-        self.asked.push(ClientMessage::Save(save));
-    }
-
-    /// Returns whether the cluster was restored without its states.
-    pub fn awaits_import(&self) -> bool {
-        self.convention.directory(odeon_cluster::Directory::awaits_import)
-    }
-
-    /// Returns all states at one moment.
-    pub async fn cut(&self) -> Result<StateCut, StoreError> {
-        self.check_backend()?;
-        self.backend.cut().await
-    }
-
-    /// Answers a request to this host's replica.
-    pub async fn serve(&self, request: PeerRequest) -> PeerReply {
-        self.replica.serve(request).await
-    }
-
-    /// Returns once [`Self::stop`] has been called.
-    pub async fn stopped(&self) {
-        self.stopped.cancelled().await;
-    }
-
-    /// Stops saving and loading, and closes the replica.
-    pub async fn stop(&self) {
-        self.stopped.cancel();
-        self.asked.push(ClientMessage::Stop);
-        self.replica.stop().await;
-    }
-}

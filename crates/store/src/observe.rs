@@ -20,16 +20,16 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT_IF_DOWN: Duration = Duration::from_millis(100);
 
 /// Returns whether a replica can be merged under this number.
-pub(super) const fn is_source(report: &ReplicaReport, number: u64) -> bool {
+pub(crate) const fn is_source(report: &ReplicaReport, number: u64) -> bool {
     report.number == number && report.condition.is_intact()
 }
 
-pub(super) fn is_upgraded(convention: &ConventionHandle, node: NodeId) -> bool {
+pub(crate) fn is_upgraded(convention: &ConventionHandle, node: NodeId) -> bool {
     convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= REPLICAS_LEVEL))
 }
 
 /// Returns a replica's report, or `None` if it does not answer in time.
-pub(super) async fn report_of(convention: &ConventionHandle, node: NodeId) -> Option<ReplicaReport> {
+pub(crate) async fn report_of(convention: &ConventionHandle, node: NodeId) -> Option<ReplicaReport> {
     let is_down = node != convention.me() && matches!(convention.liveness(node), Liveness::Suspect | Liveness::Down);
     let within = if is_down { REPORT_TIMEOUT_IF_DOWN } else { REPORT_TIMEOUT };
     // An agent of the previous release says only whether it is complete, in its answer to an empty batch.
@@ -49,7 +49,7 @@ pub(super) async fn report_of(convention: &ConventionHandle, node: NodeId) -> Op
 }
 
 /// Asks hosts in parallel, until the answers are enough or every host has answered or failed.
-pub(super) async fn gather<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+pub(crate) async fn gather<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
     nodes: &[NodeId],
     ask: impl Fn(NodeId) -> F,
     is_enough: impl Fn(&BTreeMap<NodeId, T>) -> bool,
@@ -67,7 +67,7 @@ pub(super) async fn gather<T: Send + 'static, F: Future<Output = Option<T>> + Se
     answers
 }
 
-pub(super) async fn reports_until(
+pub(crate) async fn reports_until(
     convention: &ConventionHandle,
     nodes: &[NodeId],
     is_enough: impl Fn(&BTreeMap<NodeId, ReplicaReport>) -> bool,
@@ -80,14 +80,14 @@ pub(super) async fn reports_until(
 }
 
 /// Asks every replica, and evaluates the answers.
-pub(super) async fn health(convention: &ConventionHandle) -> (ReplicaView, StoreHealth) {
+pub(crate) async fn health(convention: &ConventionHandle) -> (ReplicaView, StoreHealth) {
     let view = convention.directory(odeon_cluster::Directory::replicas);
     let reports = reports_until(convention, &view.members(), |_| false).await;
     let health = StoreHealth::new(&view, &reports);
     (view, health)
 }
 
-pub(super) async fn status(convention: &ConventionHandle) -> StoreStatus {
+pub(crate) async fn status(convention: &ConventionHandle) -> StoreStatus {
     let (view, health) = health(convention).await;
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| convention.host_name(*node)).collect();
     let replicas = health.replicas.into_iter().map(|replica| {

@@ -2,65 +2,14 @@
 
 use crate::{health::facts, shared::ConventionCore};
 use bytes::Bytes;
-use odeon_cluster::{
-    gossip::{Datagram, Gossip},
-    host::Liveness,
-};
+use odeon_cluster::gossip::Datagram;
 use odeon_protocol::{Boot, NodeId};
-use odeon_sys::clock::{now, random};
-use parking_lot::{Mutex, RwLock};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep},
-};
+use odeon_sys::clock::now;
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
 
 /// The polling interval when no timer is due sooner.
 const IDLE: Duration = Duration::from_millis(500);
-/// How long readers use the cached liveness of the hosts.
-const FRESH: Duration = Duration::from_millis(100);
-
-/// The failure detector's view of which hosts are alive.
-#[derive(Debug)]
-pub(crate) struct GossipView {
-    gossip: Mutex<Gossip>,
-    states: RwLock<(Option<Instant>, BTreeMap<NodeId, Liveness>)>,
-    came: Notify,
-}
-
-impl GossipView {
-    /// Returns whether this host seems to reach too few of these voters.
-    pub(crate) fn seems_cut_off(&self, voters: &[NodeId]) -> bool {
-        self.gossip.lock().seems_cut_off(voters)
-    }
-
-    pub(crate) fn new(me: NodeId, boot: Boot) -> Self {
-        Self { gossip: Mutex::new(Gossip::new(me, boot, random())), states: RwLock::default(), came: Notify::new() }
-    }
-
-    pub(crate) fn is_unsteady(&self, host: (NodeId, Boot)) -> bool {
-        self.gossip.lock().is_unsteady(host, now())
-    }
-
-    /// Returns the number of times that a host was suspected.
-    pub(crate) fn suspicions(&self) -> u64 {
-        self.gossip.lock().suspicions()
-    }
-
-    /// Returns a host's liveness, which may be as old as [`FRESH`].
-    pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
-        {
-            let (when, states) = &*self.states.read();
-            if when.is_some_and(|when| when.elapsed() < FRESH) {
-                return states.get(&node).copied().unwrap_or_default();
-            }
-        }
-        let states = self.gossip.lock().states();
-        let seen = states.get(&node).copied().unwrap_or_default();
-        *self.states.write() = (Some(Instant::now()), states);
-        seen
-    }
-}
 
 /// Runs the failure detector until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {

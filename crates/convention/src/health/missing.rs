@@ -6,30 +6,11 @@ use crate::{health::status, shared::ConventionCore};
 use odeon_cluster::{HostView, Liveness};
 use odeon_protocol::NodeId;
 pub use odeon_protocol::api::MissingLink;
-use parking_lot::Mutex;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 /// Dials must fail for this long before they are reported, because short failures are normal when hosts start and stop.
 const FAILING_FOR: Duration = Duration::from_secs(5);
-
-/// The `(from, to)` pairs in which `from` cannot reach `to`, each with the time at which this agent learned of it.
-#[derive(Debug, Default)]
-pub(crate) struct MissingLinks(Mutex<BTreeMap<(NodeId, NodeId), Instant>>);
-
-impl MissingLinks {
-    /// Replaces the known pairs with `now`. Returns the added pairs and the removed pairs.
-    fn see(&self, now: &BTreeSet<(NodeId, NodeId)>) -> [Vec<(NodeId, NodeId)>; 2] {
-        let mut known = self.0.lock();
-        let over = known.extract_if(.., |pair, _| !now.contains(pair)).map(|(pair, _)| pair).collect();
-        let new: Vec<_> = now.iter().filter(|pair| !known.contains_key(pair)).copied().collect();
-        known.extend(new.iter().map(|pair| (*pair, Instant::now())));
-        [new, over]
-    }
-}
 
 /// Publishes the hosts that this host cannot reach, updates the missing links of the whole cluster, and logs the changes.
 pub(crate) fn look(shared: &ConventionCore) {
@@ -64,17 +45,4 @@ pub(crate) fn list(shared: &ConventionCore) -> Vec<MissingLink> {
         };
         known.iter().filter_map(link).collect()
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_pair_is_news_once_and_when_it_is_over() {
-        let (missing, pair) = (MissingLinks::default(), (NodeId(1), NodeId(2)));
-        assert_eq!(missing.see(&[pair].into()), [vec![pair], vec![]]);
-        assert_eq!(missing.see(&[pair].into()), [vec![], vec![]]);
-        assert_eq!(missing.see(&BTreeSet::new()), [vec![], vec![pair]]);
-    }
 }

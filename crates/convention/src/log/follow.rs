@@ -8,8 +8,10 @@
 //!   itself.
 
 use crate::{
-    log::{fork, store::SharedMachine},
+    log::fork,
+    raft::leadership::SILENT_MAX,
     shared::ConventionCore,
+    storage::SharedMachine,
     wire::{FollowStep, Request},
 };
 use odeon_cluster::directory::Draft;
@@ -24,8 +26,6 @@ const STEPS: usize = 512;
 const MEANWHILE_MAX: usize = 1 << 19;
 /// The heartbeat interval of a stream.
 const ALIVE: Duration = Duration::from_millis(500);
-/// A stream is considered broken after this long without a message.
-pub(crate) const SILENT_MAX: Duration = Duration::from_secs(2);
 /// The timeout for connecting to a voter. It is short because another voter may be closer.
 const DIAL: Duration = Duration::from_millis(1500);
 /// The delay between two attempts.

@@ -9,14 +9,11 @@
 //! - **FK-3.** A host stops only if the other side has a quorum without it. It first notifies all hosts, which persist the notice.
 
 use crate::{
-    handle::BootEnd,
-    log::{
-        lineage,
-        raft::RaftGroup,
-        store::{EntryMark, TypeConfig},
-    },
-    shared::ConventionCore,
-    wire::{ConventionReply, Request},
+    error::BootEnd,
+    raft::group::RaftGroup,
+    shared::{ConventionCore, lineage},
+    storage::{EntryMark, TypeConfig},
+    wire::{Comparison, ConventionReply, Request},
 };
 use odeon_cluster::directory::History;
 use odeon_protocol::{
@@ -25,42 +22,10 @@ use odeon_protocol::{
 };
 use odeon_sys::task::{boxed, run_blocking};
 use openraft::raft::AppendEntriesRequest;
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::{task::JoinSet, time::Instant};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::task::JoinSet;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// A comparison is reused for this long, because on a slow link it can outlast the request that needed it.
-const MATCH_EXPIRES: Duration = Duration::from_secs(2);
-
-/// The reply to [`Request::Compare`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Comparison {
-    /// Whether the asker's entry contradicts the committed entries of the host that replies.
-    is_contradicted: bool,
-    /// That host's last committed entry.
-    committed: Option<EntryMark>,
-    /// Its history with the asker's watermark, which is still there when the entries have been purged.
-    history: History,
-}
-
-/// What this agent knows about the logs of its peers.
-#[derive(Debug, Default)]
-pub(crate) struct ForkCheck(Mutex<Findings>);
-
-#[derive(Debug, Default)]
-struct Findings {
-    matched: BTreeMap<NodeId, Instant>,
-    forked: BTreeSet<NodeId>,
-    /// The forked peers that are being asked whether they have a quorum.
-    asked: BTreeSet<NodeId>,
-    is_stopping: bool,
-}
 
 /// Returns whether a leader's entries may be passed to Raft.
 pub(crate) async fn may_append(
@@ -117,27 +82,6 @@ impl Comparison {
 fn has_lost_watermark(theirs: History, own: History) -> bool {
     let is_lower = (theirs.generation, theirs.watermark) < (own.generation, own.watermark);
     theirs.applied >= own.applied && theirs.watermark.is_some() && is_lower
-}
-
-impl ForkCheck {
-    pub(crate) fn suspects(&self, peer: NodeId) -> bool {
-        let findings = self.0.lock();
-        findings.is_stopping || findings.forked.contains(&peer)
-    }
-
-    fn has_matched(&self, peer: NodeId) -> bool {
-        let findings = self.0.lock();
-        !findings.is_stopping && findings.matched.get(&peer).is_some_and(|when| when.elapsed() < MATCH_EXPIRES)
-    }
-
-    /// Returns whether the peer may be followed.
-    fn note_match(&self, peer: NodeId) -> bool {
-        let mut findings = self.0.lock();
-        findings.forked.remove(&peer);
-        findings.matched.retain(|_, when| when.elapsed() < MATCH_EXPIRES);
-        findings.matched.insert(peer, Instant::now());
-        !findings.is_stopping
-    }
 }
 
 fn note_fork(shared: &Arc<ConventionCore>, peer: NodeId) {

@@ -4,14 +4,17 @@
 //! replies.
 
 use crate::{
-    handle::BootEnd,
-    peers::relay::{self, Unanswered},
-    shared::ConventionCore,
+    error::BootEnd,
+    shared::{
+        ConventionCore,
+        lease::Lease,
+        relay::{self, Unanswered},
+    },
     wire::ConventionReply,
 };
 use odeon_cluster::lease::{LeaseHolder, RenewalAnswer, TIMING};
 use odeon_protocol::{
-    NodeId, Time,
+    NodeId,
     peer::{PeerReply, PeerRequest, Renewal, Renewed},
 };
 use odeon_sys::{clock::now, task::boxed};
@@ -22,20 +25,6 @@ use tokio::{sync::mpsc, time::sleep};
 const RENEWAL: Duration = Duration::from_millis(1800);
 /// The agent searches for another leader after this long without a confirmed renewal.
 const SEEK_AFTER: Duration = Duration::from_millis(500);
-
-/// The lease that allows this host's named actors to run. Times are on the clock of [`odeon_sys::clock::now`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lease {
-    /// The generation that claims must carry, or 0 before the first lease.
-    pub generation: u64,
-    /// From this time on, no handler of a named actor may start, and no frames to or from a named actor are forwarded.
-    pub pause_at: Time,
-    /// From this time on, workers that have not paused their named actors are killed.
-    pub kill_at: Time,
-    /// Whether the names have been lost to other hosts. If so, make sure that no named actor runs, and then call
-    /// [`crate::ConventionHandle::rested`].
-    pub lost: bool,
-}
 
 /// Renews the lease until the agent stops or its incarnation ends.
 pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {

@@ -12,9 +12,13 @@
 
 use crate::{
     error::ProposeError,
-    log::{group_commit::append_alone, raft::RaftGroup, store::bytes_of},
-    peers::relay::{self, Unanswered},
-    shared::ConventionCore,
+    raft::{group::RaftGroup, group_commit::append_alone},
+    shared::{
+        ConventionCore,
+        proposals::{PROPOSE_WAIT, Proposal},
+        relay::{self, Unanswered},
+    },
+    storage::bytes_of,
     wire::ConventionReply,
 };
 use odeon_cluster::{
@@ -27,97 +31,19 @@ use odeon_protocol::{
     limits::{BATCH_MAX, LOG_BYTES},
     peer::{PeerReply, PeerRequest},
 };
-use odeon_sys::{clock::now, task::boxed};
-use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+use odeon_sys::clock::now;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
-    sync::{
-        mpsc::{self, error::TrySendError},
-        oneshot,
-    },
+    sync::mpsc,
     time::{Instant, sleep, timeout_at},
 };
 
-/// The maximum time from a proposal to its result.
-pub(crate) const PROPOSE_WAIT: Duration = Duration::from_secs(5);
 /// The delay between two attempts while there is no leader.
 const RETRY: Duration = Duration::from_millis(50);
 /// The timeout of one attempt. A partitioned leader would never reply.
 const ATTEMPT: Duration = Duration::from_millis(1500);
 /// The same while disks are slow.
 const SLOW_ATTEMPT: Duration = Duration::from_millis(3500);
-/// Proposals waiting for the next batch.
-const QUEUE: usize = 4 * BATCH_MAX;
-
-/// The queue that accepts proposals.
-#[derive(Clone, Debug)]
-pub(crate) struct Proposals {
-    queue: mpsc::Sender<Proposal>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Proposal {
-    command: Command,
-    until: Instant,
-    proposer: Proposer,
-}
-
-/// The result of a proposal.
-type ProposalOutcome = Result<Answer, ProposeError>;
-
-/// The proposer's callback. It is called exactly once, even if the proposal is dropped.
-struct Proposer(Option<Box<dyn FnOnce(ProposalOutcome) + Send>>);
-
-impl Proposer {
-    fn tell(mut self, outcome: ProposalOutcome) {
-        if let Some(then) = self.0.take() {
-            then(outcome);
-        }
-    }
-}
-
-impl Drop for Proposer {
-    fn drop(&mut self) {
-        if let Some(then) = self.0.take() {
-            then(Err(ProposeError::Stopping));
-        }
-    }
-}
-
-impl fmt::Debug for Proposer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Proposer")
-    }
-}
-
-impl Proposals {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Proposal>) {
-        let (queue, proposals) = mpsc::channel(QUEUE);
-        (Self { queue }, proposals)
-    }
-
-    /// Submits a command and passes the result to `then`. The callback may run on any thread and must return quickly.
-    pub(crate) fn hand_in(&self, command: Command, then: impl FnOnce(ProposalOutcome) + Send + 'static) {
-        let (until, proposer) = (Instant::now() + PROPOSE_WAIT, Proposer(Some(Box::new(then))));
-        let Err(TrySendError::Full(proposal)) = self.queue.try_send(Proposal { command, until, proposer }) else {
-            return;
-        };
-        let queue = self.queue.clone();
-        tokio::spawn(boxed(async move {
-            match timeout_at(until, queue.reserve()).await {
-                Ok(Ok(place)) => place.send(proposal),
-                // Dropping the proposal reports that the agent is stopping.
-                Ok(Err(_)) => {}
-                Err(_) => proposal.proposer.tell(Err(ProposeError::NoQuorum)),
-            }
-        }));
-    }
-
-    pub(crate) async fn propose(&self, command: Command) -> ProposalOutcome {
-        let (answer, wait) = oneshot::channel();
-        self.hand_in(command, |outcome| drop(answer.send(outcome)));
-        wait.await.map_err(|_| ProposeError::Stopping)?
-    }
-}
 
 /// Runs until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<Proposal>) {
@@ -340,45 +266,23 @@ pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Nam
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "next-level"))]
 mod tests {
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn every_proposal_gets_exactly_one_result() {
-        let (proposals, queue) = Proposals::new();
-        let (answers, mut told) = mpsc::channel(QUEUE + 3);
-        for number in 0..QUEUE + 3 {
-            let answers = answers.clone();
-            proposals.hand_in(Command::Leave { node: NodeId(1) }, move |outcome| {
-                let why = outcome.expect_err("nobody logs it").to_string();
-                answers.try_send((number, why)).expect("there is room");
-            });
-        }
-        // The last proposals do not fit into the queue, and time out.
-        for number in QUEUE..QUEUE + 3 {
-            assert_eq!(told.recv().await, Some((number, ProposeError::NoQuorum.to_string())));
-        }
-        assert!(told.try_recv().is_err());
-        drop(queue);
-        for number in 0..QUEUE {
-            assert_eq!(told.recv().await, Some((number, ProposeError::Stopping.to_string())));
-        }
-        assert_eq!(proposals.propose(Command::Leave { node: NodeId(1) }).await.unwrap_err(), ProposeError::Stopping);
-        assert!(told.try_recv().is_err());
-    }
+    use crate::shared::proposals::Proposals;
+    use odeon_protocol::level::FEATURE_LEVEL;
 
     /// A command that has to wait for hosts to upgrade must not block other commands.
-    #[cfg(feature = "next-level")]
     #[tokio::test]
     async fn a_batch_is_of_one_feature_level() {
-        let mut gathered = VecDeque::new();
+        let ((proposals, mut queue), mut gathered) = (Proposals::new(), VecDeque::new());
         let (old, new) = (Command::Leave { node: NodeId(1) }, Command::Note { text: "n".to_owned() });
         for command in [&old, &old, &new, &old] {
-            gathered.push_back(Proposal { command: command.clone(), until: Instant::now(), proposer: Proposer(None) });
+            proposals.hand_in(command.clone(), drop);
+            gathered.push_back(queue.try_recv().unwrap());
         }
         let batches = std::iter::from_fn(|| {
-            Some(next_batch(&mut gathered, odeon_protocol::level::FEATURE_LEVEL - 1).len()).filter(|length| *length > 0)
+            Some(next_batch(&mut gathered, FEATURE_LEVEL - 1).len()).filter(|length| *length > 0)
         });
         assert_eq!(batches.collect::<Vec<_>>(), [2, 1, 1]);
     }

@@ -1,7 +1,7 @@
 //! Changes the set of voters and standbys while this agent is the leader. [`odeon_cluster::voters`] decides the steps, and this module
 //! executes them one at a time.
 
-use crate::{log::raft::RaftGroup, shared::ConventionCore, wire::Request};
+use crate::{raft::group::RaftGroup, shared::ConventionCore, wire::Request};
 use odeon_cluster::{
     directory::Role,
     host::HostView,

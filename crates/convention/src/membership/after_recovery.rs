@@ -2,7 +2,7 @@
 
 use crate::{
     identity::{DataDir, DataDirError},
-    log::store::{OpenError, VoterFile},
+    storage::{OpenError, VoterFile},
 };
 use odeon_sys::medium::Medium;
 

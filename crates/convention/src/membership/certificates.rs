@@ -4,7 +4,7 @@
 //! it has expired or was issued while a clock was ahead. The agent then renews it through the join protocol with its known key.
 
 use crate::{
-    handle::BootEnd,
+    error::BootEnd,
     membership::{admission::authority, joining},
     shared::ConventionCore,
     wire::{ConventionReply, Request},

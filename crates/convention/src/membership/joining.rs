@@ -3,8 +3,8 @@
 use crate::{
     ConventionConfig,
     error::ConventionStartError,
+    files::text_of,
     identity::{Belonging, DataDir, KnownPeer, WAITS},
-    start::text_of,
 };
 use odeon_protocol::{directory::Role, level::JoinDetails};
 use odeon_transport::{

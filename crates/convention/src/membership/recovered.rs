@@ -6,7 +6,7 @@
 //! - **RC-3.** Information about the log is accepted only from agents of the same recovery (see
 //!   [`crate::peers::connections::PeerConnections::recovery`]). Only such agents connect to each other.
 
-use crate::{handle::BootEnd, shared::ConventionCore, tasks};
+use crate::{error::BootEnd, shared::ConventionCore};
 use odeon_transport::tls::Recovery;
 use std::sync::Arc;
 
@@ -52,5 +52,5 @@ fn follow(shared: &Arc<ConventionCore>, later: Recovery) {
     }
     shared.leadership.search_requested.notify_one();
     // The new group may know only an earlier incarnation of this agent.
-    shared.peers.spawn(tasks::be_known_again(shared.clone()));
+    shared.peers.spawn(super::registration::be_known_again(shared.clone()));
 }

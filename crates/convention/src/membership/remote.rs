@@ -4,6 +4,7 @@
 //! leader. The token's role and expiry come from the local view of the name directory.
 
 use crate::{
+    peers::service::RemoteClient,
     shared::ConventionCore,
     wire::{ConventionReply, Request},
 };
@@ -24,17 +25,6 @@ const LOOKUPS: u32 = 10;
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of addresses that a client learns.
 const HOSTS_LISTED: usize = 16;
-
-/// A remote client whose token was verified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RemoteClient {
-    /// The token that it has proved.
-    pub token: TokenId,
-    /// What that token permits.
-    pub access: Access,
-    /// The address from which it has connected.
-    pub from: SocketAddr,
-}
 
 /// Returns the rights of a token, or the reason why it admits no client now.
 pub fn access_of(directory: &Directory, id: TokenId) -> Result<Access, String> {

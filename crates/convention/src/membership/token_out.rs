@@ -1,7 +1,7 @@
 //! Keeps a valid join token in a file with mode 0600, which several agents may share. The file is replaced atomically after half of the
 //! token's lifetime, or when the token is revoked or removed.
 
-use crate::{identity::replace, membership::tokens, shared::ConventionCore, start::kept_in};
+use crate::{files::kept_in, identity::replace, membership::tokens, shared::ConventionCore};
 use odeon_cluster::directory::Role;
 use odeon_sys::clock::unix_now;
 use odeon_transport::join::JoinToken;

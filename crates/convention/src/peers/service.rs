@@ -1,13 +1,14 @@
 //! The callbacks that the rest of the agent implements for the convention (cluster).
 
-use crate::RemoteClient;
 use bytes::BytesMut;
+use odeon_cluster::directory::TokenId;
 use odeon_protocol::{
     NodeId,
+    access::Access,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
-use std::{future::Future, pin::Pin};
+use std::{future::Future, net::SocketAddr, pin::Pin};
 
 /// The future that a [`PeerService`] returns for a request.
 pub type Answering<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -41,4 +42,15 @@ pub trait PeerService: Send + Sync + 'static {
     fn open_client(&self, _client: RemoteClient) -> Option<Socket> {
         None
     }
+}
+
+/// A remote client whose token was verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemoteClient {
+    /// The token that it has proved.
+    pub token: TokenId,
+    /// What that token permits.
+    pub access: Access,
+    /// The address from which it has connected.
+    pub from: SocketAddr,
 }

@@ -3,11 +3,13 @@
 use super::{
     PostgresStore, PostgresUrl,
     connect::Connector,
-    fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
     tables::{self, RESTORE, SaveColumns},
 };
-use crate::StoreError;
+use crate::{
+    StoreError,
+    postgres_fault::{Outcome, PostgresFault},
+};
 use odeon_cluster::states::{StateDatabase, StateSave};
 use odeon_protocol::ConventionId;
 use std::{sync::Arc, time::Duration};

@@ -6,10 +6,10 @@
 use super::{
     database::Database,
     due::COLUMN_IS_MISSING,
-    fault::{FaultKind, Outcome},
     session::{Isolation, STATEMENT_LIMIT, Session},
     tables::{self, SAVE, SAVE_WITHOUT_DUE, SaveColumns},
 };
+use crate::postgres_fault::{FaultKind, Outcome};
 use odeon_cluster::states::{SaveId, StateReply, StateRequest, StateSave};
 use odeon_protocol::limits::STATE_REQUEST_BYTES;
 use std::{

@@ -5,11 +5,10 @@
 
 use super::{
     database::Database,
-    fault::Outcome,
     session::{Isolation, Session},
     tables::number,
 };
-use crate::{KeptStates, StoreMetrics};
+use crate::{KeptStates, StoreMetrics, postgres_fault::Outcome};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_postgres::{Row, types::Type};

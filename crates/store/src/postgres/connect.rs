@@ -2,13 +2,13 @@
 
 use super::{
     PostgresUrl,
-    fault::{FaultKind, Outcome, PostgresFault, within},
     session::Session,
     socket::{Address, Socket},
     tables,
     tls::SslMode,
     url::Server,
 };
+use crate::postgres_fault::{FaultKind, Outcome, PostgresFault, within};
 use odeon_sys::{clock::random, task::run_blocking};
 use rustls::pki_types::ServerName;
 use tokio_postgres::{

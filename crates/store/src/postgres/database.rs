@@ -8,12 +8,14 @@ use super::{
     PostgresUrl,
     connect::Connector,
     due::DueColumn,
-    fault::{Outcome, PostgresFault},
     link::{Link, Turn},
     session::{Isolation, STATEMENT_LIMIT, Session},
     tables::{self, StoreRow},
 };
-use crate::StoreError;
+use crate::{
+    StoreError,
+    postgres_fault::{Outcome, PostgresFault},
+};
 use odeon_cluster::states::StateDatabase;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{directory::Command, limits::DIAL_BYTES_MAX};

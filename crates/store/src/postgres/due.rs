@@ -4,10 +4,10 @@
 //! states that need the column are refused.
 
 use super::{
-    fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
     tables,
 };
+use crate::postgres_fault::{Outcome, PostgresFault};
 use odeon_protocol::{
     limits::DUE_PAGE_ENTRIES,
     workflow::{DueEntry, UnixMillis},

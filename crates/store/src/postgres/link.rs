@@ -1,10 +1,7 @@
 //! The agent's single connection. Callers take turns on it, and it is replaced after any fault.
 
-use super::{
-    connect::Connector,
-    fault::{Outcome, within},
-    session::Session,
-};
+use super::{connect::Connector, session::Session};
+use crate::postgres_fault::{Outcome, within};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 

@@ -13,7 +13,6 @@ mod census;
 mod connect;
 mod database;
 mod due;
-mod fault;
 mod link;
 mod session;
 mod socket;
@@ -22,13 +21,10 @@ mod tls;
 mod url;
 
 pub use backup::{PostgresRestore, PostgresSnapshot};
-pub(crate) use fault::FaultKind;
-pub use fault::PostgresFault;
 pub use url::{PostgresUrl, UrlError};
 
-use crate::{StoreError, StoreMetrics};
+use crate::{StoreError, StoreMetrics, postgres_fault::Outcome};
 use database::Database;
-use fault::Outcome;
 use odeon_cluster::states::{ListedState, StateReply, StateRequest};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::workflow::{DueEntry, UnixMillis};

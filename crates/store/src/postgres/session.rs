@@ -3,7 +3,7 @@
 //! A pooler in transaction mode can run each transaction on a different server connection. All settings are therefore
 //! local to a transaction, and no statement is prepared.
 
-use super::fault::{Outcome, PostgresFault, within};
+use crate::postgres_fault::{Outcome, PostgresFault, within};
 use odeon_sys::task::boxed;
 use std::{
     future::poll_fn,

@@ -1,9 +1,7 @@
 //! Resolves a server's addresses and opens TCP or Unix sockets to them.
 
-use super::{
-    fault::{Outcome, PostgresFault},
-    url::Server,
-};
+use super::url::Server;
+use crate::postgres_fault::{Outcome, PostgresFault};
 use nix::unistd::{Uid, User};
 use rustix::net::sockopt;
 use std::{io, net::SocketAddr, time::Duration};

@@ -3,9 +3,9 @@
 
 use super::{
     due,
-    fault::{Outcome, PostgresFault},
     session::{Isolation, Session},
 };
+use crate::postgres_fault::{Outcome, PostgresFault};
 use odeon_cluster::states::{ListedState, SaveId, StateSave};
 use odeon_protocol::limits::STATE_PAGE_BYTES;
 use odeon_sys::clock::random;

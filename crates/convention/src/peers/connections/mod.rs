@@ -10,8 +10,8 @@ mod dials;
 
 use crate::{
     error::CallError,
-    health::facts::HostFacts,
     peers::{
+        facts::HostFacts,
         links::PeerLinks,
         service::{Answering, PeerService},
     },

@@ -2,7 +2,7 @@
 //! agents.
 
 use crate::{
-    log::{confirm::Confirmations, follow, raft::RaftGroup},
+    raft::{confirm::Confirmations, group::RaftGroup},
     wire::Leadership,
 };
 use odeon_protocol::{NodeId, Time};
@@ -65,7 +65,7 @@ impl LeadershipView {
 
     /// Returns whether other agents' reports override the local log. They do if they are recent and no leader is appending to the log.
     fn heard_lately(&self) -> bool {
-        !self.is_fed() && self.heard.lock().0.is_some_and(|when| when.elapsed() < follow::SILENT_MAX)
+        !self.is_fed() && self.heard.lock().0.is_some_and(|when| when.elapsed() < SILENT_MAX)
     }
 
     /// Returns the leadership according to the local log, or the default on an agent without a log.
@@ -139,7 +139,7 @@ impl LeadershipView {
 
     /// Returns whether this agent receives the Raft log: it is the leader, or a leader appended recently.
     pub(crate) fn is_fed(&self) -> bool {
-        self.leads() || self.fed.lock().is_some_and(|when| when.elapsed() < follow::SILENT_MAX)
+        self.leads() || self.fed.lock().is_some_and(|when| when.elapsed() < SILENT_MAX)
     }
 
     /// Returns the voters, as far as this agent knows.
@@ -193,6 +193,9 @@ fn counts_over(says: &Leadership, known: &Leadership) -> bool {
     let order = |of: &Leadership| (of.leader.is_some(), of.term);
     order(says) > order(known) || order(says) == order(known) && says.leader.is_some()
 }
+
+/// A stream is considered broken after this long without a message.
+pub(crate) const SILENT_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

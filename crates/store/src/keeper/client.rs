@@ -4,8 +4,8 @@
 //! reaches a disk. Large batches and requests to Postgres are encoded on the agent's main runtime, because they would delay frames.
 //! For the same reason the client receives a [`StoreView`], instead of locking the name directory for every batch.
 
-use super::{StateKeeper, backend::StateBackend, observe};
-use crate::StoreMetrics;
+use super::StateKeeper;
+use crate::{StoreMetrics, backend::StateBackend, observe};
 use odeon_cluster::states::{
     ClientAction, ClientEvent, ReplicaRequest, StateClient, StateCopies, StateOutcome, StateRequest,
 };

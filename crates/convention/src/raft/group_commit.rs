@@ -3,9 +3,9 @@
 //! Raft syncs each entry by itself. With one entry for each agent, their proposals would time out and be repeated faster than a slow disk
 //! can write them.
 
-use crate::log::{
-    raft::Raft,
-    store::{CommandBatch, bytes_of},
+use crate::{
+    raft::group::Raft,
+    storage::{CommandBatch, bytes_of},
 };
 use odeon_cluster::directory::{Answer, Command};
 use odeon_protocol::{
@@ -36,14 +36,14 @@ pub(crate) struct GroupCommit(mpsc::Sender<Waiting>);
 
 impl GroupCommit {
     /// Starts the task that writes the entries. It exits when the last handle is dropped.
-    pub(super) fn start(raft: Raft) -> Self {
+    pub(crate) fn start(raft: Raft) -> Self {
         let (queue, waiting) = mpsc::channel(HOSTS_MAX);
         tokio::spawn(boxed(run(raft, waiting)));
         Self(queue)
     }
 
     /// Appends a batch together with the others that are waiting.
-    pub(super) async fn append(&self, commands: Arc<Vec<Command>>) -> Outcome {
+    pub(crate) async fn append(&self, commands: Arc<Vec<Command>>) -> Outcome {
         let (reply, outcome) = oneshot::channel();
         self.0.send((commands, reply)).await.map_err(|_| None)?;
         outcome.await.map_err(|_| None)?
@@ -51,7 +51,7 @@ impl GroupCommit {
 }
 
 /// Appends a batch as an entry of its own.
-pub(super) async fn append_alone(raft: &Raft, commands: Arc<Vec<Command>>) -> Outcome {
+pub(crate) async fn append_alone(raft: &Raft, commands: Arc<Vec<Command>>) -> Outcome {
     match raft.client_write(CommandBatch(commands)).await {
         Ok(written) => Ok(written.data.0),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Err(forward.leader_id.map(NodeId)),

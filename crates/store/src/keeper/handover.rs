@@ -2,7 +2,8 @@
 //!
 //! The host stays a full member until the move has finished, so an interruption at any point loses nothing.
 
-use super::{StateKeeper, observe, progress::Progress};
+use super::StateKeeper;
+use crate::{observe, progress::Progress};
 use odeon_cluster::{
     Liveness,
     directory::{Command, Denied, Role},

@@ -4,12 +4,10 @@
 //! never delays a round among the others. The heartbeat interval and the election timeouts are also set here.
 
 use crate::{
-    log::{
-        group_commit::GroupCommit,
-        store::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
-    },
     peers::connections::PeerConnections,
+    raft::group_commit::GroupCommit,
     runtime::{ANSWER_WAIT, WRITE_WAIT},
+    storage::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
     wire::{ConventionReply, Request},
 };
 use odeon_cluster::{lease::TIMING, slow_disks::DiskPacing};
@@ -52,9 +50,9 @@ pub(crate) struct RaftGroup {
     pub(crate) raft: Raft,
     pub(crate) machine: SharedMachine,
     pub(crate) log: RaftLog,
-    pub(super) group_commit: GroupCommit,
-    pub(super) pacing: Arc<Mutex<DiskPacing>>,
-    pub(super) peers: Weak<PeerConnections>,
+    pub(crate) group_commit: GroupCommit,
+    pub(crate) pacing: Arc<Mutex<DiskPacing>>,
+    pub(crate) peers: Weak<PeerConnections>,
 }
 
 impl RaftGroup {
@@ -88,7 +86,7 @@ async fn start_with(
     network: impl RaftNetworkFactory<TypeConfig>,
     version: Arc<watch::Sender<u64>>,
 ) -> Result<RaftGroup, GroupError> {
-    let (log, machine) = store::open(medium, version)?;
+    let (log, machine) = storage::open(medium, version)?;
     log.stand_again(me.0);
     let config = Arc::new(config().validate().map_err(|error| GroupError::Raft(error.to_string()))?);
     let raft = Raft::new(me.0, config, network, log.clone(), machine.clone())
@@ -102,7 +100,7 @@ async fn start_with(
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GroupError {
     #[error(transparent)]
-    Store(#[from] store::OpenError),
+    Store(#[from] storage::OpenError),
     #[error("failed to start the name directory's Raft group: {0}")]
     Raft(String),
 }
@@ -280,7 +278,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_starts_again_leads_only_once_it_is_reelected() {
         let (medium, version) = (Medium::Simulated(SimulatedDisk::default()), Arc::new(watch::Sender::new(0)));
-        let (mut log, _machine) = store::open(&medium, version.clone()).unwrap();
+        let (mut log, _machine) = storage::open(&medium, version.clone()).unwrap();
         let voters = openraft::Membership::new(vec![BTreeSet::from([1, 2, 3])], ());
         let first = Entry { log_id: LogId::new(LeaderId::new(4, 1), 0), payload: EntryPayload::Membership(voters) };
         log.save_vote(&Vote::new_committed(4, 1)).await.unwrap();

@@ -1,6 +1,9 @@
 //! Confirms with a quorum that this agent is still the leader. One round serves all callers that asked before it began.
 
-use crate::log::{pulse, raft::RaftGroup, store::TypeConfig};
+use crate::{
+    raft::{group::RaftGroup, pulse},
+    storage::TypeConfig,
+};
 use odeon_cluster::lease::TIMING;
 use odeon_protocol::{NodeId, Time};
 use odeon_sys::{clock::now, task::boxed};

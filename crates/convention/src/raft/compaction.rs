@@ -3,7 +3,7 @@
 //! openraft compacts the log after a fixed number of entries. An entry can hold a thousand commands, so that alone would let the log grow
 //! to hundreds of megabytes while many actors are created or archived.
 
-use super::raft::RaftGroup;
+use crate::raft::group::RaftGroup;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -81,7 +81,8 @@ pub(crate) async fn run(group: RaftGroup) {
 
 #[cfg(test)]
 mod tests {
-    use super::{CompactionStep::*, *};
+    use super::CompactionStep::*;
+    use super::*;
 
     fn log(applied: u64, mebibytes: u64, snapshot: u64) -> LogProgress {
         LogProgress { applied, applied_bytes: mebibytes << 20, snapshot, names: 1000 }

@@ -4,7 +4,7 @@ use std::{error::Error, fmt, io, iter, time::Duration};
 use tokio::time::timeout;
 use tokio_postgres::error::{DbError, SqlState};
 
-pub(super) type Outcome<T> = Result<T, PostgresFault>;
+pub(crate) type Outcome<T> = Result<T, PostgresFault>;
 
 const CHECK_SERVER: &str = "Check that Postgres is running, and read its log";
 const CHECK_PASSWORD: &str = "Check the user and password in the URL, PGPASSWORD or ~/.pgpass (which needs mode 0600)";
@@ -34,28 +34,28 @@ pub struct PostgresFault {
 }
 
 impl PostgresFault {
-    pub(super) fn temporary(cause: impl Into<String>, advice: &'static str) -> Self {
+    pub(crate) fn temporary(cause: impl Into<String>, advice: &'static str) -> Self {
         Self { kind: FaultKind::Temporary, cause: cause.into(), advice }
     }
 
-    pub(super) fn settings(cause: impl Into<String>, advice: &'static str) -> Self {
+    pub(crate) fn settings(cause: impl Into<String>, advice: &'static str) -> Self {
         Self { kind: FaultKind::Settings, cause: cause.into(), advice }
     }
 
-    pub(super) fn tls(cause: impl Into<String>) -> Self {
+    pub(crate) fn tls(cause: impl Into<String>) -> Self {
         Self { kind: FaultKind::Encryption, cause: cause.into(), advice: CHECK_TLS }
     }
 
-    pub(super) fn read_only() -> Self {
+    pub(crate) fn read_only() -> Self {
         Self::temporary("the server is read-only", NAME_PRIMARY)
     }
 
-    pub(super) fn prevents_start(&self) -> bool {
+    pub(crate) fn prevents_start(&self) -> bool {
         matches!(self.kind, FaultKind::Settings | FaultKind::Encryption)
     }
 
     /// Combines the faults of several connection attempts, and keeps the advice of the most telling one.
-    pub(super) fn combine(faults: &[Self]) -> Self {
+    pub(crate) fn combine(faults: &[Self]) -> Self {
         let mut causes: Vec<&str> = faults.iter().map(|fault| fault.cause.as_str()).collect();
         causes.dedup();
         // A standby in the list is expected to be read-only.
@@ -74,7 +74,7 @@ impl fmt::Display for PostgresFault {
 }
 
 /// Fails if `work` takes longer than `limit`.
-pub(super) async fn within<T>(limit: Duration, work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     timeout(limit, work).await.unwrap_or_else(|_| {
         let advice = "Check whether the server is unreachable, is overloaded or waits for a synchronous standby";
         Err(PostgresFault::temporary(format!("no reply within {limit:?}"), advice))

@@ -1,6 +1,7 @@
 //! Operators' commands on states: list, show, import, delete and adopt.
 
-use super::{StateKeeper, observe};
+use super::StateKeeper;
+use crate::observe;
 use odeon_cluster::{
     directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
     states::{

@@ -2,7 +2,7 @@
 //!
 //! The results are sent as JSON. A field that an older agent does not send gets its default value.
 
-use super::missing::MissingLink;
+use crate::health::missing::MissingLink;
 use odeon_protocol::api::StoreStatus;
 use odeon_transport::quic::SocketFacts;
 use serde::{Deserialize, Serialize};

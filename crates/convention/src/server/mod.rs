@@ -1,15 +1,20 @@
 //! Handles requests from other agents, and those that this agent sends to itself.
 
+pub(crate) mod accept;
+
 use crate::{
-    handle::BootEnd,
-    health::{doctor, gossip},
-    log::{follow, fork, lineage, proposals, pulse, store::level_of},
+    doctor,
+    error::BootEnd,
+    health::gossip,
+    log::{follow, fork, proposals},
     membership::{
         admission::{self, authority, seen_address},
         recovered, remote,
     },
-    peers::{connections::Home, relay, service::Answering},
-    shared::ConventionCore,
+    peers::{connections::Home, service::Answering},
+    raft::pulse,
+    shared::{ConventionCore, lineage, relay},
+    storage::level_of,
     wire::{ConventionReply, Request},
 };
 use odeon_cluster::{
@@ -248,11 +253,11 @@ fn unchecked_leader() -> ConventionReply {
 }
 
 /// Returns whether a vote names its sender, as the vote of every leader and candidate does.
-const fn is_own(from: NodeId, vote: &crate::log::store::Vote) -> bool {
+const fn is_own(from: NodeId, vote: &crate::storage::Vote) -> bool {
     vote.leader_id.node_id == from.0
 }
 
-fn not_its_own(from: NodeId, vote: &crate::log::store::Vote) -> ConventionReply {
+fn not_its_own(from: NodeId, vote: &crate::storage::Vote) -> ConventionReply {
     tracing::warn!(%from, %vote, "refused a Raft request sent in the name of another host");
     ConventionReply::Refused("a host may send Raft requests only in its own name".into())
 }
@@ -283,8 +288,8 @@ async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) ->
 
 async fn install(
     shared: &ConventionCore,
-    vote: crate::log::store::Vote,
-    snapshot: Snapshot<crate::log::store::TypeConfig>,
+    vote: crate::storage::Vote,
+    snapshot: Snapshot<crate::storage::TypeConfig>,
 ) -> ConventionReply {
     let Some(group) = &shared.group else { return no_voter() };
     match group.raft.install_full_snapshot(vote, snapshot).await {

@@ -2,7 +2,7 @@
 //!
 //! - **LV-1.** Readers never see the view go backwards, because it switches to the other source only when that source has caught up.
 
-use crate::log::store::SharedMachine;
+use crate::storage::{SharedMachine, announce};
 use odeon_cluster::directory::{Change, Delta, Directory, Feed, Gap, NameState};
 use odeon_protocol::{NodeId, limits::DELTAS_KEPT, simulated::RandomState};
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -169,15 +169,6 @@ fn changed_by(steps: &[Arc<Delta>]) -> Option<Changed> {
         }
     }
     Some(Changed { names, unplaced })
-}
-
-/// Raises the version that readers wait on.
-pub(crate) fn announce(sender: &watch::Sender<u64>, version: u64) {
-    sender.send_if_modified(|now| {
-        let newer = version > *now;
-        *now = version.max(*now);
-        newer
-    });
 }
 
 #[cfg(test)]

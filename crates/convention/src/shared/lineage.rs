@@ -7,8 +7,8 @@
 //! [`History`] explains the comparison.
 
 use crate::{
-    handle::BootEnd,
-    log::raft::RaftGroup,
+    error::BootEnd,
+    raft::group::RaftGroup,
     shared::ConventionCore,
     wire::{ConventionReply, Request},
 };
@@ -122,7 +122,7 @@ async fn ask(shared: &ConventionCore, host: NodeId, standby: NodeId) -> Option<H
     }
 }
 
-pub(super) fn history(group: &RaftGroup, standby: NodeId) -> History {
+pub(crate) fn history(group: &RaftGroup, standby: NodeId) -> History {
     let logged = group.log.last_index();
     let machine = group.machine.read();
     let applied = machine.applied().map_or(0, |entry| entry.index);

@@ -1,14 +1,23 @@
 //! The state that the convention's tasks and handles share.
 
+pub(crate) mod forks;
+pub(crate) mod gossip;
+pub(crate) mod leading;
+pub(crate) mod lease;
+pub(crate) mod lineage;
+pub(crate) mod missing;
+pub(crate) mod proposals;
+pub(crate) mod relay;
+
 use crate::{
-    handle::BootEnd,
-    health::{gossip::GossipView, missing::MissingLinks},
+    error::BootEnd,
     identity::DataDir,
-    log::{
-        copies::DirectoryCopies, fork::ForkCheck, leader::Leading, leadership::LeadershipView, lease::Lease,
-        lineage::LineageCheck, proposals::Proposals, raft::RaftGroup,
-    },
     peers::{connections::PeerConnections, own_ip},
+    raft::{copies::DirectoryCopies, group::RaftGroup, leadership::LeadershipView},
+    shared::{
+        forks::ForkCheck, gossip::GossipView, leading::Leading, lease::Lease, lineage::LineageCheck,
+        missing::MissingLinks, proposals::Proposals,
+    },
 };
 use odeon_cluster::directory::{Command, Role};
 use odeon_protocol::{Boot, ConventionId, NodeId, Time};
@@ -70,7 +79,7 @@ pub(crate) struct ConventionCore {
 }
 
 /// If the router is stalled for this long, the lease is no longer renewed, and other hosts take over the names.
-const STANDS_STILL: Duration = Duration::from_secs(5);
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 impl ConventionCore {
     /// Records that the controller and the router are making progress.
@@ -81,7 +90,7 @@ impl ConventionCore {
     /// Returns whether the controller or the router is stalled, which makes this host's actors unreachable.
     pub(crate) fn stands_still(&self) -> bool {
         let served = self.served.load(Ordering::Relaxed);
-        served != 0 && odeon_sys::clock::now().since(Time::from_nanos(served)) > STANDS_STILL
+        served != 0 && odeon_sys::clock::now().since(Time::from_nanos(served)) > STALLED_AFTER
     }
 
     /// Returns whether the incarnation may be alive, as far as this agent knows.

@@ -6,10 +6,12 @@
 //!
 //! [`DIAL_BACKS_MAX`]: odeon_protocol::limits::DIAL_BACKS_MAX
 
+pub(crate) mod report;
+
 use crate::{
+    doctor::report::{CertificateReport, ClockReport, DialBack, DoctorFacts, HostReport, Silence, SocketReport},
     health::{
         missing,
-        report::{CertificateReport, ClockReport, DialBack, DoctorFacts, HostReport, Silence, SocketReport},
         status::{self, HostRole, HostState, HostStatus},
     },
     log::fork,

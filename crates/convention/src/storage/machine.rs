@@ -5,7 +5,6 @@ use super::{
     file::Snapshot,
     writer::{SnapshotPart, Write},
 };
-use crate::log::copies::announce;
 use odeon_cluster::directory::{Answer, Command, Delta, Directory, Feed};
 use odeon_protocol::NodeId;
 use openraft::{
@@ -195,4 +194,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SharedMachine {
         self.keep(&meta, &directory, 1).await?;
         Ok(RaftSnapshot { meta, snapshot: Box::new(directory) })
     }
+}
+
+/// Raises the version that readers wait on.
+pub(crate) fn announce(sender: &watch::Sender<u64>, version: u64) {
+    sender.send_if_modified(|now| {
+        let newer = version > *now;
+        *now = version.max(*now);
+        newer
+    });
 }

@@ -18,7 +18,7 @@ pub(crate) use committed::EntryMark;
 pub use file::OpenError;
 pub(crate) use file::level_of;
 pub(crate) use log::{RaftLog, open};
-pub(crate) use machine::SharedMachine;
+pub(crate) use machine::{SharedMachine, announce};
 pub(crate) use odeon_sys::medium::Medium;
 pub use rebuild::{Beginning, VoterFile};
 use writer::Store;

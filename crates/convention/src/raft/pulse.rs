@@ -4,8 +4,9 @@
 //! acceptances proves that no later leader was elected before the round began.
 
 use crate::{
-    log::{raft::RaftGroup, store::Vote},
+    raft::group::RaftGroup,
     runtime::ANSWER_WAIT,
+    storage::Vote,
     wire::{ConventionReply, Request},
 };
 use odeon_protocol::{

@@ -2,10 +2,8 @@
 
 use crate::{
     membership::{admission::JoinDesk, remote::ClientDesk},
-    peers::{
-        connections::{Home, PeerConnections},
-        server::Server,
-    },
+    peers::connections::{Home, PeerConnections},
+    server::Server,
 };
 use odeon_transport::{
     join::Admit,
