@@ -21,7 +21,7 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Appends one, or drops it once the queue is closed.
+    /// Appends an item, or drops it if the queue is closed.
     pub fn push(&self, item: T) {
         let late = match &mut *self.items.lock() {
             Some(items) => {
@@ -38,7 +38,7 @@ impl<T> Queue<T> {
     /// Closes the queue. Queued items and all later ones are dropped.
     pub fn close(&self) {
         let items = self.items.lock().take();
-        // Without the lock, as above.
+        // Drop the items outside of the lock, because their destructors may push others.
         drop(items);
     }
 
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_keeps_nothing() {
+    fn a_closed_queue_drops_its_items() {
         let queue = Arc::new(Queue::default());
         queue.push(Restless(queue.clone(), true));
         queue.close();

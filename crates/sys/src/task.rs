@@ -3,8 +3,8 @@
 use odeon_protocol::simulated;
 use std::{future::Future, pin::Pin};
 
-/// Boxes a future before it is spawned. Tokio's task code is instantiated four times for each future type, which was a sixth of this
-/// crate's code. For boxed futures it is instantiated only once for each output type.
+/// Boxes a future before it is spawned. Tokio's task code is instantiated four times for each future type, which was a sixth of the agent's
+/// code. For boxed futures it is instantiated only once for each output type.
 pub fn boxed<T>(future: impl Future<Output = T> + Send + 'static) -> Pin<Box<dyn Future<Output = T> + Send>> {
     Box::pin(future)
 }

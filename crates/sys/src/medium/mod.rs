@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_is_full_when_it_is_synced_is_not_tried_again() {
+    fn a_sync_that_fails_on_a_full_disk_is_not_retried() {
         let full = || io::Error::from(io::ErrorKind::StorageFull);
         assert_eq!(final_failure(full()).kind(), io::ErrorKind::Other);
         assert!(final_failure(full()).to_string().contains("no storage space"));
