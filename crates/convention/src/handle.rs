@@ -437,7 +437,7 @@ impl ConventionHandle {
 
     /// Refuses to evict a host if no other host could take over its vote.
     pub fn may_evict(&self, node: NodeId) -> Result<(), ProposeError> {
-        Ok(self.vote_goes_on_without(node)?)
+        Ok(self.check_vote_can_move(node)?)
     }
 
     /// Evicts a host, which blocks it from the cluster.
@@ -445,7 +445,7 @@ impl ConventionHandle {
     /// # Errors
     /// Fails like [`ConventionHandle::propose`]. An unknown host is denied.
     pub async fn evict(&self, node: NodeId) -> Result<(), ProposeError> {
-        self.vote_goes_on_without(node)?;
+        self.check_vote_can_move(node)?;
         self.propose(Command::Evict { node }).await.map(drop)
     }
 
@@ -466,12 +466,12 @@ impl ConventionHandle {
         // Reading the empty name, which never exists, checks that a quorum is reachable.
         self.linear_read_name("").await?;
         self.directory(|directory| directory.may_leave(self.shared.me))?;
-        Ok(self.vote_goes_on_without(self.shared.me)?)
+        Ok(self.check_vote_can_move(self.shared.me)?)
     }
 
     /// Checks that another host can take over from the only voter. The name directory cannot check this, because it learns late that a host
     /// is down.
-    fn vote_goes_on_without(&self, node: NodeId) -> Result<(), Denied> {
+    fn check_vote_can_move(&self, node: NodeId) -> Result<(), Denied> {
         let (alone, hosts) = (self.shared.leadership.voters() == [node].into(), self.hosts());
         let could_vote = |host: &HostView| host.role == Role::Voter && host.liveness == Liveness::Up;
         let others = || hosts.iter().filter(|host| host.node != node);

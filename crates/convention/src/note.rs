@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for connecting to a host and receiving its reply.
-const ASK: Duration = Duration::from_secs(2);
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ConventionHandle {
     /// Stores a one-line note for operators in the name directory.
@@ -31,7 +31,7 @@ impl ConventionHandle {
         for (node, name) in hosts {
             let shared = self.shared.clone();
             asked.spawn(boxed(async move {
-                let copy = match shared.peers.ask(node, Request::About, ASK).await {
+                let copy = match shared.peers.ask(node, Request::About, ASK_TIMEOUT).await {
                     Ok(ConventionReply::About(about)) => Some(about.copy).filter(|copy| *copy != 0),
                     _ => None,
                 };

@@ -7,7 +7,7 @@ use std::{future::Future, time::Duration};
 
 /// The minimum timeout for another voter's reply. Hosts may be on different continents.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_millis(500);
-/// The same for a reply that follows a write, because the disk may be slow.
+/// The minimum timeout for a reply that follows a write. It is longer because the disk may be slow.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(3);
 
 /// See the module documentation.

@@ -56,9 +56,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The timeout for the first probe of each join address.
-const WAY_IN: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long shutdown waits for blocking calls to a disk or a name server.
-const LAST_CALLS: Duration = Duration::from_secs(1);
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// Forms, joins or rejoins the convention (cluster) according to `config`, and starts the agent's cluster layer.
 ///
@@ -87,12 +87,12 @@ pub async fn start(
         }
         Some(belonging) => belonging,
         None if config.bootstrap => {
-            no_convention_yet(config)?;
-            nobody_there(config).await?;
+            check_no_token(config)?;
+            check_no_agent_responds(config).await?;
             form(&data, &key)?
         }
         None if config.join.is_empty() => return Err(ConventionStartError::NoConvention(config.name.clone())),
-        None => joining::enter(config, &data, &key, &joins_as(config)).await?,
+        None => joining::enter(config, &data, &key, &address_for_joining(config)).await?,
     };
     let identity = identity(key, &belonging)?;
     let recovery = GoesBy::new(match &belonging.recovery_proof[..] {
@@ -103,9 +103,9 @@ pub async fn start(
     let settings = Settings { large: Some(large.clone()), recovery: recovery.clone(), ..Settings::new(data.boot()) };
     let endpoint = Endpoint::on(socket, identity, settings).map_err(|error| other(&error))?;
     if known {
-        check_ways_in(config, &endpoint).await?;
+        check_join_addresses(config, &endpoint).await?;
     } else if config.bootstrap && !config.join.is_empty() {
-        tokio::spawn(boxed(look_for_another(config.clone(), endpoint.clone())));
+        tokio::spawn(boxed(look_for_other_cluster(config.clone(), endpoint.clone())));
     }
     let runtimes = [runtime::Handle::current(), large];
     let medium = Medium::File(data.directory_file());
@@ -126,17 +126,17 @@ pub(super) fn other(error: &dyn std::fmt::Display) -> ConventionStartError {
 }
 
 /// Fails if all join addresses lead to another cluster. An address that is unreachable now is retried later.
-async fn check_ways_in(config: &ConventionConfig, endpoint: &Endpoint) -> Result<(), ConventionStartError> {
+async fn check_join_addresses(config: &ConventionConfig, endpoint: &Endpoint) -> Result<(), ConventionStartError> {
     let mut elsewhere = None;
-    for way_in in &config.join {
-        let looked = timeout(WAY_IN, async {
-            let address = lookup_host(way_in).await.ok()?.next()?;
+    for join_address in &config.join {
+        let dialled = timeout(PROBE_TIMEOUT, async {
+            let address = lookup_host(join_address).await.ok()?.next()?;
             // The peer presents its certificate first, regardless of the node id that was dialled.
             endpoint.dial(address, NodeId(0), ConnectionPurpose::Control).await.err()
         });
-        match looked.await {
+        match dialled.await {
             Ok(Some(DialError::OtherConvention { has, wants, .. })) => {
-                elsewhere = Some(ConventionStartError::OtherConvention { address: way_in.clone(), has, wants });
+                elsewhere = Some(ConventionStartError::OtherConvention { address: join_address.clone(), has, wants });
             }
             _ => return Ok(()),
         }
@@ -145,15 +145,15 @@ async fn check_ways_in(config: &ConventionConfig, endpoint: &Endpoint) -> Result
 }
 
 /// Logs an error if another host formed a cluster at the same time, so that neither noticed the other.
-async fn look_for_another(config: ConventionConfig, endpoint: Endpoint) {
-    sleep(2 * WAY_IN).await;
-    if let Err(error) = check_ways_in(&config, &endpoint).await {
+async fn look_for_other_cluster(config: ConventionConfig, endpoint: Endpoint) {
+    sleep(2 * PROBE_TIMEOUT).await;
+    if let Err(error) = check_join_addresses(&config, &endpoint).await {
         tracing::error!(%error, "two separate clusters were formed. Use --bootstrap on only one host");
     }
 }
 
 /// Returns the address to advertise while joining.
-fn joins_as(config: &ConventionConfig) -> String {
+fn address_for_joining(config: &ConventionConfig) -> String {
     config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string())
 }
 
@@ -181,7 +181,7 @@ fn open_data(config: &ConventionConfig) -> Result<DataDir, ConventionStartError>
 
 /// Refuses to form a cluster if a token of an existing one is configured. Otherwise, losing the founder's data directory would split the
 /// cluster.
-fn no_convention_yet(config: &ConventionConfig) -> Result<(), ConventionStartError> {
+fn check_no_token(config: &ConventionConfig) -> Result<(), ConventionStartError> {
     let of_another =
         |file: &Path| ConventionStartError::TokenOfAnother { file: file.to_owned(), data: config.data.clone() };
     if config.token.is_some() {
@@ -206,7 +206,7 @@ fn no_convention_yet(config: &ConventionConfig) -> Result<(), ConventionStartErr
 }
 
 /// Refuses to form a cluster if an agent responds at a join address. Does not wait for hosts that are down.
-async fn nobody_there(config: &ConventionConfig) -> Result<(), ConventionStartError> {
+async fn check_no_agent_responds(config: &ConventionConfig) -> Result<(), ConventionStartError> {
     match convention_at(&config.join).await.map_err(|error| other(&error))? {
         Some((who, address)) => Err(ConventionStartError::Formed { who, address, data: config.data.clone() }),
         None => Ok(()),
@@ -238,7 +238,7 @@ pub(super) fn form(data: &DataDir, key: &NodeKey) -> Result<Belonging, Conventio
     Ok(belonging)
 }
 
-/// What the convention's thread starts with.
+/// The initial state of the convention's thread.
 pub(super) struct ConventionStart {
     pub(super) config: ConventionConfig,
     pub(super) data: DataDir,
@@ -263,7 +263,7 @@ async fn spawn(start: ConventionStart) -> Result<ConventionHandle, ConventionSta
     started.await.map_err(|_| ConventionStartError::Other("the cluster thread exited unexpectedly".into()))?
 }
 
-/// The convention's thread.
+/// The main function of the convention's thread.
 fn live(start: ConventionStart, report: oneshot::Sender<Result<ConventionHandle, ConventionStartError>>) {
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -291,7 +291,7 @@ fn live(start: ConventionStart, report: oneshot::Sender<Result<ConventionHandle,
 
 /// Abandons calls that hang. This is safe because the log is closed and the identity record is complete by then.
 fn end(runtime: Runtime) {
-    runtime.shutdown_timeout(LAST_CALLS);
+    runtime.shutdown_timeout(SHUTDOWN_WAIT);
 }
 
 /// Signs the newest recovery that this voter knows from its log or from peers, if it has the CA key.
@@ -371,7 +371,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn a_call_that_hangs_does_not_keep_the_agent() {
+    fn a_hung_call_does_not_block_shutdown() {
         let (begun, begins) = channel();
         let (release, hangs) = channel::<()>();
         let (ended, ends) = channel();
@@ -385,8 +385,8 @@ mod tests {
             end(runtime);
             ended.send(())
         });
-        let ended = ends.recv_timeout(20 * LAST_CALLS);
+        let ended = ends.recv_timeout(20 * SHUTDOWN_WAIT);
         drop(release);
-        assert_eq!(ended, Ok(()), "it waits for the call");
+        assert_eq!(ended, Ok(()), "shutdown must not wait for the call");
     }
 }

@@ -32,17 +32,17 @@ use tokio::{
 };
 
 /// How long shutdown waits for the data links to deliver their frames.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a stopping leader waits for its successor. This is enough for two elections.
-const HAND_OVER: Duration = Duration::from_secs(2);
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(2);
 /// How long to wait for another host to take over the only voter's vote.
 pub(super) const HAND_VOTE_OVER: Duration = Duration::from_secs(20);
 /// The interval for checking the membership.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an agent that should become a voter waits for that before it reports ready.
-const VOTE: Duration = Duration::from_secs(15);
+const PROMOTION_WAIT: Duration = Duration::from_secs(15);
 /// How long a new agent waits to hear from the running hosts.
-const HEARD: Duration = Duration::from_secs(3);
+const GOSSIP_WAIT: Duration = Duration::from_secs(3);
 
 /// Runs all tasks until the agent stops, and then shuts them down in order.
 pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, queue: mpsc::Receiver<Proposal>) {
@@ -75,7 +75,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, q
     links.abort();
     gossip::leave(&shared);
     shared.handed_over.send_replace(Some(hand_over(&shared).await));
-    shared.peers.links.drain(DRAIN).await;
+    shared.peers.links.drain(DRAIN_TIMEOUT).await;
     tasks.shutdown().await;
     if let Some(group) = &shared.group {
         group.log.await_no_room();
@@ -139,12 +139,12 @@ async fn until_stopped(shared: &ConventionCore, tasks: &mut JoinSet<()>) {
 async fn hand_over(shared: &ConventionCore) -> bool {
     let Some(group) = &shared.group else { return true };
     if shared.leadership.leads() {
-        have_another_elected(shared, group).await;
+        transfer_leadership(shared, group).await;
     }
     hand_vote_over(shared).await
 }
 
-async fn have_another_elected(shared: &ConventionCore, group: &RaftGroup) {
+async fn transfer_leadership(shared: &ConventionCore, group: &RaftGroup) {
     group.raft.runtime_config().elect(false);
     let mut metrics = group.raft.metrics();
     let voters = candidates(shared, &metrics.borrow());
@@ -155,7 +155,7 @@ async fn have_another_elected(shared: &ConventionCore, group: &RaftGroup) {
         // Stop the heartbeats, because the voters elect a successor only after they have missed this leader.
         group.raft.runtime_config().heartbeat(false);
         let another = metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != shared.me.0));
-        match timeout(HAND_OVER, another).await {
+        match timeout(SUCCESSOR_WAIT, another).await {
             Ok(_) => tracing::info!("leadership transferred to another host"),
             Err(_) => tracing::info!("stopping before a new leader was elected"),
         }
@@ -202,7 +202,9 @@ async fn has_vote(shared: &ConventionCore, last: &mut Option<NodeId>) -> bool {
     let others: BTreeSet<NodeId> = voters.into_iter().chain(*last).filter(|other| *other != shared.me).collect();
     for other in others {
         let is_replaced = match shared.peers.ask_connected(other, &Request::WhoLeads, RETRY).await {
-            Ok(ConventionReply::Leader(says)) => says.leader == Some(other) && !says.voters.contains(&shared.me),
+            Ok(ConventionReply::Leader(reported)) => {
+                reported.leader == Some(other) && !reported.voters.contains(&shared.me)
+            }
             _ => *last == Some(other) && shared.peers.is_refused_by(other),
         };
         if is_replaced {
@@ -240,7 +242,7 @@ async fn arrive(shared: Arc<ConventionCore>) {
             return;
         }
     }
-    drop(timeout(VOTE, vote_counts(&shared)).await);
+    drop(timeout(PROMOTION_WAIT, await_promotion(&shared)).await);
     tracing::info!("joined the cluster");
     crate::health::facts::catch_up(&shared).await;
     shared.ready.send_replace(true);
@@ -256,7 +258,7 @@ async fn follow_lease(shared: Arc<ConventionCore>, generation: u64) {
 
 /// Waits for the voter change if this agent's arrival increases the voters to three or five. Silent hosts do not become voters until they
 /// respond.
-async fn vote_counts(shared: &ConventionCore) {
+async fn await_promotion(shared: &ConventionCore) {
     if shared.group.is_none() {
         return;
     }
@@ -264,7 +266,7 @@ async fn vote_counts(shared: &ConventionCore) {
     loop {
         let is_there = |host: &HostView| match host.liveness {
             Liveness::Up => true,
-            Liveness::Unknown => host.node == shared.me || since.elapsed() < HEARD,
+            Liveness::Unknown => host.node == shared.me || since.elapsed() < GOSSIP_WAIT,
             Liveness::Suspect | Liveness::Down => false,
         };
         let could_vote = |host: &HostView| host.role == Role::Voter && is_there(host);
@@ -338,18 +340,18 @@ async fn reconcile_members(shared: Arc<ConventionCore>) {
             voters.contains(&node) || shared.copies.read(stays)
         });
         // An old log may show that an earlier incarnation left, although this host has since rejoined with a token.
-        let of_this_start =
+        let own_record =
             |directory: &Directory| directory.member(shared.me).filter(|me| me.boot == shared.boot).cloned();
-        let left = shared.copies.read(of_this_start).map(|me| me.standing);
+        let left = shared.copies.read(own_record).map(|me| me.standing);
         if left.is_some_and(|standing| standing != Standing::In) && shared.over.borrow().is_none() {
             shared.over.send_replace(Some(BootEnd::NotMember));
         }
-        remember(&shared).await;
+        save_peers(&shared).await;
     }
 }
 
 /// Saves the addresses of the potential voters if they changed, and records that the log exists.
-async fn remember(shared: &Arc<ConventionCore>) {
+async fn save_peers(shared: &Arc<ConventionCore>) {
     let Some(belonging) = shared.data.belonging() else { return };
     let of = |directory: &Directory| -> Vec<KnownPeer> {
         let hosts = directory.hosts().filter(|host| host.role == Role::Voter && host.node != shared.me && !host.dead);
@@ -382,7 +384,7 @@ mod tests {
         let begun = Arc::new(Mutex::new(0));
         let task = |begun: Arc<Mutex<u32>>| async move {
             *begun.lock() += 1;
-            assert_eq!(*begun.lock(), 3, "not yet");
+            assert_eq!(*begun.lock(), 3, "the first two runs panic on purpose");
         };
         keep_up("test", &begun, task).await;
         assert_eq!(*begun.lock(), 3);

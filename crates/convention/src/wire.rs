@@ -45,7 +45,7 @@ pub(crate) enum Request {
     },
     /// To a voter: renews the sender's certificate. Carries the signing request in DER.
     Certify(Vec<u8>),
-    /// From a leader that stops: stand for election now.
+    /// From a leader that is stopping: start an election now.
     Stand,
     /// Asks for the agent's version and the time on its clock.
     About,
@@ -170,9 +170,9 @@ pub(crate) struct Leadership {
 /// One message of the change stream.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum FollowStep {
-    /// A part of the whole directory, and whether it is the last.
+    /// A part of a snapshot of the name directory, and whether it is the last.
     Snapshot { part: Vec<u8>, last: bool },
-    /// Steps, in order.
+    /// Consecutive deltas.
     Deltas(Vec<Arc<Delta>>),
     /// The current leadership. It is sent at least once a second, so a silent stream is broken.
     Leadership(Leadership),
@@ -212,13 +212,13 @@ mod tests {
 
     /// An agent of the next feature level sends more fields, and one of the previous level sends fewer.
     #[test]
-    fn what_an_agent_of_another_level_says_of_itself_is_read() {
+    fn the_about_reply_of_another_feature_level_is_decoded() {
         let short = [10, 1, b'1', 1, 3];
-        for said in [&short[..], &[10, 1, b'1', 1, 3, 7]] {
-            let Ok(ConventionReply::About(about)) = decode_known(said) else { panic!("{said:?} is read") };
+        for encoded in [&short[..], &[10, 1, b'1', 1, 3, 7]] {
+            let Ok(ConventionReply::About(about)) = decode_known(encoded) else { panic!("{encoded:?} must decode") };
             assert_eq!((about.version.as_str(), about.feature_level, about.wall), ("1", 1, 3));
             #[cfg(feature = "next-level")]
-            assert_eq!(about.copy, if said == short { 0 } else { 7 });
+            assert_eq!(about.copy, if encoded == short { 0 } else { 7 });
         }
         assert!(decode_known::<ConventionReply>(&short[..4]).is_err());
     }

@@ -34,11 +34,11 @@ use tokio::{
 };
 
 /// The timeout for connecting to a host, and again for its reply.
-const ASK: Duration = Duration::from_secs(2);
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The total time for the handshakes with all addresses of a host that is dialled back.
-const KNOCKS: Duration = Duration::from_millis(1500);
+const HANDSHAKES_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The timeout of a whole dial-back, including name resolution.
-const DIAL_BACK: Duration = Duration::from_secs(2);
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the requester of a dial-back waits for the result.
 const DIAL_BACK_REPLY: Duration = Duration::from_millis(2500);
 /// The maximum number of a host's resolved addresses that are dialled back.
@@ -48,7 +48,7 @@ const HOSTS_MAX: usize = 64;
 /// The maximum number of hosts that are asked to dial back.
 const DIALLERS: usize = 3;
 /// How long a finished dial-back keeps its permit, which limits the rate (DO-2).
-const PAUSE: Duration = Duration::from_secs(1);
+const PERMIT_HOLD: Duration = Duration::from_secs(1);
 /// Strings from other hosts are truncated to this many characters.
 const TEXT_MAX: usize = 300;
 
@@ -73,20 +73,20 @@ pub(crate) async fn dial_back(shared: &ConventionCore, asker: NodeId) -> Convent
     };
     let (endpoint, dials) = (shared.peers.endpoint.clone(), address.clone());
     // Name resolution cannot be cancelled, so a slow lookup keeps the permit even after the timeout.
-    let knocked = tokio::spawn(boxed(async move {
-        let knocked = knock(&endpoint, &dials, asker).await;
+    let handshake = tokio::spawn(boxed(async move {
+        let handshake = try_handshake(&endpoint, &dials, asker).await;
         tokio::spawn(boxed(async move {
-            sleep(PAUSE).await;
+            sleep(PERMIT_HOLD).await;
             drop(permit);
         }));
-        knocked
+        handshake
     }));
-    match timeout(DIAL_BACK, knocked).await {
+    match timeout(DIAL_BACK_TIMEOUT, handshake).await {
         Ok(Ok(Ok(outcome))) => ConventionReply::DialledBack { address, outcome },
         Ok(Ok(Err(error))) => ConventionReply::Refused(format!("it cannot open a port to dial from: {error}")),
         Ok(Err(_)) => ConventionReply::Refused("it is stopping".into()),
         Err(_) => {
-            let outcome = Err(format!("resolving {address} timed out after {DIAL_BACK:?}"));
+            let outcome = Err(format!("resolving {address} timed out after {DIAL_BACK_TIMEOUT:?}"));
             ConventionReply::DialledBack { address, outcome }
         }
     }
@@ -99,13 +99,13 @@ fn address_of(shared: &ConventionCore, node: NodeId) -> Option<String> {
     })
 }
 
-async fn knock(endpoint: &Endpoint, address: &str, node: NodeId) -> std::io::Result<Result<(), String>> {
+async fn try_handshake(endpoint: &Endpoint, address: &str, node: NodeId) -> std::io::Result<Result<(), String>> {
     let unresolved = format!("cannot resolve {address}");
     let found: Vec<SocketAddr> = match lookup_host(address).await {
         Ok(found) => found.take(ADDRESSES_MAX).collect(),
         Err(error) => return Ok(Err(format!("{unresolved}: {error}"))),
     };
-    let within = KNOCKS / u32::try_from(found.len().max(1)).unwrap_or(1);
+    let within = HANDSHAKES_TIMEOUT / u32::try_from(found.len().max(1)).unwrap_or(1);
     let mut outcome = Err(unresolved);
     for address in found {
         outcome = endpoint.knock(address, node, within).await?.map_err(|error| error.to_string());
@@ -124,9 +124,9 @@ pub(crate) async fn examine(shared: &Arc<ConventionCore>) -> DoctorFacts {
         members.into_iter().filter(|host| host.node != shared.me && host.state != HostState::Left).collect();
     let (asked, left_out) = others.split_at(others.len().min(HOSTS_MAX));
     let answers = ask_all(shared, asked).await;
-    let dialled_back = have_dialled(shared, &answers).await;
+    let dialled_back = request_dial_backs(shared, &answers).await;
     let mut hosts: Vec<HostReport> = answers.into_iter().map(|(_, host)| host).collect();
-    hosts.extend(left_out.iter().filter(|host| host.state != HostState::Up).map(|host| seen(shared, host)));
+    hosts.extend(left_out.iter().filter(|host| host.state != HostState::Up).map(|host| local_report(shared, host)));
     DoctorFacts {
         host: shared.data.host().to_owned(),
         version: env!("CARGO_PKG_VERSION").into(),
@@ -145,7 +145,7 @@ pub(crate) async fn examine(shared: &Arc<ConventionCore>) -> DoctorFacts {
 }
 
 /// Builds a host's report from local knowledge, without querying it.
-fn seen(shared: &ConventionCore, host: &HostStatus) -> HostReport {
+fn local_report(shared: &ConventionCore, host: &HostStatus) -> HostReport {
     HostReport {
         name: host.name.clone(),
         address: host.address.clone(),
@@ -171,12 +171,12 @@ async fn ask_all(shared: &Arc<ConventionCore>, hosts: &[HostStatus]) -> Vec<(Hos
 
 async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
     let node = host.node;
-    let answer = match timeout(ASK, shared.peers.control(node)).await {
-        Ok(Ok(_)) => said(shared, node).await,
+    let answer = match timeout(ASK_TIMEOUT, shared.peers.control(node)).await {
+        Ok(Ok(_)) => query_about(shared, node).await,
         Ok(Err(error)) => Err(error.why()),
-        Err(_) => Err(format!("no reply within {ASK:?}")),
+        Err(_) => Err(format!("no reply within {ASK_TIMEOUT:?}")),
     };
-    let silence = answer.as_ref().err().map(|why| silence(shared, node, why));
+    let silence = answer.as_ref().err().map(|why| explain_silence(shared, node, why));
     let (about, clock) = answer.ok().flatten().unzip();
     HostReport {
         asked: true,
@@ -184,20 +184,20 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
         version: about.as_ref().map(|about| shortened(&about.version)),
         feature_level: about.map(|about| about.feature_level),
         clock,
-        ..seen(shared, host)
+        ..local_report(shared, host)
     }
 }
 
 /// Returns by how many microseconds a host's clock is ahead.
 pub(crate) async fn clock_ahead(shared: &ConventionCore, node: NodeId) -> Option<i64> {
-    timeout(ASK, shared.peers.control(node)).await.ok()?.ok()?;
-    said(shared, node).await.ok()?.map(|(_, clock)| clock.ahead_us)
+    timeout(ASK_TIMEOUT, shared.peers.control(node)).await.ok()?.ok()?;
+    query_about(shared, node).await.ok()?.map(|(_, clock)| clock.ahead_us)
 }
 
 /// Queries a connected host for its version and clock. Returns `None` if its release does not support the request.
-async fn said(shared: &ConventionCore, node: NodeId) -> Result<Option<(About, ClockReport)>, String> {
+async fn query_about(shared: &ConventionCore, node: NodeId) -> Result<Option<(About, ClockReport)>, String> {
     let (begun, before) = (Instant::now(), wall());
-    match shared.peers.ask_connected(node, &Request::About, ASK).await {
+    match shared.peers.ask_connected(node, &Request::About, ASK_TIMEOUT).await {
         Ok(ConventionReply::About(about)) => {
             let clock = clock(micros(before), about.wall, begun.elapsed());
             Ok(Some((about, clock)))
@@ -216,7 +216,7 @@ fn clock(before: u64, other: u64, round_trip: Duration) -> ClockReport {
 }
 
 /// Explains why a host does not respond. The error of earlier failed dials is preferred, because it is more specific than a timeout.
-fn silence(shared: &ConventionCore, node: NodeId, why: &str) -> Silence {
+fn explain_silence(shared: &ConventionCore, node: NodeId, why: &str) -> Silence {
     match shared.peers.failing(node) {
         Some(failing) => {
             Silence { why: shortened(&failing.why), dials: failing.dials, seconds: failing.since.elapsed().as_secs() }
@@ -226,9 +226,9 @@ fn silence(shared: &ConventionCore, node: NodeId, why: &str) -> Silence {
 }
 
 /// Asks hosts that responded to dial this host back. Voters are preferred, because it matters most that they can reach this host.
-async fn have_dialled(shared: &Arc<ConventionCore>, answers: &[(HostStatus, HostReport)]) -> Vec<DialBack> {
+async fn request_dial_backs(shared: &Arc<ConventionCore>, answers: &[(HostStatus, HostReport)]) -> Vec<DialBack> {
     let mut diallers: Vec<&HostStatus> =
-        answers.iter().filter(|(_, said)| said.version.is_some()).map(|(host, _)| host).collect();
+        answers.iter().filter(|(_, host_report)| host_report.version.is_some()).map(|(host, _)| host).collect();
     diallers.sort_by_key(|host| host.role == HostRole::Member);
     let mut dialled = JoinSet::new();
     for host in diallers.into_iter().take(DIALLERS) {
@@ -284,13 +284,13 @@ mod tests {
     }
 
     #[test]
-    fn times_that_are_over_are_negative() {
+    fn past_times_are_negative() {
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
         assert_eq!((seconds(at(5), at(8)), seconds(at(8), at(5)), seconds(at(5), at(5))), (3, -3, 0));
     }
 
     #[test]
-    fn what_others_say_is_cut_between_letters_and_commands_no_terminal() {
+    fn remote_text_is_truncated_on_a_char_boundary_without_control_characters() {
         assert_eq!(shortened(&"é".repeat(400)), "é".repeat(TEXT_MAX));
         assert_eq!(shortened("\u{1b}[2Jno\nway"), "[2Jnoway");
     }

@@ -25,30 +25,30 @@ use tokio::{
 };
 
 /// The interval between exchanges with a random peer.
-const EVERY: Duration = Duration::from_secs(1);
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one exchange.
-const EXCHANGE: Duration = Duration::from_secs(2);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting agent waits for its first exchanges.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of peers that a starting agent queries. It is limited because each reply may contain the facts of all hosts.
 const CATCH_UP_PEERS: usize = 8;
 /// Changes within this window are announced together.
-const GATHER: Duration = Duration::from_millis(20);
+const ANNOUNCE_DELAY: Duration = Duration::from_millis(20);
 
 /// Announces local changes and pulls facts from random peers, until the agent stops.
 pub(crate) async fn spread(shared: Arc<ConventionCore>) {
     let facts = shared.peers.facts();
-    let mut next = Instant::now() + EVERY;
+    let mut next = Instant::now() + EXCHANGE_INTERVAL;
     loop {
         tokio::select! {
             () = facts.changed.notified() => {
-                sleep(GATHER).await;
+                sleep(ANNOUNCE_DELAY).await;
                 announce(&shared);
             }
             // Changes must not postpone this deadline, because a busy host has changes every second.
             () = sleep_until(next) => {
-                next = Instant::now() + EVERY;
-                know_members(&shared);
+                next = Instant::now() + EXCHANGE_INTERVAL;
+                refresh_members(&shared);
                 missing::look(&shared);
                 let peers = shared.peers.connected();
                 if !peers.is_empty() {
@@ -61,7 +61,7 @@ pub(crate) async fn spread(shared: Arc<ConventionCore>) {
 }
 
 /// Refreshes the set of members. Only members' facts are stored, so a new host must be in the set before its facts arrive.
-fn know_members(shared: &ConventionCore) {
+fn refresh_members(shared: &ConventionCore) {
     let hosts = shared.copies.read(|directory| directory.hosts().map(|host| host.node).collect::<Vec<_>>());
     shared.peers.facts().sheets.lock().set_members(hosts);
 }
@@ -77,7 +77,7 @@ fn announce(shared: &ConventionCore) {
 
 /// Handles another agent's announcement that its facts have changed.
 pub(crate) fn heard(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
-    know_members(shared);
+    refresh_members(shared);
     follow(shared, from, hint);
 }
 
@@ -101,7 +101,7 @@ fn follow(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
 ///
 /// As a result, a host that is ready knows the capabilities of the other hosts, and they learn its own.
 pub(crate) async fn catch_up(shared: &Arc<ConventionCore>) {
-    know_members(shared);
+    refresh_members(shared);
     let (mut peers, mut pulls) = (shared.peers.connected(), JoinSet::new());
     while peers.len() > CATCH_UP_PEERS {
         peers.swap_remove(random() as usize % peers.len());
@@ -110,7 +110,7 @@ pub(crate) async fn catch_up(shared: &Arc<ConventionCore>) {
         pulls.spawn(boxed(pull(shared.clone(), node)));
     }
     // Later exchanges make up for a peer that does not reply in time.
-    let _ = timeout(CATCH_UP, pulls.join_all()).await;
+    let _ = timeout(CATCH_UP_TIMEOUT, pulls.join_all()).await;
     announce(shared);
 }
 
@@ -118,7 +118,7 @@ pub(crate) async fn catch_up(shared: &Arc<ConventionCore>) {
 pub(crate) async fn pull(shared: Arc<ConventionCore>, from: NodeId) {
     let facts = shared.peers.facts();
     let digest = encode(&facts.sheets.lock().digest());
-    if let Ok(PeerReply::Facts(delta)) = shared.peers.call(from, PeerRequest::Facts(digest), EXCHANGE).await
+    if let Ok(PeerReply::Facts(delta)) = shared.peers.call(from, PeerRequest::Facts(digest), EXCHANGE_TIMEOUT).await
         && let Ok(delta) = decode::<FactsDelta>(&delta)
     {
         facts.take(delta);

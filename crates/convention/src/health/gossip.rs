@@ -9,13 +9,13 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The polling interval when no timer is due sooner.
-const IDLE: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the failure detector until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {
     let mut changes = shared.copies.changes();
     loop {
-        let pause = shared.seen.gossip.lock().due().map_or(IDLE, |due| due.since(now()).min(IDLE));
+        let pause = shared.seen.gossip.lock().due().map_or(IDLE_INTERVAL, |due| due.since(now()).min(IDLE_INTERVAL));
         tokio::select! {
             () = sleep(pause) => {}
             () = shared.seen.came.notified() => {}

@@ -20,8 +20,8 @@ pub(crate) fn look(shared: &ConventionCore) {
     let others = || hosts.iter().filter(|host| host.node != shared.me).filter(is_there);
     let unreached: BTreeSet<NodeId> = others().filter(fails).map(|host| host.node).collect();
     let there: BTreeSet<NodeId> = others().map(|host| host.node).chain([shared.me]).collect();
-    let said = others().flat_map(|host| host.unreached.iter().map(|to| (host.node, *to)));
-    let pairs = said.chain(unreached.iter().map(|to| (shared.me, *to)));
+    let reported = others().flat_map(|host| host.unreached.iter().map(|to| (host.node, *to)));
+    let pairs = reported.chain(unreached.iter().map(|to| (shared.me, *to)));
     let [new, over] = shared.missing.see(&pairs.filter(|(_, to)| there.contains(to)).collect());
     shared.peers.facts().set(|mine| mine.set_unreached(unreached));
     let name = |node| hosts.iter().find(|host| host.node == node).map(|host| host.name.as_str());

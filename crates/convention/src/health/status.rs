@@ -166,8 +166,8 @@ pub(crate) fn members(shared: &ConventionCore) -> Vec<HostStatus> {
 
 pub(crate) fn status(shared: &ConventionCore) -> Status {
     let members = members(shared);
-    let says = shared.leadership.known();
-    let (voters, stand_bys) = (BTreeSet::from_iter(says.voters), BTreeSet::from_iter(says.stand_bys));
+    let reported = shared.leadership.known();
+    let (voters, stand_bys) = (BTreeSet::from_iter(reported.voters), BTreeSet::from_iter(reported.stand_bys));
     let name_of = |node: NodeId| members.iter().find(|host| host.node == node).map(|host| host.name.clone());
     let up = |host: &&HostStatus| matches!(host.state, HostState::Up | HostState::Draining);
     let voters_up = members.iter().filter(up).filter(|host| voters.contains(&host.node)).count();

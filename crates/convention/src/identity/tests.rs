@@ -21,7 +21,7 @@ fn belonging() -> Belonging {
 }
 
 #[test]
-fn the_record_is_read_back_and_boots_grow() {
+fn the_record_is_read_back_and_the_boot_increases() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path(), "one").unwrap();
     first.update(|kept| *kept = Some(belonging())).unwrap();
@@ -37,7 +37,7 @@ fn the_record_is_read_back_and_boots_grow() {
 }
 
 #[test]
-fn a_boot_from_the_future_is_still_exceeded() {
+fn the_boot_increases_after_the_clock_moves_backwards() {
     let dir = tempfile::tempdir().unwrap();
     let far = Boot(u64::MAX / 2);
     let record = IdentityRecord {
@@ -54,7 +54,7 @@ fn a_boot_from_the_future_is_still_exceeded() {
 }
 
 #[test]
-fn two_agents_do_not_share_it() {
+fn two_agents_cannot_share_a_data_directory() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path(), "one").unwrap();
     assert!(matches!(open(dir.path(), "one"), Err(DataDirError::InUse(_))));
@@ -87,7 +87,7 @@ fn each_convention_finds_its_own_log() {
     assert_eq!(log(), None);
     fs::write(host.directory_file(), "of the first").unwrap();
     host.leave().unwrap();
-    assert!(host.belonging().is_none() && log().is_some(), "its agent may be writing still");
+    assert!(host.belonging().is_none() && log().is_some(), "the agent may still be writing the log");
     enter(2);
     assert_eq!(log(), None);
     fs::write(host.directory_file(), "of the second").unwrap();
@@ -109,7 +109,7 @@ fn each_convention_finds_its_own_log() {
 }
 
 #[test]
-fn a_record_from_before_there_were_recoveries_is_read() {
+fn an_older_record_without_recovery_fields_is_read() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path(), "one").unwrap().update(|kept| *kept = Some(belonging())).unwrap();
     let text = fs::read_to_string(dir.path().join(RECORD)).unwrap();
@@ -123,7 +123,7 @@ fn a_record_from_before_there_were_recoveries_is_read() {
 }
 
 #[test]
-fn a_stopped_hosts_directory_is_opened_without_a_start() {
+fn opening_a_stopped_hosts_directory_begins_no_incarnation() {
     let dir = tempfile::tempdir().unwrap();
     assert!(matches!(DataDir::open_stopped(dir.path()), Err(DataDirError::Empty(_))));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left behind");
@@ -145,7 +145,7 @@ fn only_an_empty_directory_is_prepared() {
 }
 
 #[test]
-fn damage_is_named() {
+fn a_damaged_record_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join(RECORD), b"{").unwrap();
     assert!(matches!(open(dir.path(), "one"), Err(DataDirError::Damaged { .. })));

@@ -21,15 +21,15 @@ use std::{io, mem, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The maximum number of deltas in one message.
-const STEPS: usize = 512;
+const DELTAS_MAX: usize = 512;
 /// The maximum number of deltas buffered while a snapshot is sent. This covers about 15 s at the highest rate of change.
-const MEANWHILE_MAX: usize = 1 << 19;
+const BUFFERED_MAX: usize = 1 << 19;
 /// The heartbeat interval of a stream.
-const ALIVE: Duration = Duration::from_millis(500);
+const HEARTBEAT: Duration = Duration::from_millis(500);
 /// The timeout for connecting to a voter. It is short because another voter may be closer.
-const DIAL: Duration = Duration::from_millis(1500);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The delay between two attempts.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Follows a voter whenever this agent does not receive the log. Runs until the agent stops.
 pub(crate) async fn follow(shared: Arc<ConventionCore>) {
@@ -40,7 +40,7 @@ pub(crate) async fn follow(shared: Arc<ConventionCore>) {
             shared.copies.log_ended();
         }
         if shared.copies.is_by_log() {
-            sleep(ALIVE).await;
+            sleep(HEARTBEAT).await;
             continue;
         }
         for voter in feeders(&shared) {
@@ -51,7 +51,7 @@ pub(crate) async fn follow(shared: Arc<ConventionCore>) {
                 break;
             }
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -68,7 +68,7 @@ fn feeders(shared: &ConventionCore) -> Vec<NodeId> {
 }
 
 async fn follow_one(shared: &Arc<ConventionCore>, voter: NodeId) -> io::Result<()> {
-    let control = timeout(DIAL, shared.peers.control(voter)).await.map_err(|_| io::ErrorKind::TimedOut)?;
+    let control = timeout(DIAL_TIMEOUT, shared.peers.control(voter)).await.map_err(|_| io::ErrorKind::TimedOut)?;
     let control = control.map_err(io::Error::other)?;
     if !shared.lineage.may_follow(shared, voter).await || !fork::logs_match(shared, voter).await {
         return Err(io::Error::other("cannot confirm that the voter's log continues this host's log"));
@@ -129,19 +129,19 @@ impl Follower for Publisher {
 pub(crate) async fn lead_on(shared: Arc<ConventionCore>, after: u64, mut publisher: Publisher) -> io::Result<()> {
     let Some(group) = &shared.group else { return Ok(()) };
     let (mut at, mut changes) = (after, shared.copies.changes());
-    let mut said = Instant::now();
+    let mut last_heartbeat = Instant::now();
     publisher.take(FollowStep::Leadership(shared.leadership.known())).await?;
     while shared.copies.is_by_log() {
         changes.mark_unchanged();
         at = catch_up(&group.machine, at, &mut publisher).await?;
-        if said.elapsed() >= ALIVE {
+        if last_heartbeat.elapsed() >= HEARTBEAT {
             publisher.take(FollowStep::Leadership(shared.leadership.known())).await?;
-            said = Instant::now();
+            last_heartbeat = Instant::now();
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return Ok(()) },
-            () = sleep(ALIVE) => {}
-            () = shared.leadership.changes() => said = Instant::now() - ALIVE,
+            () = sleep(HEARTBEAT) => {}
+            () = shared.leadership.changes() => last_heartbeat = Instant::now() - HEARTBEAT,
         }
     }
     Ok(())
@@ -152,7 +152,7 @@ pub(crate) async fn catch_up(machine: &SharedMachine, mut at: u64, follower: &mu
     loop {
         let (now, steps) = {
             let machine = machine.read();
-            (machine.directory.version(), machine.since(at, STEPS))
+            (machine.directory.version(), machine.since(at, DELTAS_MAX))
         };
         if now == at {
             return Ok(at);
@@ -162,27 +162,27 @@ pub(crate) async fn catch_up(machine: &SharedMachine, mut at: u64, follower: &mu
                 at = deltas.last().map_or(at, |delta| delta.version);
                 follower.take(FollowStep::Deltas(deltas)).await?;
             }
-            None => at = send_whole(machine, follower).await?,
+            None => at = send_snapshot(machine, follower).await?,
         }
     }
 }
 
 /// Sends a snapshot, followed by the deltas that were applied in the meantime, and returns the follower's new version. The deltas are
 /// buffered here because a large, busy name directory would discard them before the transfer finishes.
-async fn send_whole(machine: &SharedMachine, follower: &mut impl Follower) -> io::Result<u64> {
+async fn send_snapshot(machine: &SharedMachine, follower: &mut impl Follower) -> io::Result<u64> {
     let copy = machine.read().directory.without_secrets();
-    let (mut at, mut meanwhile) = (copy.version(), Vec::new());
+    let (mut at, mut buffered) = (copy.version(), Vec::new());
     let mut parts = copy.parts().peekable();
     while let Some(part) = parts.next() {
         follower.take(FollowStep::Snapshot { part: part.encode(), last: parts.peek().is_none() }).await?;
         // Beyond this limit, the follower may need another snapshot.
-        if meanwhile.len() < MEANWHILE_MAX {
-            let steps = machine.read().since(at, MEANWHILE_MAX).unwrap_or_default();
+        if buffered.len() < BUFFERED_MAX {
+            let steps = machine.read().since(at, BUFFERED_MAX).unwrap_or_default();
             at = steps.last().map_or(at, |step| step.version);
-            meanwhile.extend(steps);
+            buffered.extend(steps);
         }
     }
-    for steps in meanwhile.chunks(STEPS) {
+    for steps in buffered.chunks(DELTAS_MAX) {
         follower.take(FollowStep::Deltas(steps.to_vec())).await?;
     }
     Ok(at)

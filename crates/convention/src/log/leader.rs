@@ -43,15 +43,15 @@ use tokio::{
 /// The interval for checking the leases.
 const TICK: Duration = Duration::from_millis(50);
 /// If a quorum has not confirmed the leader for this long, it asks for a confirmation before anything else.
-const CONFIRMED: Duration = Duration::from_millis(500);
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_millis(500);
 /// How long unplaced names are collected before they are placed.
-const GATHER: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// The interval for checking unplaced names. It grows while no host meets their requirements.
 const RECHECK_DELAY: Duration = Duration::from_millis(100);
 /// Hosts that refused names may be asked again after this long.
-const FORGIVE: Duration = Duration::from_secs(5);
+const REFUSAL_EXPIRES: Duration = Duration::from_secs(5);
 /// The timeout of a request to adopt names.
-const ADOPT: Duration = Duration::from_secs(10);
+const ADOPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of names in one request.
 const ADOPT_MAX: usize = 500;
 
@@ -104,7 +104,7 @@ async fn rounds(shared: &ConventionCore) {
 async fn expire(shared: &ConventionCore, group: &RaftGroup, mut confirmed: Time) {
     loop {
         sleep(TICK).await;
-        if now().since(confirmed) >= CONFIRMED {
+        if now().since(confirmed) >= CONFIRMATION_AGE_MAX {
             if shared.leadership.confirm().await.is_err() {
                 continue;
             }
@@ -150,7 +150,7 @@ async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
     let (mut recent, mut refused, mut asked) = (RecentPlacements::default(), Refusals::new(), JoinSet::new());
     let (mut forgiven, mut pause) = (Instant::now(), RECHECK_DELAY);
     loop {
-        if forgiven.elapsed() >= FORGIVE {
+        if forgiven.elapsed() >= REFUSAL_EXPIRES {
             forgiven = Instant::now();
             refused.clear();
         }
@@ -159,7 +159,7 @@ async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
             names.refresh(directory, now());
             refused.retain(|name, _| directory.name(name).is_some_and(|record| record.state.is_unplaced()));
         }
-        let mut gather = GATHER;
+        let mut gather = BATCH_DELAY;
         loop {
             let hosts = if names.has_backlog() { leased_hosts(shared) } else { Vec::new() };
             let wanted = names.take_next(&group.machine.read().directory, hosts.len());
@@ -198,14 +198,14 @@ async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
                 // A host that refused a name may be able to take it now.
                 refused.clear();
                 pause = RECHECK_DELAY;
-                sleep(GATHER).await;
+                sleep(BATCH_DELAY).await;
             }
             () = sleep(pause) => {}
         }
     }
 }
 
-/// Which hosts refused a name; they are not asked again for a while.
+/// The hosts that refused each name. They are not asked again for a while.
 type Refusals = BTreeMap<Arc<str>, BTreeSet<NodeId>>;
 
 /// Returns the hosts whose leases this leader has confirmed.
@@ -255,13 +255,13 @@ fn choose(
 /// Asks a host to adopt names. Returns the names that it did not take, each with the host's id if it refused explicitly.
 async fn adopt(shared: Arc<ConventionCore>, node: NodeId, adoptions: Vec<Adoption>) -> Vec<(Arc<str>, Option<NodeId>)> {
     let names: Vec<Arc<str>> = adoptions.iter().map(|adoption| adoption.name.clone()).collect();
-    match shared.peers.call(node, PeerRequest::Adopt(adoptions), ADOPT).await {
+    match shared.peers.call(node, PeerRequest::Adopt(adoptions), ADOPT_TIMEOUT).await {
         Ok(PeerReply::Adopted { refused }) => {
-            let said = |(name, refusal): (Arc<str>, Refusal)| {
+            let log_refusal = |(name, refusal): (Arc<str>, Refusal)| {
                 tracing::debug!(%name, %node, %refusal, "host refused a name");
                 (name, Some(node))
             };
-            refused.into_iter().map(said).collect()
+            refused.into_iter().map(log_refusal).collect()
         }
         // The host may still be working on the request.
         Err(CallError::Unanswered { .. }) => Vec::new(),

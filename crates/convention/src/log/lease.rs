@@ -22,7 +22,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 /// The timeout of one renewal. A later reply would not extend the lease.
-const RENEWAL: Duration = Duration::from_millis(1800);
+const RENEWAL_TIMEOUT: Duration = Duration::from_millis(1800);
 /// The agent searches for another leader after this long without a confirmed renewal.
 const SEEK_AFTER: Duration = Duration::from_millis(500);
 
@@ -112,7 +112,7 @@ async fn renew(
     renewal: Renewal,
     answers: mpsc::Sender<Renewed>,
 ) {
-    match relay::ask(&shared, leader, PeerRequest::Renew(renewal), unanswered, RENEWAL).await {
+    match relay::ask(&shared, leader, PeerRequest::Renew(renewal), unanswered, RENEWAL_TIMEOUT).await {
         Ok(ConventionReply::Peer(PeerReply::Renewed(answer))) => drop(answers.send(answer).await),
         Ok(ConventionReply::Peer(PeerReply::NotLeader(hint))) => shared.leadership.hint(hint),
         Ok(_) | Err(_) => {}

@@ -39,11 +39,11 @@ use tokio::{
 };
 
 /// The delay between two attempts while there is no leader.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The timeout of one attempt. A partitioned leader would never reply.
-const ATTEMPT: Duration = Duration::from_millis(1500);
-/// The same while disks are slow.
-const SLOW_ATTEMPT: Duration = Duration::from_millis(3500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The timeout of one attempt while disks are slow.
+const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// Runs until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<Proposal>) {
@@ -99,11 +99,11 @@ fn with_own_address(shared: &ConventionCore, commands: &Arc<Vec<Command>>) -> Ar
     if !commands.iter().any(own) {
         return commands.clone();
     }
-    let said = |command: &Command| match command {
+    let fill_address = |command: &Command| match command {
         Command::BootStarted { node, .. } if *node == shared.me => shared.start_at(shared.own_address()),
         other => other.clone(),
     };
-    Arc::new(commands.iter().map(said).collect())
+    Arc::new(commands.iter().map(fill_address).collect())
 }
 
 async fn decide(
@@ -114,9 +114,9 @@ async fn decide(
     let (mut unanswered, began) = (Unanswered::default(), Instant::now());
     loop {
         // A leader that renews the lease is slow rather than lost, and a retry would only add to its writes.
-        let is_slow = shared.is_led() && (has_slow_disk(shared) || began.elapsed() >= ATTEMPT);
+        let is_slow = shared.is_led() && (has_slow_disk(shared) || began.elapsed() >= ATTEMPT_TIMEOUT);
         let until = if is_slow && has_slow_disk(shared) { until + PROPOSE_WAIT } else { until };
-        let attempt = (Instant::now() + if is_slow { SLOW_ATTEMPT } else { ATTEMPT }).min(until);
+        let attempt = (Instant::now() + if is_slow { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT }).min(until);
         let leader = shared.leadership.leader();
         if let Err(denied) = leader_understands(shared, leader, level_of(&commands)) {
             return Ok(vec![Answer::Denied(denied); commands.len()]);
@@ -134,11 +134,11 @@ async fn decide(
                 shared.leadership.hint(hint);
             }
         }
-        if Instant::now() + RETRY >= until {
+        if Instant::now() + RETRY_DELAY >= until {
             return Err(ProposeError::NoQuorum);
         }
         tokio::select! {
-            () = sleep(RETRY) => {}
+            () = sleep(RETRY_DELAY) => {}
             () = shared.stop.cancelled() => return Err(ProposeError::Stopping),
         }
     }
@@ -164,7 +164,7 @@ pub(crate) async fn log_here(
     group: &RaftGroup,
     commands: Vec<Command>,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
-    let attempt = if has_slow_disk(shared) { SLOW_ATTEMPT } else { ATTEMPT };
+    let attempt = if has_slow_disk(shared) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
     log(shared, group, Arc::new(commands), Instant::now() + attempt).await
 }
 
@@ -175,7 +175,7 @@ async fn log(
     commands: Arc<Vec<Command>>,
     until: Instant,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
-    if !(commands.iter().all(is_of_a_name) && shared.leadership.is_confirmed_within(TIMING.heartbeat)) {
+    if !(commands.iter().all(is_name_command) && shared.leadership.is_confirmed_within(TIMING.heartbeat)) {
         timeout_at(until, shared.leadership.confirm()).await.unwrap_or(Err(None))?;
     }
     let level = level_of(&commands);
@@ -191,7 +191,7 @@ async fn log(
 }
 
 /// Returns whether the command is a claim or reports the outcome of one.
-fn is_of_a_name(command: &Command) -> bool {
+fn is_name_command(command: &Command) -> bool {
     matches!(command, Command::Claim(_) | Command::ClaimEpochs(_)) || command.reports_on().is_some()
 }
 
@@ -245,7 +245,7 @@ pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Nam
     let (until, mut unanswered) = (Instant::now() + PROPOSE_WAIT, Unanswered::default());
     loop {
         if let Some(leader) = shared.leadership.leader() {
-            let within = ATTEMPT.min(until.saturating_duration_since(Instant::now()));
+            let within = ATTEMPT_TIMEOUT.min(until.saturating_duration_since(Instant::now()));
             let request = PeerRequest::ReadName(name.into());
             match relay::ask_while_it_leads(shared, leader, request, unanswered, within).await {
                 Ok(ConventionReply::Peer(PeerReply::Name(record))) => {
@@ -259,10 +259,10 @@ pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Nam
                 }
             }
         }
-        if Instant::now() + RETRY >= until {
+        if Instant::now() + RETRY_DELAY >= until {
             return Err(ProposeError::NoQuorum);
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -274,7 +274,7 @@ mod tests {
 
     /// A command that has to wait for hosts to upgrade must not block other commands.
     #[tokio::test]
-    async fn a_batch_is_of_one_feature_level() {
+    async fn a_batch_has_a_single_feature_level() {
         let ((proposals, mut queue), mut gathered) = (Proposals::new(), VecDeque::new());
         let (old, new) = (Command::Leave { node: NodeId(1) }, Command::Note { text: "n".to_owned() });
         for command in [&old, &old, &new, &old] {

@@ -14,11 +14,11 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// The polling interval while the name directory does not change.
-const EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The minimum delay between two checks. It also applies after a step, when the next one may be due.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The timeout of one step.
-const CHANGE: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the reply of a future voter.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The capability that names a host's failure domain.
@@ -28,17 +28,17 @@ const ZONE: &str = "zone";
 pub(crate) async fn promote(shared: &Arc<ConventionCore>, group: &RaftGroup) {
     let (mut progress, mut changes) = (VoterProgress::default(), shared.copies.changes());
     loop {
-        let step = look(shared, group, &mut progress).next();
+        let step = group_view(shared, group, &mut progress).next();
         let is_done = match &step {
             // Confirm first, so that a partitioned leader does not begin a change.
-            Some(step) if shared.leadership.confirm().await.is_ok() && may_follow(shared, step).await => {
+            Some(step) if shared.leadership.confirm().await.is_ok() && has_reachable_majority(shared, step).await => {
                 take(group, step).await
             }
             _ => false,
         };
         if !is_done {
             // React to changes at once, because a host that left or was evicted stays reachable only briefly.
-            drop(timeout(EVERY, changes.changed()).await);
+            drop(timeout(POLL_INTERVAL, changes.changed()).await);
         }
         sleep(RETRY_DELAY).await;
     }
@@ -46,7 +46,7 @@ pub(crate) async fn promote(shared: &Arc<ConventionCore>, group: &RaftGroup) {
 
 /// Checks that a majority of the new voters is reachable before a departing leader removes itself. Some may have failed since their last
 /// renewal, and without a majority the change could be neither completed nor undone.
-async fn may_follow(shared: &ConventionCore, step: &VoterStep) -> bool {
+async fn has_reachable_majority(shared: &ConventionCore, step: &VoterStep) -> bool {
     let VoterStep::Vote(voters) = step else { return true };
     if voters.contains(&shared.me) {
         return true;
@@ -59,7 +59,7 @@ async fn may_follow(shared: &ConventionCore, step: &VoterStep) -> bool {
 }
 
 /// Returns the leader's view of the Raft group.
-fn look(shared: &ConventionCore, group: &RaftGroup, progress: &mut VoterProgress) -> voters::VoterGroup {
+fn group_view(shared: &ConventionCore, group: &RaftGroup, progress: &mut VoterProgress) -> voters::VoterGroup {
     let (voters, stand_bys) = seats(group, progress);
     let belong: Vec<_> = {
         let machine = group.machine.read();
@@ -91,7 +91,7 @@ fn seats(group: &RaftGroup, progress: &mut VoterProgress) -> (Vec<BTreeSet<NodeI
 
 /// Executes a step, and returns whether it succeeded.
 async fn take(group: &RaftGroup, step: &VoterStep) -> bool {
-    let outcome = timeout(CHANGE, async {
+    let outcome = timeout(STEP_TIMEOUT, async {
         match step {
             VoterStep::Follow(node) => group.raft.add_learner(node.0, EmptyNode {}, false).await,
             VoterStep::Forget(node) => {

@@ -23,7 +23,7 @@ use tokio::time::sleep;
 const ADMIT_WAIT: Duration = Duration::from_secs(8);
 
 /// A running host is never silent for this long, because it renews its lease four times in this period.
-const HEARD: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Handles join requests. See the module documentation.
 #[derive(Debug)]
@@ -39,13 +39,17 @@ impl Admit for JoinDesk {
         let shared = self.shared.clone();
         let admitted = self.runtime.spawn(boxed(async move {
             let shared = shared.upgrade().ok_or_else(stopping)?;
-            if shared.leadership.leads() { admit(&shared, attempt).await } else { hand_on(&shared, attempt).await }
+            if shared.leadership.leads() {
+                admit(&shared, attempt).await
+            } else {
+                forward_to_leader(&shared, attempt).await
+            }
         }));
         Box::pin(async move { admitted.await.unwrap_or_else(|_| Err(stopping())) })
     }
 }
 
-async fn hand_on(shared: &ConventionCore, attempt: JoinAttempt) -> Result<JoinGrant, Refused> {
+async fn forward_to_leader(shared: &ConventionCore, attempt: JoinAttempt) -> Result<JoinGrant, Refused> {
     let leader = shared.leadership.leader().ok_or(Refused::NoQuorum)?;
     match shared.peers.ask(leader, Request::Join(Box::new(attempt)), ADMIT_WAIT).await {
         Ok(ConventionReply::Joined(outcome)) => *outcome,
@@ -95,10 +99,10 @@ async fn free_name(shared: &ConventionCore, directory: &Directory, joiner: (Toke
     let Some(Member { name, node, dead, .. }) = directory.host_named(&joiner.name).filter(same) else { return Ok(()) };
     if !dead {
         // A running host renews its lease several times in this period.
-        sleep(HEARD).await;
+        sleep(SILENCE_MAX).await;
         return match shared.leading.heard(*node) {
             // A new leader measures every host's silence from its own election.
-            Some((silent, heard)) if silent >= HEARD || heard.is_none() => Err(Refused::Other(format!(
+            Some((silent, heard)) if silent >= SILENCE_MAX || heard.is_none() => Err(Refused::Other(format!(
                 "a host named {name:?} is already a member, but is unreachable. Its name becomes available when it is \
                  declared dead, after 30 s without contact"
             ))),
@@ -121,7 +125,7 @@ async fn free_name(shared: &ConventionCore, directory: &Directory, joiner: (Toke
     }
 }
 
-/// An address without its port.
+/// Returns an address without its port.
 fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
@@ -167,7 +171,7 @@ pub(crate) fn grant(shared: &ConventionCore, directory: &Directory, key: &Public
     })
 }
 
-/// The certificate authority, if this agent's copy of the directory has its key.
+/// Returns the certificate authority, if this agent's view of the name directory has its key.
 pub fn authority(directory: &Directory) -> Option<Authority> {
     let pem = std::str::from_utf8(&directory.ca_key()?.0).ok()?;
     Authority::from_pem(pem)
@@ -176,13 +180,13 @@ pub fn authority(directory: &Directory) -> Option<Authority> {
 }
 
 /// Replaces an unspecified IP address with the observed one. An agent that listens on all interfaces does not know how others reach it.
-pub(crate) fn seen_address(says: &str, from: SocketAddr) -> String {
-    match says.parse::<SocketAddr>() {
+pub(crate) fn seen_address(advertised: &str, from: SocketAddr) -> String {
+    match advertised.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => {
             // A dual-stack socket reports IPv4 peers as IPv4-mapped IPv6 addresses.
             SocketAddr::new(from.ip().to_canonical(), address.port()).to_string()
         }
-        _ => says.to_owned(),
+        _ => advertised.to_owned(),
     }
 }
 

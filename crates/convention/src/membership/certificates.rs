@@ -21,25 +21,25 @@ use tokio::time::sleep;
 /// The maximum delay between two checks. It is short because the clock may be adjusted, and timers stop while the machine is suspended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between two renewals while this host's clock is behind, in which case renewing does not help.
-const BEHIND: Duration = Duration::from_secs(600);
+const CLOCK_BEHIND_DELAY: Duration = Duration::from_secs(600);
 /// The delay between two attempts.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The timeout for a voter to sign.
-const SIGN: Duration = Duration::from_secs(5);
+const SIGN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A certificate that becomes valid more than this far in the future was issued while a clock was ahead. A smaller difference may mean that
 /// this host's clock is behind.
-const AHEAD: Duration = Duration::from_secs(2 * 3600);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2 * 3600);
 
 /// Keeps the certificate valid until the agent stops.
-pub(crate) async fn keep(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
+pub(crate) async fn keep(shared: Arc<ConventionCore>, join_addresses: Vec<String>) {
     loop {
         let left = shared.identity.renew_at().duration_since(wall()).unwrap_or_default();
         if !left.is_zero() && !is_ahead(&shared) {
             sleep(left.min(POLL_INTERVAL)).await;
             continue;
         }
-        let renewed = match renew(&shared, &ways_in).await {
+        let renewed = match renew(&shared, &join_addresses).await {
             Ok(leaf) => {
                 let of = shared.clone();
                 run_blocking(move || take(&of, leaf)).await.unwrap_or(Ok(()))
@@ -51,16 +51,16 @@ pub(crate) async fn keep(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
             Err(error) => tracing::warn!(%error, "failed to renew this host's certificate; retrying"),
         }
         // If even the new certificate is not valid yet, this host's clock is behind and renewing does not help.
-        sleep(if renewed.is_ok() && is_ahead(&shared) { BEHIND } else { RETRY }).await;
+        sleep(if renewed.is_ok() && is_ahead(&shared) { CLOCK_BEHIND_DELAY } else { RETRY_DELAY }).await;
     }
 }
 
 fn is_ahead(shared: &ConventionCore) -> bool {
-    shared.identity.not_before() > wall() + AHEAD
+    shared.identity.not_before() > wall() + CLOCK_SKEW_MAX
 }
 
-/// A new certificate for this host's key.
-async fn renew(shared: &ConventionCore, ways_in: &[String]) -> Result<Vec<u8>, String> {
+/// Obtains a new certificate for this host's key.
+async fn renew(shared: &ConventionCore, join_addresses: &[String]) -> Result<Vec<u8>, String> {
     let key = shared.identity.key();
     if let Some(group) = &shared.group
         && let Some(authority) = authority(&group.machine.read().directory)
@@ -74,7 +74,7 @@ async fn renew(shared: &ConventionCore, ways_in: &[String]) -> Result<Vec<u8>, S
         let request = key.request().map_err(|error| error.to_string())?;
         for node in shared.sources() {
             if let Ok(ConventionReply::Certified { leaf }) =
-                shared.peers.ask(node, Request::Certify(request.clone()), SIGN).await
+                shared.peers.ask(node, Request::Certify(request.clone()), SIGN_TIMEOUT).await
             {
                 return Ok(leaf);
             }
@@ -85,12 +85,12 @@ async fn renew(shared: &ConventionCore, ways_in: &[String]) -> Result<Vec<u8>, S
         }
     }
     let belonging = shared.data.belonging().ok_or("this host does not belong to a cluster")?;
-    let mut ways: Vec<String> = ways_in.to_vec();
+    let mut ways: Vec<String> = join_addresses.to_vec();
     ways.extend(belonging.peers.iter().map(|peer| peer.address.clone()));
-    let says = (&*shared.says_address(), shared.feature_level, shared.witness);
-    let joined = joining::return_by_key(&shared.data, key, &belonging, &ways, says).await;
+    let own_facts = (&*shared.says_address(), shared.feature_level, shared.witness);
+    let joined = joining::return_by_key(&shared.data, key, &belonging, &ways, own_facts).await;
     let joined = joined.map_err(|error| {
-        if let Some(over) = over_of(&error) {
+        if let Some(over) = boot_end_of(&error) {
             shared.over.send_replace(Some(over));
         }
         error.to_string()
@@ -100,7 +100,7 @@ async fn renew(shared: &ConventionCore, ways_in: &[String]) -> Result<Vec<u8>, S
 
 /// Returns whether a refusal ends this incarnation. Peers reject the connections of a host with an expired certificate, so this is the only
 /// place where it can find out.
-fn over_of(error: &JoinError) -> Option<BootEnd> {
+fn boot_end_of(error: &JoinError) -> Option<BootEnd> {
     match error {
         JoinError::Refused { refused: Refused::Denied(Denied::BootOver { .. }), .. } => Some(BootEnd::BootOver),
         JoinError::Refused { refused: Refused::Denied(Denied::Evicted { .. }), .. } => Some(BootEnd::NotMember),
@@ -126,10 +126,10 @@ mod tests {
     use odeon_protocol::{Boot, NodeId};
 
     #[test]
-    fn who_was_given_up_while_its_certificate_ran_out_begins_a_new_start() {
+    fn a_host_declared_dead_while_its_certificate_expired_begins_a_new_incarnation() {
         let refused = |refused| JoinError::Refused { address: ([127, 0, 0, 1], 7400).into(), refused };
-        let given_up = Refused::Denied(Denied::BootOver { node: NodeId(1), boot: Boot(1) });
-        assert_eq!(over_of(&refused(given_up)), Some(BootEnd::BootOver));
-        assert_eq!(over_of(&refused(Refused::NoQuorum)), None, "it is asked again");
+        let declared_dead = Refused::Denied(Denied::BootOver { node: NodeId(1), boot: Boot(1) });
+        assert_eq!(boot_end_of(&refused(declared_dead)), Some(BootEnd::BootOver));
+        assert_eq!(boot_end_of(&refused(Refused::NoQuorum)), None, "the request is retried");
     }
 }

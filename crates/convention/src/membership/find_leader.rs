@@ -17,41 +17,41 @@ use tokio::{
 };
 
 /// The polling interval while a leader is known.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay between two searches.
-const PAUSE: Duration = Duration::from_millis(150);
+const SEARCH_DELAY: Duration = Duration::from_millis(150);
 /// The timeout of one search.
-const SEARCH: Duration = Duration::from_millis(800);
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(800);
 /// The initial and the maximum interval for probing the join addresses while a voter is not connected.
-const MISSED: Duration = Duration::from_secs(1);
-const MISSED_MAX: Duration = Duration::from_secs(60);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of causes in one log message.
-const REASONS: usize = 3;
+const REASONS_MAX: usize = 3;
 
 /// Looks for the leader when asked to, until the agent stops.
-pub(crate) async fn run(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
-    let (mut fruitless, mut missed, mut said) = (0u32, MissedVoters::default(), String::new());
+pub(crate) async fn run(shared: Arc<ConventionCore>, join_addresses: Vec<String>) {
+    let (mut fruitless, mut missed, mut logged) = (0u32, MissedVoters::default(), String::new());
     loop {
         let asked = tokio::select! {
             () = shared.leadership.search_requested.notified() => true,
-            () = sleep(IDLE) => shared.leadership.leader().is_none(),
+            () = sleep(IDLE_INTERVAL) => shared.leadership.leader().is_none(),
         };
         let heard = if asked { ask_all(&shared).await } else { true };
         fruitless = if heard { 0 } else { fruitless + 1 };
         if fruitless > 0 {
             let why = unreached(&shared);
-            if fruitless % 20 == 1 || why != said {
+            if fruitless % 20 == 1 || why != logged {
                 tracing::info!(%why, "waiting for another cluster member to respond");
-                said = why;
+                logged = why;
             }
         }
         if missed.is_due(&shared) || !heard {
-            for way_in in &ways_in {
-                look_behind(&shared, way_in).await;
+            for join_address in &join_addresses {
+                probe_join_address(&shared, join_address).await;
             }
         }
         if asked {
-            sleep(PAUSE).await;
+            sleep(SEARCH_DELAY).await;
         }
     }
 }
@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, ways_in: Vec<String>) {
 /// Describes why the dials to the agents that might know the leader have failed.
 fn unreached(shared: &ConventionCore) -> String {
     let failing = shared.sources().into_iter().filter_map(|node| shared.peers.failing(node));
-    let mut whys: Vec<String> = failing.map(|failing| failing.why).take(REASONS).collect();
+    let mut whys: Vec<String> = failing.map(|failing| failing.why).take(REASONS_MAX).collect();
     whys.dedup();
     if whys.is_empty() { "no connection attempt has failed yet".to_owned() } else { whys.join("; ") }
 }
@@ -84,7 +84,7 @@ impl MissedVoters {
             return false;
         }
         let is_due = self.next.is_some();
-        self.pause = (self.pause * 2).clamp(MISSED, MISSED_MAX);
+        self.pause = (self.pause * 2).clamp(PROBE_INTERVAL, PROBE_INTERVAL_MAX);
         self.next = Some(now + self.pause);
         is_due
     }
@@ -95,7 +95,7 @@ async fn ask_all(shared: &Arc<ConventionCore>) -> bool {
     let mut asked = JoinSet::new();
     for node in shared.sources() {
         let shared = shared.clone();
-        asked.spawn(boxed(async move { shared.peers.ask(node, Request::WhoLeads, SEARCH).await }));
+        asked.spawn(boxed(async move { shared.peers.ask(node, Request::WhoLeads, SEARCH_TIMEOUT).await }));
     }
     let mut heard = false;
     let all = async {
@@ -106,17 +106,18 @@ async fn ask_all(shared: &Arc<ConventionCore>) -> bool {
             }
         }
     };
-    drop(timeout(SEARCH, all).await);
-    heard || shared.leadership.leads() && matches!(timeout(SEARCH, shared.leadership.confirm()).await, Ok(Ok(())))
+    drop(timeout(SEARCH_TIMEOUT, all).await);
+    heard
+        || shared.leadership.leads() && matches!(timeout(SEARCH_TIMEOUT, shared.leadership.confirm()).await, Ok(Ok(())))
 }
 
 /// Connects to the agent at a join address, because hosts may have moved while this agent was offline.
-async fn look_behind(shared: &Arc<ConventionCore>, way_in: &str) {
-    let Ok(addresses) = lookup_host(way_in).await else { return };
+async fn probe_join_address(shared: &Arc<ConventionCore>, join_address: &str) {
+    let Ok(addresses) = lookup_host(join_address).await else { return };
     for address in addresses {
         // The peer presents its certificate first, so dialling the wrong node id reveals the right one.
-        let looked = shared.peers.endpoint.dial(address, NodeId(0), ConnectionPurpose::Control).await;
-        let Err(DialError::OtherNode { has, .. }) = looked else { continue };
+        let dialled = shared.peers.endpoint.dial(address, NodeId(0), ConnectionPurpose::Control).await;
+        let Err(DialError::OtherNode { has, .. }) = dialled else { continue };
         if has == shared.me || shared.peers.connected_to(has).is_some() {
             continue;
         }

@@ -27,9 +27,9 @@ const PAUSE_FIRST: Duration = Duration::from_millis(250);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The timeout of one attempt at one address.
-const ATTEMPT: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a new token in the file after the first one was rejected.
-const ANOTHER: Duration = Duration::from_secs(60);
+const NEW_TOKEN_WAIT: Duration = Duration::from_secs(60);
 /// The polling interval for the token file.
 const FILE_POLL: Duration = Duration::from_millis(200);
 /// The error for a witness that has only a member token.
@@ -83,37 +83,37 @@ async fn by_token(
         boot: data.boot(),
         witness: config.witness,
         details: JoinDetails { level: config.feature_level }.write(),
-        within: ATTEMPT,
+        within: ATTEMPT_TIMEOUT,
     };
-    ask_around(&config.join, ask, waits).await
+    try_addresses(&config.join, ask, waits).await
 }
 
 /// Reports why the join is waiting: in the log, and in a file that `odeon doctor` reads while it cannot reach the agent.
 #[derive(Default)]
 struct JoinWaits {
     file: Option<PathBuf>,
-    said: String,
+    reported: String,
 }
 
 impl JoinWaits {
     fn of(data: &DataDir) -> Self {
-        Self { file: Some(data.path().join(WAITS)), said: String::new() }
+        Self { file: Some(data.path().join(WAITS)), reported: String::new() }
     }
 
-    fn says(&mut self, through: &str, why: &dyn Display) {
+    fn report(&mut self, through: &str, why: &dyn Display) {
         tracing::info!(%through, %why, "waiting to join the cluster");
         let text = format!("{through}: {why}");
-        if let Some(file) = self.file.as_ref().filter(|_| text != self.said) {
+        if let Some(file) = self.file.as_ref().filter(|_| text != self.reported) {
             // The file is only a diagnostic aid, so errors are ignored.
             let _ = std::fs::write(file, &text);
-            self.said = text;
+            self.reported = text;
         }
     }
 }
 
 impl Drop for JoinWaits {
     fn drop(&mut self) {
-        if let Some(file) = self.file.as_ref().filter(|_| !self.said.is_empty()) {
+        if let Some(file) = self.file.as_ref().filter(|_| !self.reported.is_empty()) {
             let _ = std::fs::remove_file(file);
         }
     }
@@ -140,7 +140,7 @@ pub(crate) async fn return_by_key(
     data: &DataDir,
     key: &NodeKey,
     belonging: &Belonging,
-    ways_in: &[String],
+    join_addresses: &[String],
     (address, level, witness): (&str, u16, bool),
 ) -> Result<Joined, JoinError> {
     let pins: Vec<_> =
@@ -154,26 +154,26 @@ pub(crate) async fn return_by_key(
         boot: data.boot(),
         witness,
         details: JoinDetails { level }.write(),
-        within: ATTEMPT,
+        within: ATTEMPT_TIMEOUT,
     };
-    ask_around(ways_in, ask, &mut JoinWaits::default()).await
+    try_addresses(join_addresses, ask, &mut JoinWaits::default()).await
 }
 
 /// Tries all addresses in a loop, until one admits this host or the cluster refuses permanently. Unusable addresses end the loop only if
 /// all addresses are unusable.
-async fn ask_around<'a>(
-    ways_in: &[String],
+async fn try_addresses<'a>(
+    join_addresses: &[String],
     ask: impl Fn() -> JoinAsk<'a>,
     waits: &mut JoinWaits,
 ) -> Result<Joined, JoinError> {
     let mut pause = PAUSE_FIRST;
     loop {
         let (mut elsewhere, mut may_pass) = (None, false);
-        for way_in in ways_in {
-            let addresses: Vec<SocketAddr> = match lookup_host(way_in).await {
+        for join_address in join_addresses {
+            let addresses: Vec<SocketAddr> = match lookup_host(join_address).await {
                 Ok(addresses) => addresses.collect(),
                 Err(error) => {
-                    waits.says(way_in, &format!("cannot resolve the host name yet: {error}"));
+                    waits.report(join_address, &format!("cannot resolve the host name yet: {error}"));
                     Vec::new()
                 }
             };
@@ -182,12 +182,12 @@ async fn ask_around<'a>(
                 match join(address, ask()).await {
                     Ok(joined) => return Ok(joined),
                     Err(error) if error.may_pass() => {
-                        waits.says(way_in, &error);
+                        waits.report(join_address, &error);
                         may_pass = true;
                     }
                     // For example, a machine without IPv6 cannot use an IPv6 address, but may succeed with another one.
                     Err(error @ (JoinError::WrongPin { .. } | JoinError::Local(_))) => {
-                        tracing::warn!(through = %way_in, why = %error, "cannot join through this address");
+                        tracing::warn!(through = %join_address, why = %error, "cannot join through this address");
                         elsewhere = Some(error);
                     }
                     Err(error) => return Err(error),
@@ -213,9 +213,11 @@ async fn token(
         (None, Some(file)) => match over {
             None => awaited(file, |_| true, waits).await,
             Some((over, why)) => {
-                waits.says(&file.display().to_string(), &format!("waiting for a new token: {why}"));
+                waits.report(&file.display().to_string(), &format!("waiting for a new token: {why}"));
                 let another = awaited(file, |token| token.id != over.id, waits);
-                timeout(ANOTHER, another).await.unwrap_or_else(|_| Err(ConventionStartError::Refused(why.clone())))
+                timeout(NEW_TOKEN_WAIT, another)
+                    .await
+                    .unwrap_or_else(|_| Err(ConventionStartError::Refused(why.clone())))
             }
         },
         (None, None) => Err(ConventionStartError::Refused(
@@ -235,12 +237,12 @@ async fn awaited(
     is_good: impl Fn(&JoinToken) -> bool,
     waits: &mut JoinWaits,
 ) -> Result<JoinToken, ConventionStartError> {
-    let mut said = false;
+    let mut reported = false;
     loop {
         match text_of(file) {
             Ok(text) if !text.trim().is_empty() => match parsed(&text)? {
                 token if is_good(&token) => return Ok(token),
-                _ => said = true,
+                _ => reported = true,
             },
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -251,9 +253,9 @@ async fn awaited(
                 )));
             }
         }
-        if !said {
-            waits.says(&file.display().to_string(), &"the token file does not exist yet or is empty");
-            said = true;
+        if !reported {
+            waits.report(&file.display().to_string(), &"the token file does not exist yet or is empty");
+            reported = true;
         }
         sleep(FILE_POLL).await;
     }
@@ -284,7 +286,7 @@ mod tests {
             witness: true,
             feature_level: odeon_protocol::level::FEATURE_LEVEL,
         };
-        let entered = timeout(ATTEMPT, enter(&config, &data, &key, "h1:7400")).await;
+        let entered = timeout(ATTEMPT_TIMEOUT, enter(&config, &data, &key, "h1:7400")).await;
         let refused = entered.expect("no address is asked").unwrap_err().to_string();
         assert!(refused.contains("witness") && refused.contains("--role voter"), "{refused}");
     }

@@ -17,7 +17,7 @@ use std::{
 use tokio::{net::lookup_host, task::JoinSet, time::timeout};
 
 /// The timeout for one host to respond.
-const WITHIN: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The maximum number of hosts to probe. Voters are probed first.
 const ASKED_MAX: usize = 64;
 
@@ -54,7 +54,7 @@ pub async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeI
     for host in hosts.into_iter().take(ASKED_MAX) {
         let (asker, node, name, address) = (asker.clone(), host.node, host.name.clone(), host.address.clone());
         asked.spawn(async move {
-            let answered = timeout(2 * WITHIN, ask(&asker, node, &address)).await.ok().flatten();
+            let answered = timeout(2 * PROBE_TIMEOUT, ask(&asker, node, &address)).await.ok().flatten();
             answered.map(|recovery| Living { node, name, address, recovery })
         });
     }
@@ -82,7 +82,7 @@ async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAddr) -> Optio
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     let recovery = GoesBy::new(Recovery::ASKS);
-    let settings = Settings { recovery, dial_within: WITHIN, ..Settings::new(Boot(0)) };
+    let settings = Settings { recovery, dial_within: PROBE_TIMEOUT, ..Settings::new(Boot(0)) };
     let socket = UdpSocket::bind(own).ok()?;
     let endpoint = Endpoint::on(socket, asker.clone(), settings).ok()?;
     Some(endpoint.dial(address, node, ConnectionPurpose::Control).await.map(drop))
@@ -90,21 +90,21 @@ async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAddr) -> Optio
 
 /// Returns a description and the address of an agent at one of these addresses, or `None` if none responds within 1.5 s. Each name that is
 /// slow to resolve can add another 1.5 s.
-pub(crate) async fn convention_at(ways_in: &[String]) -> Result<Option<(String, String)>, TlsError> {
+pub(crate) async fn convention_at(join_addresses: &[String]) -> Result<Option<(String, String)>, TlsError> {
     // An identity from a throwaway cluster is enough, because the peer presents its certificate first.
-    let nobody = asker(NodeKey::create()?, &Authority::create(ConventionId(random().max(1)), wall())?)?;
+    let throwaway = asker(NodeKey::create()?, &Authority::create(ConventionId(random().max(1)), wall())?)?;
     let mut asked = JoinSet::new();
-    for way_in in ways_in {
-        let Ok(Ok(found)) = timeout(WITHIN, lookup_host(way_in)).await else { continue };
+    for join_address in join_addresses {
+        let Ok(Ok(found)) = timeout(PROBE_TIMEOUT, lookup_host(join_address)).await else { continue };
         for address in found.take(ASKED_MAX) {
-            let (nobody, way_in) = (nobody.clone(), way_in.clone());
+            let (throwaway, join_address) = (throwaway.clone(), join_address.clone());
             asked.spawn(async move {
-                let who = match dial(&nobody, NodeId(0), address).await? {
+                let who = match dial(&throwaway, NodeId(0), address).await? {
                     Err(DialError::OtherConvention { has, .. }) => format!("an agent of cluster {has}"),
                     Err(DialError::OtherVersion { .. }) => "an agent with another protocol version".to_owned(),
                     _ => return None,
                 };
-                Some((who, way_in))
+                Some((who, join_address))
             });
         }
     }

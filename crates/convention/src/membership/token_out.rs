@@ -14,11 +14,11 @@ use std::{
 use tokio::{task::spawn_blocking, time::sleep};
 
 /// The lifetime of a token.
-const LIFE: Duration = Duration::from_secs(24 * 3600);
+const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// The interval for checking the file.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between two attempts.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps a valid token in the file until the agent stops.
 pub(crate) async fn keep(shared: Arc<ConventionCore>, role: Role, file: PathBuf) {
@@ -28,7 +28,7 @@ pub(crate) async fn keep(shared: Arc<ConventionCore>, role: Role, file: PathBuf)
     }
     loop {
         if !is_good(&shared, role, &file).await {
-            put_new(&shared, role, &file).await;
+            write_new_token(&shared, role, &file).await;
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -40,28 +40,28 @@ async fn is_good(shared: &ConventionCore, role: Role, file: &Path) -> bool {
     let file = file.to_owned();
     let read = spawn_blocking(move || kept_in(&file).ok()).await;
     let kept = read.ok().flatten().and_then(|text| text.trim().parse::<JoinToken>().ok());
-    let lives = |expires: u64| expires >= unix_now() + LIFE.as_secs() / 2;
+    let lives = |expires: u64| expires >= unix_now() + LIFETIME.as_secs() / 2;
     let is_known = |id| shared.copies.read(|all| all.token(id).is_some_and(|it| it.role == role && lives(it.expires)));
     kept.is_some_and(|token| is_known(token.id))
 }
 
 /// Writes a new token to the file. A failed write is retried with the same token, so that unused tokens do not fill the name directory.
-async fn put_new(shared: &ConventionCore, role: Role, file: &Path) {
+async fn write_new_token(shared: &ConventionCore, role: Role, file: &Path) {
     let token = loop {
-        match tokens::create(shared, (role, false), LIFE, None).await {
+        match tokens::create(shared, (role, false), LIFETIME, None).await {
             Ok(token) => break token,
             Err(error) => tracing::warn!(%error, "failed to create a join token; retrying"),
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     };
-    let (line, mut said) = (format!("{token}\n"), String::new());
+    let (line, mut logged) = (format!("{token}\n"), String::new());
     while let Err(error) = write(file, line.clone()).await {
         let why = error.to_string();
-        if why != said {
+        if why != logged {
             tracing::error!(file = %file.display(), %error, "failed to write the join token; retrying every second");
-            said = why;
+            logged = why;
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
     tracing::info!(%role, file = %file.display(), "wrote a join token to the file");
 }

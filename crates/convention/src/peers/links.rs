@@ -47,10 +47,10 @@ const OVER: &str = "this incarnation of the agent has ended";
 /// The reason why a frame was not queued.
 #[derive(Debug, thiserror::Error)]
 pub enum Unsent {
-    /// Too much is queued: wait for room.
+    /// The queue is full. Wait for room and retry.
     #[error("the send queue for the host is full")]
     Full(Bytes),
-    /// Nothing is known of such a host.
+    /// The host is unknown.
     #[error("unknown host")]
     NoSuchHost(Bytes),
 }
@@ -104,7 +104,7 @@ impl PeerLink {
         if kind == ConnectionPurpose::Large { &mut self.large } else { &mut self.data }
     }
 
-    /// The open connections.
+    /// Returns the open connections.
     fn connections(&self) -> impl Iterator<Item = Connection> {
         [ConnectionPurpose::Data, ConnectionPurpose::Large].into_iter().filter_map(|kind| self.lanes.connection(kind))
     }
@@ -167,14 +167,14 @@ impl PeerLinks {
         lanes.zip(run.first()).is_some_and(|(lanes, first)| lanes.send_run(order_of(first), run))
     }
 
-    /// Waits until a frame like this one may be taken.
+    /// Waits until the queue has room for a frame like this one.
     pub(crate) async fn room(&self, node: NodeId, like: &[u8]) {
         if let Some(lanes) = self.lanes(node) {
             lanes.room(order_of(like), like).await;
         }
     }
 
-    /// Bytes that other agents have not acknowledged.
+    /// Returns the number of bytes that other agents have not acknowledged.
     pub(crate) fn queued(&self) -> usize {
         self.links.lock().values().map(|link| link.lanes.queued()).sum()
     }
@@ -243,7 +243,7 @@ impl PeerLinks {
         }));
     }
 
-    /// Takes a new connection of a link into use. Has to be called on the runtime that carries it.
+    /// Starts to use a new connection of a link. Must be called on the connection's runtime.
     pub(crate) fn take(&self, connection: Connection) {
         let Some(peers) = self.peers.upgrade() else { return };
         let (node, boot, kind) = (connection.peer().node, connection.peer().boot, connection.kind());
@@ -404,7 +404,7 @@ impl PeerLinks {
         }
     }
 
-    /// Every link that was needed so far.
+    /// Returns the status of every link that has been opened.
     pub(crate) fn list(&self) -> Vec<LinkStatus> {
         let links = self.links.lock();
         let status = |(node, link): (&NodeId, &PeerLink)| LinkStatus {
@@ -482,7 +482,7 @@ mod tests {
     };
 
     #[test]
-    fn what_is_addressed_to_a_newer_start_goes_on_to_it() {
+    fn frames_for_a_newer_incarnation_move_to_its_lanes() {
         let lanes = |boot| Lanes::new(NodeId(2), Boot(boot), Arc::new(Receiver { peers: Weak::new() }));
         let (older, newer) = (lanes(6), lanes(7));
         for boot in [6, 7, 6, 7] {

@@ -16,9 +16,9 @@ use tokio::{
 };
 
 /// The timeout of one round.
-const ROUND: Duration = Duration::from_secs(1);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of callers that wait for a round.
-const QUEUE: usize = 8192;
+const WAITING_MAX: usize = 8192;
 
 type ConfirmationReply = oneshot::Sender<Result<(), Option<NodeId>>>;
 
@@ -33,7 +33,7 @@ pub(crate) struct Confirmations {
 impl Confirmations {
     /// Starts the task that runs the rounds. It exits when the last handle is dropped.
     pub(crate) fn start(group: &RaftGroup) -> Self {
-        let (queue, asked) = mpsc::channel(QUEUE);
+        let (queue, asked) = mpsc::channel(WAITING_MAX);
         let last = Arc::default();
         tokio::spawn(boxed(rounds(group.clone(), asked, Arc::clone(&last))));
         Self { queue, last }
@@ -65,7 +65,7 @@ fn raise(last: &Mutex<Time>, began: Time) {
 
 async fn rounds(group: RaftGroup, mut queue: mpsc::Receiver<ConfirmationReply>, last: Arc<Mutex<Time>>) {
     let mut asked = Vec::new();
-    while queue.recv_many(&mut asked, QUEUE).await > 0 {
+    while queue.recv_many(&mut asked, WAITING_MAX).await > 0 {
         let began = now();
         let outcome = round(&group).await;
         if outcome.is_ok() {
@@ -95,7 +95,7 @@ async fn round(group: &RaftGroup) -> Result<(), Option<NodeId>> {
 }
 
 async fn ask_raft(group: &RaftGroup) -> Result<(), Option<NodeId>> {
-    match timeout(ROUND, group.raft.ensure_linearizable()).await {
+    match timeout(ROUND_TIMEOUT, group.raft.ensure_linearizable()).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(
             CheckIsLeaderError::<u64, <TypeConfig as openraft::RaftTypeConfig>::Node>::ForwardToLeader(leader),

@@ -92,7 +92,7 @@ impl DirectoryCopies {
         self.read(Directory::version)
     }
 
-    /// Whether the log is the source.
+    /// Returns whether the log is the source.
     pub(crate) fn is_by_log(&self) -> bool {
         self.by_log.load(Ordering::Acquire)
     }
@@ -184,56 +184,56 @@ mod tests {
     }
 
     #[test]
-    fn the_names_that_have_changed_are_told_as_far_back_as_the_steps_are_kept() {
+    fn changed_names_are_reported_while_their_deltas_are_retained() {
         let copies = DirectoryCopies::new(None, Arc::new(watch::Sender::new(0)));
         let changed = |after| {
             let (version, changed) = copies.changed_after(after);
             let in_order = |changed: Changed| changed.names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
             (version, changed.map(in_order))
         };
-        let told = |names: &[&str]| Some(names.iter().map(ToString::to_string).collect::<BTreeSet<_>>());
-        assert_eq!(changed(0), (0, told(&[])));
+        let name_set = |names: &[&str]| Some(names.iter().map(ToString::to_string).collect::<BTreeSet<_>>());
+        assert_eq!(changed(0), (0, name_set(&[])));
         for (version, change) in [(1, gone("b")), (2, Change::MemberGone(NodeId(7))), (3, gone("a"))] {
-            copies.take_delta(&step(version, change)).expect("it follows");
+            copies.take_delta(&step(version, change)).expect("the delta is the next in sequence");
         }
-        copies.take_delta(&step(2, gone("c"))).expect("it is known already");
-        assert_eq!(changed(0), (3, told(&["a", "b"])));
-        assert_eq!(changed(1), (3, told(&["a"])));
-        assert_eq!(changed(3), (3, told(&[])));
-        assert_eq!(changed(9), (3, None), "a version of another copy");
+        copies.take_delta(&step(2, gone("c"))).expect("a known delta is ignored");
+        assert_eq!(changed(0), (3, name_set(&["a", "b"])));
+        assert_eq!(changed(1), (3, name_set(&["a"])));
+        assert_eq!(changed(3), (3, name_set(&[])));
+        assert_eq!(changed(9), (3, None), "the version belongs to another view");
 
-        copies.take_delta(&step(4, Change::Unplaced(NodeId(7)))).expect("it follows");
+        copies.take_delta(&step(4, Change::Unplaced(NodeId(7)))).expect("the delta is the next in sequence");
         let lost = Changed { unplaced: BTreeSet::from([NodeId(7)]), ..Changed::default() };
         assert_eq!(copies.changed_after(3), (4, Some(lost)));
         assert_eq!(copies.changed_after(4), (4, Some(Changed::default())));
         copies.take_snapshot(Directory::default());
-        assert_eq!(changed(4).0, 4, "an older snapshot is passed over");
+        assert_eq!(changed(4).0, 4, "an older snapshot is ignored");
 
         // A successful start does not count as a change.
         for (version, state) in [(5, NameState::Live), (6, NameState::Dormant)] {
             let moved = Change::NameMoved { name: state.word().into(), state, holder: None, epoch: 1 };
-            copies.take_delta(&step(version, moved)).expect("it follows");
+            copies.take_delta(&step(version, moved)).expect("the delta is the next in sequence");
         }
-        assert_eq!(changed(4), (6, told(&["dormant"])));
+        assert_eq!(changed(4), (6, name_set(&["dormant"])));
     }
 
     /// Watermarks and rollouts change every second, and comparing a million names takes seconds.
     #[test]
-    fn changes_of_replicas_and_deployments_concern_no_name() {
+    fn changes_of_replicas_and_deployments_affect_no_name() {
         let changes = [Change::Replicas(Box::default()), Change::EpochRaised(7), Change::Deployment("d".into(), None)];
         let steps = changes.map(|change| step(1, change));
         assert_eq!(changed_by(&steps), Some(Changed::default()));
     }
 
     #[test]
-    fn after_a_snapshot_it_may_be_any_name() {
+    fn any_name_may_have_changed_after_a_snapshot() {
         let copies = DirectoryCopies::new(None, Arc::new(watch::Sender::new(0)));
-        copies.take_delta(&step(1, gone("a"))).expect("it follows");
+        copies.take_delta(&step(1, gone("a"))).expect("the delta is the next in sequence");
         let mut other = Directory::default();
-        (1..=3).for_each(|version| other.follow(&step(version, gone("b"))).expect("it follows"));
+        (1..=3).for_each(|version| other.follow(&step(version, gone("b"))).expect("the delta is the next in sequence"));
         copies.take_snapshot(other);
         assert_eq!(copies.changed_after(1), (3, None));
-        copies.take_delta(&step(4, gone("b"))).expect("it follows");
+        copies.take_delta(&step(4, gone("b"))).expect("the delta is the next in sequence");
         let names = NameSet::from_iter(["b".into()]);
         assert_eq!(copies.changed_after(3), (4, Some(Changed { names, ..Changed::default() })));
     }

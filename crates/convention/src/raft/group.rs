@@ -40,7 +40,7 @@ const KEPT_BEHIND_SNAPSHOT: u64 = 1000;
 /// The maximum number of entries in one message. Each may hold a thousand commands.
 const ENTRIES_PER_MESSAGE: u64 = 64;
 /// The delay between two attempts to reach an unresponsive voter.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The timeout for sending one part of a snapshot, and for installing the whole snapshot.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(20);
 
@@ -222,7 +222,7 @@ impl RaftNetwork<TypeConfig> for VoterClient {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY))
+        Backoff::new(std::iter::repeat(RETRY_DELAY))
     }
 }
 
@@ -276,7 +276,7 @@ mod tests {
 
     /// Otherwise it would serve reads and renewals from its applied state, which may be older than its commits.
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_starts_again_leads_only_once_it_is_reelected() {
+    async fn a_restarted_leader_leads_only_after_reelection() {
         let (medium, version) = (Medium::Simulated(SimulatedDisk::default()), Arc::new(watch::Sender::new(0)));
         let (mut log, _machine) = storage::open(&medium, version.clone()).unwrap();
         let voters = openraft::Membership::new(vec![BTreeSet::from([1, 2, 3])], ());
@@ -288,6 +288,6 @@ mod tests {
         group.raft.runtime_config().elect(true);
         let mut metrics = group.raft.metrics();
         let stands = metrics.wait_for(|now| now.current_term > 4 || now.state == ServerState::Leader).await.unwrap();
-        assert_eq!(stands.state, ServerState::Candidate, "it does not lead in its old term");
+        assert_eq!(stands.state, ServerState::Candidate, "the leader must not resume its old term");
     }
 }

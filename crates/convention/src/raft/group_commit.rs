@@ -24,7 +24,7 @@ use tokio::{
 const ENTRY_WAIT: Duration = Duration::from_secs(5);
 
 /// The pause after an entry. It lets the agents that were just answered join the next entry, instead of waiting for the one after it.
-const GATHER: Duration = Duration::from_millis(40);
+const BATCH_DELAY: Duration = Duration::from_millis(40);
 
 /// The answers to a batch. If it has failed, the error has the likely leader.
 type Outcome = Result<Vec<Answer>, Option<NodeId>>;
@@ -76,7 +76,7 @@ async fn run(raft: Raft, mut queue: mpsc::Receiver<Waiting>) {
             let own = answers.as_mut().map(|answers| answers.take(commands.len()).collect());
             drop(reply.send(own.map_err(|leader| *leader)));
         }
-        sleep(GATHER).await;
+        sleep(BATCH_DELAY).await;
     }
 }
 

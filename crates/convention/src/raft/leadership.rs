@@ -57,19 +57,19 @@ impl LeadershipView {
 
     /// Returns the leader, as far as this agent knows.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        let by_log = if self.heard_lately() { None } else { self.log_says().leader };
+        let by_log = if self.prefers_reports() { None } else { self.leadership_by_log().leader };
         let by_log = by_log.filter(|leader| *leader != self.me || self.leads_by_log());
         let hint = Some(self.hint.load(Ordering::Relaxed)).filter(|hint| *hint != 0);
         by_log.or(hint.map(NodeId))
     }
 
     /// Returns whether other agents' reports override the local log. They do if they are recent and no leader is appending to the log.
-    fn heard_lately(&self) -> bool {
+    fn prefers_reports(&self) -> bool {
         !self.is_fed() && self.heard.lock().0.is_some_and(|when| when.elapsed() < SILENT_MAX)
     }
 
     /// Returns the leadership according to the local log, or the default on an agent without a log.
-    fn log_says(&self) -> Leadership {
+    fn leadership_by_log(&self) -> Leadership {
         let Some(group) = &self.group else { return Leadership::default() };
         let metrics = group.raft.metrics();
         let now = metrics.borrow();
@@ -92,7 +92,7 @@ impl LeadershipView {
     pub(crate) fn hear(&self, says: &Leadership) {
         let mut heard = self.heard.lock();
         let (when, known) = &mut *heard;
-        if counts_over(says, known) {
+        if supersedes(says, known) {
             (*when, *known) = (Some(Instant::now()), says.clone());
             if says.leader.is_some() {
                 self.hint(says.leader);
@@ -102,8 +102,8 @@ impl LeadershipView {
 
     /// Returns this agent's best knowledge of the leader and the voters.
     pub(crate) fn known(&self) -> Leadership {
-        let log = self.log_says();
-        if log.voters.is_empty() || self.heard_lately() { self.heard.lock().1.clone() } else { log }
+        let log = self.leadership_by_log();
+        if log.voters.is_empty() || self.prefers_reports() { self.heard.lock().1.clone() } else { log }
     }
 
     /// Waits until the leader or the term changes. Never returns on an agent without a log.
@@ -158,7 +158,7 @@ impl LeadershipView {
 
     /// Returns whether this agent no longer receives the log, and other agents report that it is not a voter.
     pub(crate) fn is_dropped(&self) -> bool {
-        self.heard_lately() && !self.heard.lock().1.voters.contains(&self.me)
+        self.prefers_reports() && !self.heard.lock().1.voters.contains(&self.me)
     }
 
     /// Returns whether this agent is the leader and is able to act as one.
@@ -189,7 +189,7 @@ impl LeadershipView {
 
 /// Returns whether a new report replaces the known one. A report that names a leader wins, and then the higher term. The term alone is not
 /// enough, because a voter that was removed while offline keeps raising its term without knowing a leader.
-fn counts_over(says: &Leadership, known: &Leadership) -> bool {
+fn supersedes(says: &Leadership, known: &Leadership) -> bool {
     let order = |of: &Leadership| (of.leader.is_some(), of.term);
     order(says) > order(known) || order(says) == order(known) && says.leader.is_some()
 }
@@ -202,11 +202,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_knows_a_leader_is_believed_though_a_dropped_voter_has_the_higher_term() {
+    fn a_report_with_a_leader_beats_a_removed_voters_higher_term() {
         let of = |term, leader: Option<u64>| Leadership { term, leader: leader.map(NodeId), ..Leadership::default() };
-        assert!(counts_over(&of(17, Some(1)), &of(35, None)) && !counts_over(&of(36, None), &of(17, Some(1))));
-        assert!(counts_over(&of(18, Some(2)), &of(17, Some(1))) && !counts_over(&of(16, Some(3)), &of(17, Some(1))));
-        assert!(counts_over(&of(17, Some(1)), &of(17, Some(1))), "said again, it is known lately");
-        assert!(counts_over(&of(2, None), &of(1, None)) && !counts_over(&of(2, None), &of(2, None)));
+        assert!(supersedes(&of(17, Some(1)), &of(35, None)) && !supersedes(&of(36, None), &of(17, Some(1))));
+        assert!(supersedes(&of(18, Some(2)), &of(17, Some(1))) && !supersedes(&of(16, Some(3)), &of(17, Some(1))));
+        assert!(supersedes(&of(17, Some(1)), &of(17, Some(1))), "a repeated report refreshes the known one");
+        assert!(supersedes(&of(2, None), &of(1, None)) && !supersedes(&of(2, None), &of(2, None)));
     }
 }

@@ -87,7 +87,7 @@ impl Home for Server {
                         (Ok(Some(snapshot)), Some(end)) => {
                             let (vote, meta) = *end;
                             if !is_own(from, &vote) {
-                                return not_its_own(from, &vote);
+                                return not_senders_vote(from, &vote);
                             }
                             if !shared.lineage.may_follow(&shared, from).await || !fork::logs_match(&shared, from).await
                             {
@@ -257,7 +257,7 @@ const fn is_own(from: NodeId, vote: &crate::storage::Vote) -> bool {
     vote.leader_id.node_id == from.0
 }
 
-fn not_its_own(from: NodeId, vote: &crate::storage::Vote) -> ConventionReply {
+fn not_senders_vote(from: NodeId, vote: &crate::storage::Vote) -> ConventionReply {
     tracing::warn!(%from, %vote, "refused a Raft request sent in the name of another host");
     ConventionReply::Refused("a host may send Raft requests only in its own name".into())
 }
@@ -269,7 +269,7 @@ async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) ->
     | Request::Pulse(vote) = &request
         && !is_own(from, vote)
     {
-        return not_its_own(from, vote);
+        return not_senders_vote(from, vote);
     }
     let refused = |error: &dyn Display| ConventionReply::Refused(error.to_string());
     match request {
@@ -379,7 +379,7 @@ async fn propose(shared: &ConventionCore, from: NodeId, address: SocketAddr, mut
         let proposer = directory.member(from);
         let may = |command: &&Command| {
             let is_involved = match command {
-                // A leader that has just lost its place may still propose a move.
+                // A leader that has just been replaced may still propose a move.
                 Command::KeepStates { on, .. } => {
                     on.is_empty() || proposer.is_some_and(|member| member.role == Role::Voter)
                 }
@@ -401,8 +401,8 @@ async fn propose(shared: &ConventionCore, from: NodeId, address: SocketAddr, mut
         return refused(Reason::Protocol, "this agent is not allowed to propose that command");
     }
     for command in &mut commands {
-        if let Command::BootStarted { address: says, .. } = command {
-            *says = seen_address(says, address);
+        if let Command::BootStarted { address: advertised, .. } = command {
+            *advertised = seen_address(advertised, address);
         }
     }
     match proposals::log_here(shared, group, commands).await {
@@ -472,7 +472,7 @@ mod tests {
     use odeon_cluster::directory::{Secret, Token, TokenId};
 
     #[test]
-    fn only_who_belongs_lets_others_in_and_only_a_voter_makes_voters() {
+    fn only_members_admit_hosts_and_only_voters_create_voter_tokens() {
         let member = |role, standing| Member {
             node: NodeId(1),
             name: "one".into(),
@@ -496,9 +496,9 @@ mod tests {
         };
         assert_eq!(made_by(Some(member(Role::Voter, Standing::In))), [true, true, true]);
         assert_eq!(made_by(Some(member(Role::Member, Standing::In))), [false, true, true]);
-        for nobody in [None, Some(member(Role::Client, Standing::In)), Some(member(Role::Voter, Standing::Evicted))] {
-            assert_eq!(made_by(nobody.clone()), [false; 3], "{nobody:?}");
-            assert!(!may_govern(nobody.as_ref(), &Command::Evict { node: NodeId(2) }), "{nobody:?}");
+        for outsider in [None, Some(member(Role::Client, Standing::In)), Some(member(Role::Voter, Standing::Evicted))] {
+            assert_eq!(made_by(outsider.clone()), [false; 3], "{outsider:?}");
+            assert!(!may_govern(outsider.as_ref(), &Command::Evict { node: NodeId(2) }), "{outsider:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::Notify, time::Instant};
 
 /// How long readers use the cached liveness of the hosts.
-const FRESH: Duration = Duration::from_millis(100);
+const CACHED_FOR: Duration = Duration::from_millis(100);
 
 /// The failure detector's view of which hosts are alive.
 #[derive(Debug)]
@@ -37,11 +37,11 @@ impl GossipView {
         self.gossip.lock().suspicions()
     }
 
-    /// Returns a host's liveness, which may be as old as [`FRESH`].
+    /// Returns a host's liveness, which may be as old as [`CACHED_FOR`].
     pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
         {
             let (when, states) = &*self.states.read();
-            if when.is_some_and(|when| when.elapsed() < FRESH) {
+            if when.is_some_and(|when| when.elapsed() < CACHED_FOR) {
                 return states.get(&node).copied().unwrap_or_default();
             }
         }

@@ -97,7 +97,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn every_proposal_gets_exactly_one_result() {
         let (proposals, queue) = Proposals::new();
-        let (answers, mut told) = mpsc::channel(QUEUE + 3);
+        let (answers, mut results) = mpsc::channel(QUEUE + 3);
         for number in 0..QUEUE + 3 {
             let answers = answers.clone();
             proposals.hand_in(Command::Leave { node: NodeId(1) }, move |outcome| {
@@ -107,14 +107,14 @@ mod tests {
         }
         // The last proposals do not fit into the queue, and time out.
         for number in QUEUE..QUEUE + 3 {
-            assert_eq!(told.recv().await, Some((number, ProposeError::NoQuorum.to_string())));
+            assert_eq!(results.recv().await, Some((number, ProposeError::NoQuorum.to_string())));
         }
-        assert!(told.try_recv().is_err());
+        assert!(results.try_recv().is_err());
         drop(queue);
         for number in 0..QUEUE {
-            assert_eq!(told.recv().await, Some((number, ProposeError::Stopping.to_string())));
+            assert_eq!(results.recv().await, Some((number, ProposeError::Stopping.to_string())));
         }
         assert_eq!(proposals.propose(Command::Leave { node: NodeId(1) }).await.unwrap_err(), ProposeError::Stopping);
-        assert!(told.try_recv().is_err());
+        assert!(results.try_recv().is_err());
     }
 }

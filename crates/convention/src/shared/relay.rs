@@ -14,7 +14,7 @@ use odeon_protocol::{NodeId, peer::PeerRequest};
 use std::{net::SocketAddr, time::Duration};
 
 /// The timeout of a relayed request to the leader.
-const HAND_ON: Duration = Duration::from_millis(1500);
+const RELAY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Counts the attempts to which one leader did not reply.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +48,7 @@ pub(crate) async fn ask(
     unanswered: Unanswered,
     within: Duration,
 ) -> Result<ConventionReply, CallError> {
-    match voter_between(shared, leader, unanswered.by(leader)) {
+    match choose_relay(shared, leader, unanswered.by(leader)) {
         Some(voter) => shared.peers.ask_connected(voter, &Request::HandOn(request), within).await,
         None => shared.peers.ask(leader, Request::Peer(request), within).await,
     }
@@ -71,7 +71,7 @@ pub(crate) async fn ask_while_it_leads(
 }
 
 /// Chooses the voter that relays this attempt, if any. The voters take turns.
-fn voter_between(shared: &ConventionCore, leader: NodeId, attempt: usize) -> Option<NodeId> {
+fn choose_relay(shared: &ConventionCore, leader: NodeId, attempt: usize) -> Option<NodeId> {
     let is_cut_off = shared.peers.failing(leader).is_some();
     if leader == shared.me || !is_cut_off && attempt.is_multiple_of(2) {
         return None;
@@ -100,6 +100,6 @@ pub(crate) async fn hand_on(
         return ConventionReply::Refused("this agent knows no leader to relay the request to".into());
     };
     let request = Request::OnBehalf { of, seen_at, request };
-    let answer = shared.peers.ask_connected(leader, &request, HAND_ON).await;
+    let answer = shared.peers.ask_connected(leader, &request, RELAY_TIMEOUT).await;
     answer.unwrap_or_else(|error| ConventionReply::Refused(error.to_string()))
 }

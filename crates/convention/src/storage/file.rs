@@ -49,7 +49,7 @@ pub(super) fn index_of(snapshot: &SnapshotMeta) -> u64 {
     snapshot.last_log_id.map_or(0, |last| last.index)
 }
 
-/// What was on disk when the file was opened.
+/// The contents of the file when it was opened.
 #[derive(Debug, Default)]
 pub(super) struct FoundFile {
     pub(super) vote: Option<Vote>,
@@ -76,7 +76,7 @@ fn advice(error: &redb::Error) -> &'static str {
 /// The reason why the name directory file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// redb refused it.
+    /// redb could not open or read the file.
     #[error("cannot use the name directory file {}: {source}. {}", path.display(), advice(source))]
     File {
         /// The file.

@@ -119,7 +119,7 @@ impl RaftLog {
         self.store.write_times()
     }
 
-    /// Whether the disk is full: nothing is appended and no vote is cast until there is room.
+    /// Returns whether the disk is full. If so, no entry is appended and no vote is cast until there is space.
     pub(crate) fn is_full(&self) -> bool {
         self.store.is_full()
     }

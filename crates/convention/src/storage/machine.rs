@@ -166,7 +166,7 @@ impl RaftStateMachine<TypeConfig> for SharedMachine {
 
     async fn install_snapshot(&mut self, about: &SnapshotMeta, directory: Box<Directory>) -> Result<(), StorageError> {
         self.machine.write().restore(about, (*directory).clone());
-        // Raft waits for it.
+        // Raft waits until the snapshot is on disk.
         self.keep(about, &directory, INSTALLED_AT_ONCE).await?;
         announce(&self.version, self.machine.read().directory.version());
         Ok(())

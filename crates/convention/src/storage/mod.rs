@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
 openraft::declare_raft_types!(
-    /// The types that the directory's Raft group is made of. Its node ids are the agents'.
+    /// The types of the name directory's Raft group. Its node ids are those of the agents.
     pub(crate) TypeConfig:
         D = CommandBatch,
         R = BatchAnswers,

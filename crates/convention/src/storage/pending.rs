@@ -66,7 +66,7 @@ impl PendingWrites {
     }
 
     /// Returns the last index that the snapshot on disk will cover after the next transaction.
-    fn snapshot_then(&self) -> Option<u64> {
+    fn next_snapshot_index(&self) -> Option<u64> {
         let ends = self.next.iter().filter_map(|write| match write {
             Write::Part { part: SnapshotPart { of, ends: Some(_), .. }, .. } => Some(*of),
             _ => None,
@@ -76,7 +76,7 @@ impl PendingWrites {
 
     /// Returns the next transaction, or `None` if nothing can be written now.
     pub(super) fn next(&self) -> Option<WriteGroup<'_>> {
-        let snapshot = self.snapshot_then();
+        let snapshot = self.next_snapshot_index();
         let purge = self.purge.filter(|upto| Some(upto.index) <= snapshot);
         let is_whole = self.behind.is_empty() && (!self.has_hole() || purge.is_some());
         (!self.next.is_empty() || purge.is_some()).then_some(WriteGroup { writes: &self.next, purge, is_whole })
@@ -84,7 +84,7 @@ impl PendingWrites {
 
     /// Records that the transaction is on disk. Returns its writes, which the caller must acknowledge.
     pub(super) fn written(&mut self) -> Vec<Write> {
-        self.snapshot = self.snapshot_then();
+        self.snapshot = self.next_snapshot_index();
         let written = std::mem::take(&mut self.next);
         let purge = self.purge.take_if(|upto| Some(upto.index) <= self.snapshot);
         self.last = self.last.max(purge.map(|upto| upto.index));

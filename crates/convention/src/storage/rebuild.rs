@@ -16,7 +16,7 @@ use odeon_sys::medium::Medium;
 use openraft::{EntryPayload, LeaderId};
 use std::collections::BTreeSet;
 
-/// What a voter's file holds.
+/// The contents of a voter's file.
 #[derive(Debug)]
 pub struct VoterFile {
     /// The name directory after all entries of the file.

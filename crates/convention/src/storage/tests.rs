@@ -33,7 +33,7 @@ impl StoreBuilder<TypeConfig, RaftLog, SharedMachine, TempDir> for Builder {
 }
 
 #[test]
-fn openrafts_own_suite_is_passed() {
+fn the_storage_passes_openrafts_test_suite() {
     Suite::test_all(Builder).unwrap();
 }
 
@@ -77,7 +77,7 @@ fn entry(index: u64, commands: Vec<Command>) -> LogEntry {
 }
 
 #[tokio::test]
-async fn what_was_written_is_there_after_the_file_is_opened_again() {
+async fn writes_survive_reopening_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let vote = Vote::new(3, 1);
     {
@@ -105,7 +105,7 @@ async fn what_was_written_is_there_after_the_file_is_opened_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_full_disk_does_not_take_waits_for_room() {
+async fn writes_to_a_full_disk_wait_for_space() {
     let disk = SimulatedDisk::default();
     let reopen = || open(&Medium::Simulated(disk.clone()), Arc::new(watch::Sender::new(0))).unwrap();
     let (mut log, _machine) = reopen();
@@ -134,7 +134,7 @@ async fn what_a_full_disk_does_not_take_waits_for_room() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_none_is_named() {
+async fn an_invalid_file_is_named_in_the_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("directory.redb");
     std::fs::write(&path, b"this is no database").unwrap();
@@ -144,20 +144,20 @@ async fn a_file_that_is_none_is_named() {
 
 /// Corruption anywhere in the file is either reported or harmless.
 #[tokio::test]
-async fn a_file_that_was_changed_behind_its_back_is_refused_or_holds_the_same() {
+async fn a_corrupted_file_is_refused_or_has_unchanged_contents() {
     let dir = tempfile::tempdir().unwrap();
     let path = survivor(dir.path()).await;
     let whole = VoterFile::read(&Medium::File(path.to_owned())).unwrap();
-    let refusals = changed_behind_its_back(&path, &whole).await;
-    // A debug build of redb fills what is free.
+    let refusals = count_refused_corruptions(&path, &whole).await;
+    // A debug build of redb overwrites unused space.
     assert!(refusals > 20, "{refusals}");
     std::fs::rename(dir.path().join("killed.redb"), &path).unwrap();
-    let refusals = changed_behind_its_back(&path, &whole).await;
+    let refusals = count_refused_corruptions(&path, &whole).await;
     assert!(refusals > 2, "{refusals}");
 }
 
 /// Returns how many of 200 corruptions prevent opening the file. After all others, its contents must be unchanged.
-async fn changed_behind_its_back(path: &Path, whole: &VoterFile) -> u32 {
+async fn count_refused_corruptions(path: &Path, whole: &VoterFile) -> u32 {
     let good = std::fs::read(path).unwrap();
     let used: Vec<usize> = (0..good.len()).filter(|at| good[*at] != 0).collect();
     let all = |kept: &VoterFile| kept.directory.parts().map(|part| part.encode()).collect::<Vec<_>>();
@@ -184,7 +184,7 @@ async fn changed_behind_its_back(path: &Path, whole: &VoterFile) -> u32 {
 }
 
 /// Creates the file of a build of the next feature level: the level is raised, followed by an entry that this build cannot decode.
-async fn of_a_later_build(dir: &Path, raised: bool) -> std::path::PathBuf {
+async fn later_build_file(dir: &Path, raised: bool) -> std::path::PathBuf {
     let (mut log, _) = open_in(dir);
     let raise = Command::RaiseLevel { level: FEATURE_LEVEL + 1, voters: Vec::new() };
     let commands = if raised { vec![raise] } else { Vec::new() };
@@ -205,14 +205,17 @@ fn refused(path: &Path) -> String {
 #[tokio::test]
 async fn a_log_that_a_later_build_wrote_is_refused_with_its_level() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let said = refused(&of_a_later_build(dirs[0].path(), true).await);
-    assert!(said.contains(&format!("Start a release with feature level {} or later", FEATURE_LEVEL + 1)), "{said}");
-    let said = refused(&of_a_later_build(dirs[1].path(), false).await);
-    assert!(said.contains("cannot decode a log entry"), "{said}");
+    let error_text = refused(&later_build_file(dirs[0].path(), true).await);
+    assert!(
+        error_text.contains(&format!("Start a release with feature level {} or later", FEATURE_LEVEL + 1)),
+        "{error_text}"
+    );
+    let error_text = refused(&later_build_file(dirs[1].path(), false).await);
+    assert!(error_text.contains("cannot decode a log entry"), "{error_text}");
 }
 
 #[tokio::test]
-async fn a_snapshot_of_a_higher_level_is_refused_although_it_reads() {
+async fn a_snapshot_of_a_higher_level_is_refused_although_it_decodes() {
     let dir = tempfile::tempdir().unwrap();
     let Command::Found { convention, ca_key, founder } = founding() else { unreachable!() };
     let founder = Joiner { level: FEATURE_LEVEL + 1, ..founder };
@@ -225,14 +228,14 @@ async fn a_snapshot_of_a_higher_level_is_refused_although_it_reads() {
         .unwrap();
     let kept = VoterFile::read(&Medium::File(path.to_owned()));
     assert!(matches!(kept, Err(OpenError::Later { .. })), "{kept:?}");
-    let said = refused(&path);
+    let error_text = refused(&path);
     assert!(
-        said.contains(&format!("supports only level {FEATURE_LEVEL}. Start a release with feature level")),
-        "{said}"
+        error_text.contains(&format!("supports only level {FEATURE_LEVEL}. Start a release with feature level")),
+        "{error_text}"
     );
 }
 
-/// A file whose log goes beyond what is known to be committed.
+/// Creates a file whose log has entries that are not known to be committed.
 async fn survivor(dir: &Path) -> std::path::PathBuf {
     let (mut log, _) = open_in(dir);
     // A fourth host is a standby.
@@ -244,14 +247,14 @@ async fn survivor(dir: &Path) -> std::path::PathBuf {
     let entries = [first, entry(1, vec![founding()]), entry(2, vec![create(1)]), entry(3, vec![create(2)])];
     log.save_committed(Some(entries[2].log_id)).await.unwrap();
     log.blocking_append(entries).await.unwrap();
-    // As it is where the agent is killed now.
+    // Copy the file as it would be if the agent were killed now.
     std::fs::copy(dir.join("directory.redb"), dir.join("killed.redb")).unwrap();
     log.close().await;
     dir.join("directory.redb")
 }
 
 #[tokio::test]
-async fn all_that_a_survivor_has_is_read_committed_or_not() {
+async fn a_survivors_committed_and_uncommitted_entries_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let kept = VoterFile::read(&Medium::File(survivor(dir.path()).await)).unwrap();
     assert_eq!(kept.directory.tokens().count(), 2);
@@ -262,7 +265,7 @@ async fn all_that_a_survivor_has_is_read_committed_or_not() {
 
 /// A message that takes longer than a heartbeat interval to reach another voter would be resent forever.
 #[tokio::test]
-async fn entries_for_another_voter_are_read_as_many_as_one_message_takes() {
+async fn reads_for_replication_are_limited_to_one_message() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open_in(dir.path());
     let large = |index| entry(index, vec![claim_with(LOG_BYTES / 3)]);
@@ -310,7 +313,7 @@ async fn a_rebuilt_group_has_one_voter_and_later_terms() {
 }
 
 #[test]
-fn the_file_is_its_owners_alone() {
+fn only_the_owner_can_access_the_file() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     drop(open_in(dir.path()));

@@ -65,7 +65,7 @@ pub(super) enum Write {
     },
     /// Causes a transaction, which writes the commit index. It is not acknowledged.
     Committed,
-    /// Closes the file; nothing is written after it.
+    /// Closes the file. Nothing is written afterwards.
     Close {
         done: oneshot::Sender<()>,
     },
@@ -76,7 +76,7 @@ pub(super) enum Write {
 pub(super) struct SnapshotPart {
     /// The snapshot's key: the index of the newest entry that it covers.
     pub(super) of: u64,
-    /// From 0.
+    /// The part's number, counted from 0.
     pub(super) number: u32,
     pub(super) content: directory::DirectoryPart,
     /// The snapshot's metadata. Only the last part has it.
@@ -84,7 +84,7 @@ pub(super) struct SnapshotPart {
 }
 
 impl SnapshotPart {
-    /// All parts of a snapshot, one after the other.
+    /// Returns all parts of a snapshot in order.
     pub(super) fn all(about: &SnapshotMeta, directory: &Directory) -> impl Iterator<Item = Self> + Send + use<> {
         let (about, mut parts) = (about.clone(), directory.parts().zip(0..).peekable());
         std::iter::from_fn(move || {
@@ -128,7 +128,7 @@ impl fmt::Debug for WriterHandle {
 }
 
 impl Store {
-    /// Opens or makes the file and starts its thread, which ends when the last clone is dropped.
+    /// Opens or creates the file and starts the writer thread, which exits when the last clone is dropped.
     pub(super) fn open(medium: &Medium) -> Result<(Self, FoundFile), OpenError> {
         let path = medium.path();
         let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
@@ -172,7 +172,7 @@ impl Store {
         }
     }
 
-    /// Writes and waits until it is on disk.
+    /// Submits a write, and waits until it is on disk.
     pub(super) async fn written(&self, write: impl FnOnce(WriteDone) -> Write) -> io::Result<()> {
         Self::end(self.begin(write)?).await
     }
@@ -191,7 +191,7 @@ impl Store {
         written.await.map_err(|_| io::Error::other("the storage thread has stopped"))?
     }
 
-    /// Closes the file; returns when that is done.
+    /// Closes the file, and waits until it is closed.
     pub(super) async fn close(&self) {
         let (done, wait) = oneshot::channel();
         if self.write(Write::Close { done }).is_ok() {
@@ -336,7 +336,7 @@ impl StoreWriter {
         closing.map_or(WriteProgress::Done, WriteProgress::Closing)
     }
 
-    /// Writes what is next, in one transaction.
+    /// Writes the next group of pending writes in one transaction.
     fn commit(&mut self) -> Result<(), redb::Error> {
         let Some(group) = self.pending.next().filter(|_| !self.failed) else { return Err(redb::Error::PreviousIo) };
         let database = match self.database.take() {

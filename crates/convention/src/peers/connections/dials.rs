@@ -23,7 +23,7 @@ use tokio::{
 /// The minimum delay after a failed dial.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 /// This many consecutive refusals mean that this host is no longer a member. One is not enough, because an agent's view may be stale.
-const REFUSALS: u32 = 6;
+const REFUSALS_MAX: u32 = 6;
 
 const STOPPING: &str = "the agent is stopping";
 
@@ -58,7 +58,7 @@ impl PeerConnections {
         }));
     }
 
-    /// The open control connection to a peer, or a new one.
+    /// Returns the open control connection to a peer, or dials a new one.
     pub(crate) async fn control(&self, node: NodeId) -> Result<Control, CallError> {
         let way = self.way(node);
         if let Some(control) = way.open() {
@@ -105,7 +105,7 @@ impl PeerConnections {
         }
     }
 
-    /// Dials a peer on the runtime that is to carry the connection.
+    /// Dials a peer on the runtime that will run the connection.
     pub(crate) async fn dial(&self, node: NodeId, kind: ConnectionPurpose) -> Result<Connection, CallError> {
         let unreachable = |why: String| CallError::Unreachable { node, why };
         let way = self.home().and_then(|home| home.way_to(node));
@@ -149,7 +149,9 @@ impl PeerConnections {
                 self.way(node).refuses.store(true, Ordering::Relaxed);
                 match self.home() {
                     Some(home) if home.is_leased() => self.refusals.store(0, Ordering::Relaxed),
-                    Some(home) if self.refusals.fetch_add(1, Ordering::Relaxed) + 1 >= REFUSALS => home.kept_out(&why),
+                    Some(home) if self.refusals.fetch_add(1, Ordering::Relaxed) + 1 >= REFUSALS_MAX => {
+                        home.kept_out(&why)
+                    }
                     _ => {}
                 }
                 unreachable(why)

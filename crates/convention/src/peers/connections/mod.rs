@@ -54,13 +54,13 @@ const LINGER: Duration = Duration::from_secs(2);
 
 /// The callbacks from the connections to the rest of the cluster layer.
 pub(crate) trait Home: Send + Sync + 'static {
-    /// Answers a request of another agent, or of this one to itself. `address` is where it came from.
+    /// Handles a request from another agent, or from this agent itself. `address` is the sender's address.
     fn answer(&self, from: NodeId, address: SocketAddr, request: Request) -> Answering<ConventionReply>;
 
-    /// Serves a stream of answers.
+    /// Serves a request whose reply is a stream.
     fn subscribe(&self, from: NodeId, request: Request, publisher: Publisher) -> Answering<()>;
 
-    /// Takes a datagram.
+    /// Handles a datagram.
     fn datagram(&self, from: NodeId, body: &[u8]);
 
     /// Called when an agent has proven that it belongs to a later recovery of the name directory.
@@ -160,7 +160,7 @@ impl fmt::Debug for PeerConnections {
 }
 
 impl PeerConnections {
-    /// Has to be called on the convention's runtime.
+    /// Must be called on the convention's runtime.
     pub(crate) fn new(
         endpoint: Endpoint,
         boot: Boot,
@@ -204,7 +204,7 @@ impl PeerConnections {
         self.service.read().clone()
     }
 
-    /// Drops the service: it holds handles of this convention.
+    /// Drops the service, because it holds handles to this convention.
     pub(crate) fn forget_service(&self) {
         *self.service.write() = None;
     }
@@ -218,7 +218,7 @@ impl PeerConnections {
         self.home.get()
     }
 
-    /// Asks another agent, dialling it first if need be.
+    /// Sends a request to another agent, and dials it first if necessary.
     pub(crate) async fn ask(
         &self,
         node: NodeId,
@@ -237,7 +237,7 @@ impl PeerConnections {
             };
             let left = until.saturating_duration_since(Instant::now());
             match control.request(body.clone(), left, request.urgency()).await {
-                // The connection was lost before the request went out: another may be there already.
+                // The connection was lost before the request was sent, and a new one may already exist.
                 Err(RequestError::Lost { may_have_run: false, .. }) if Instant::now() < until => {
                     self.forget(node, &control);
                 }
@@ -304,13 +304,13 @@ impl PeerConnections {
         peer_reply(node, reply)
     }
 
-    /// The open control connection to a peer.
+    /// Returns the open control connection to a peer.
     pub(crate) fn connected_to(&self, node: NodeId) -> Option<Control> {
         let way = self.controls.lock().get(&node).cloned();
         way?.open()
     }
 
-    /// The peers that a control connection is open to.
+    /// Returns the peers that have an open control connection.
     pub(crate) fn connected(&self) -> Vec<(NodeId, Control)> {
         let ways = self.controls.lock();
         ways.iter().filter_map(|(node, way)| Some((*node, way.open()?))).collect()
@@ -329,7 +329,7 @@ impl PeerConnections {
         way.refuses.load(Ordering::Relaxed) && way.open().is_none()
     }
 
-    /// Runs something on the convention's runtime.
+    /// Spawns a task on the convention's runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(boxed(task));
     }
@@ -341,7 +341,7 @@ impl PeerConnections {
         }
     }
 
-    /// The runtime that carries connections of that kind.
+    /// Returns the runtime that runs connections of this kind.
     pub(crate) fn runtime_of(&self, kind: ConnectionPurpose) -> &runtime::Handle {
         match kind {
             ConnectionPurpose::Control => &self.runtime,

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 /// How long callers wait: much less than a dial may take.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// The rest of an agent that knows one other, and lets everybody in.
+/// A stand-in for the rest of the agent. It knows one peer and admits every host.
 struct Acquainted {
     peers: Weak<PeerConnections>,
     other: SocketAddr,
@@ -94,7 +94,7 @@ fn agent(
     peers
 }
 
-/// Delivers what is sent from now on, for as long as a caller waits.
+/// Delivers the packets that are sent from now on, for as long as a caller waits.
 async fn carry(network: &SimulatedNetwork) {
     for _ in 0..PATIENCE.as_millis() {
         network.take_sent().into_iter().for_each(|packet| network.deliver(packet));
@@ -119,17 +119,17 @@ async fn callers_that_give_up_share_one_dial_and_leave_a_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dial_that_nobody_waits_for_is_known_to_have_failed() {
+async fn an_abandoned_dial_still_records_its_failure() {
     let network = SimulatedNetwork::default();
     let [one, two] = pair(&network);
     assert!(one.ask(two.me, Request::WhoLeads, PATIENCE).await.is_err());
     sleep(Duration::from_secs(10)).await;
     assert_eq!(one.failing(two.me).map(|failing| failing.dials), Some(1));
-    assert_eq!(network.take_sent().len(), 1, "and is not repeated for nobody");
+    assert_eq!(network.take_sent().len(), 1, "the dial is not repeated without a caller");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_dial_takes_the_connection_that_the_peer_makes() {
+async fn a_caller_waiting_for_a_dial_uses_an_incoming_connection() {
     let network = SimulatedNetwork::default();
     let [one, two] = pair(&network);
     let peer_dials = async {
@@ -162,6 +162,6 @@ async fn a_request_fails_as_soon_as_its_peer_has_restarted() {
 }
 
 #[test]
-fn only_a_voters_certificate_speaks_for_one() {
+fn only_a_voter_certificate_permits_voting() {
     assert_eq!([None, Some(Role::Voter), Some(Role::Member)].map(may_vote), [true, true, false]);
 }

@@ -26,7 +26,7 @@ fn about(index: u64) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(id(index)), snapshot_id: index.to_string(), ..SnapshotMeta::default() }
 }
 
-/// A directory with so many names.
+/// Returns a name directory with this many names.
 fn directory(names: u64) -> Directory {
     let mut directory = Directory::default();
     directory.apply(&founding());
@@ -72,7 +72,7 @@ async fn the_log_does_not_wait_for_a_large_snapshot() {
     }
     assert!(began.elapsed() <= SYNC * 6 && !build.is_finished(), "{:?}", began.elapsed());
     build.await.unwrap();
-    assert!(began.elapsed() > SYNC * 10, "it has many parts");
+    assert!(began.elapsed() > SYNC * 10, "the snapshot has many parts");
     log.close().await;
     let (mut log, machine) = on(&disk);
     assert_eq!(kept(&mut log).await, [6, 7, 8]);
@@ -93,7 +93,7 @@ async fn the_log_is_purged_only_once_the_snapshot_is_on_disk() {
         // Writes that do not depend on the snapshot proceed.
         log.save_vote(&Vote::new(2, 1)).await.unwrap();
         assert_eq!(kept(&mut log).await, [11]);
-        assert!(!append.is_finished(), "there is a hole before it");
+        assert!(!append.is_finished(), "the append waits until the gap is filled");
         let whole = directory(3);
         if loses_power {
             disk.cut_power(0);
@@ -120,12 +120,12 @@ async fn the_log_is_purged_only_once_the_snapshot_is_on_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_never_takes_the_place_of_a_later_one() {
+async fn a_snapshot_never_replaces_a_newer_one() {
     let disk = SimulatedDisk::default();
     let (log, mut machine) = on(&disk);
     let later = directory(9);
     machine.install_snapshot(&about(10), Box::new(later.clone())).await.unwrap();
-    // One that was begun before.
+    // An older snapshot, which was started earlier, finishes last.
     machine.keep(&about(4), &directory(2), 1).await.unwrap();
     let current = machine.get_current_snapshot().await.unwrap().unwrap();
     assert_eq!((current.meta.last_log_id, *current.snapshot), (Some(id(10)), later.clone()));
@@ -145,8 +145,8 @@ async fn a_snapshot_that_lacks_a_part_is_refused() {
     let parts = redb::TableDefinition::<(u64, u32), &[u8]>::new("snapshot");
     write.open_table(parts).unwrap().remove((10, 1)).unwrap();
     write.commit().unwrap();
-    let said = refused(&path);
-    assert!(said.contains("is missing part 1 of 2") && said.contains("Restore a backup"), "{said}");
+    let error_text = refused(&path);
+    assert!(error_text.contains("is missing part 1 of 2") && error_text.contains("Restore a backup"), "{error_text}");
 }
 
 /// A follower. While it receives each part, the name directory applies half as many deltas as it retains.
@@ -182,7 +182,7 @@ impl Follower for Slow {
 }
 
 #[tokio::test]
-async fn a_follower_is_given_a_large_directory_once_though_that_is_busy() {
+async fn a_follower_needs_only_one_snapshot_of_a_large_busy_directory() {
     let (_log, mut machine) = on(&SimulatedDisk::default());
     machine.install_snapshot(&about(5), Box::new(directory(20_000))).await.unwrap();
     let (copy, draft) = (Directory::default(), Draft::default());
