@@ -136,7 +136,7 @@ mod tests {
     const W2: Towards = Towards::Process(WorkerId(2));
 
     #[test]
-    fn a_forwarded_ask_counts_where_it_went_last() {
+    fn a_forwarded_ask_is_tracked_at_its_latest_destination() {
         let mut asks = AskTable::default();
         assert_eq!(asks.insert((place(1), 7), W1, &ask(place(5), 0), Time::ZERO), None);
         let before = asks.insert((place(1), 7), W2, &ask(place(6), 0), Time::ZERO);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ask_outlives_its_askers_limit_only_a_little() {
+    fn an_ask_expires_shortly_after_its_timeout() {
         let mut asks = AskTable::default();
         asks.insert((place(1), 7), W1, &ask(place(5), 1000), Time::ZERO);
         assert!(asks.expire(Time::ZERO + Duration::from_secs(2)).is_empty());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ask_that_another_message_asks_since_stays() {
+    fn an_ask_stays_open_when_another_message_carries_it() {
         let mut asks = AskTable::default();
         asks.insert((place(1), 7), W1, &ask(place(5), 0), Time::ZERO);
         assert_eq!(asks.remove_message(&(place(1), 7), (place(5), 8, 1)), None);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_asker_waits_for_nothing() {
+    fn the_asks_of_a_lost_asker_are_removed() {
         let mut asks = AskTable::default();
         asks.insert((place(1), 7), W1, &ask(place(5), 0), Time::ZERO);
         asks.insert((place(2), 7), W1, &ask(place(5), 0), Time::ZERO);

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_can_go_out_again() {
+    fn a_returned_message_can_be_resent() {
         let ask = ask(&[Extension::To("n"), Extension::Chain(b"chain")]);
         let why = Why::not_run(Reason::ActorStopped, "it stopped");
         let back = read(&returned(&ask, &why)).unwrap();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_why() {
+    fn a_failure_carries_its_reason() {
         let why = Why { reason: Reason::WorkerLost, text: "gone".into(), may_have_run: true };
         let failure = read(&failure((place(3), 6), place(2), &why)).unwrap();
         assert_eq!((failure.header.to, failure.header.correlation), (place(3), 6));

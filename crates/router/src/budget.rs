@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gates_shut_in_turn_and_open_again() {
+    fn gates_close_in_order_and_reopen() {
         let mut budget = Budget::default();
         let mut look = |local, peers| {
             budget.look(Time::ZERO, local, peers);

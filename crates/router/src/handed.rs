@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_not_ended_is_told_with_its_numbers() {
+    fn outstanding_messages_are_reported_with_their_sequence_numbers() {
         let mut handed = HandedMessages::default();
         for number in u32::MAX - 2..=u32::MAX {
             handed.add((at(4), at(9)), &message(number));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_back_from_nobody_knows_whom_is_told_of_nobody() {
+    fn a_message_returned_by_an_unknown_member_is_not_reported_as_lost() {
         let mut handed = HandedMessages::default();
         handed.add((at(4), at(8)), &message(3));
         handed.add((at(4), at(9)), &message(4));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_of_a_sender_that_is_gone() {
+    fn the_messages_of_a_removed_sender_are_not_reported() {
         let mut handed = HandedMessages::default();
         handed.add((at(4), at(9)), &message(3));
         assert_eq!(handed.forget_senders(|from| from == at(1)), [(at(9), 1)]);

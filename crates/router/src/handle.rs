@@ -33,7 +33,7 @@ use std::{
 use tokio::{runtime, sync::Notify, time};
 
 /// How long the router keeps reading from a process after writing to it has ended.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FINAL_READ_WAIT: Duration = Duration::from_secs(1);
 
 /// The sender and flow for a signal that need not follow any messages.
 pub const NOBODY: (Direct, u32) = (Direct::NONE, 0);
@@ -374,7 +374,7 @@ async fn serve(
         // The process may have exited while its last frames are still in flight, so continue to read below.
         _ = write_frames(outbox, writer) => {}
     }
-    time::timeout(LAST_WORDS, reading).await.unwrap_or(None)
+    time::timeout(FINAL_READ_WAIT, reading).await.unwrap_or(None)
 }
 
 async fn read(

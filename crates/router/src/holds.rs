@@ -138,7 +138,7 @@ impl Holds {
     /// Removes and returns all frames held for the name, in delivery order.
     pub(crate) fn release(&mut self, name: &str) -> Vec<HeldFrame> {
         let Some(queue) = self.names.remove(name) else { return Vec::new() };
-        let released = by_number(queue.returned.into_iter().chain(queue.fresh).collect());
+        let released = sort_by_sequence(queue.returned.into_iter().chain(queue.fresh).collect());
         self.bytes -= released.iter().map(|held| held.frame.len()).sum::<usize>();
         released
     }
@@ -194,7 +194,7 @@ impl Holds {
 }
 
 /// Sorts the frames of each flow by sequence number. Each flow keeps the positions that it had in the list.
-fn by_number(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
+fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
     let mut flows = HashMap::<_, (u32, Vec<(u32, usize)>), FastHash>::default();
     let mut in_order = true;
     for (place, held) in held.iter().enumerate() {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_back_goes_first() {
+    fn returned_frames_are_released_first() {
         let mut holds = Holds::default();
         for (frame, kind) in [(b"new1", FRESH), (b"old1", BACK), (b"old2", BACK), (b"new2", FRESH)] {
             holds.push("n", held(frame), kind, Time::ZERO).unwrap();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_from_several_places_goes_by_its_numbers() {
+    fn frames_returned_from_several_addresses_are_sorted_by_sequence_number() {
         let mut holds = Holds::default();
         for (flow, sequence) in [(7, 1), (8, 5), (7, u32::MAX), (7, 0), (0, 3), (0, 2)] {
             let frame = Frame::new(Header { flow, sequence, ..Header::new(Kind::Tell) }, &[], b"");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_is_asked_once_and_again_when_a_frame_starts() {
+    fn the_controller_is_asked_once_and_again_when_a_frame_starts_the_actor() {
         let mut holds = Holds::default();
         let mut push = |kind| holds.push("n", held(b"f"), kind, Time::ZERO);
         assert_eq!(push(FRESH), Ok(HoldOutcome::Ask));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn too_much_is_refused_until_frames_are_released_or_expire() {
+    fn frames_over_the_limit_are_refused_until_others_are_released_or_expire() {
         let mut holds = Holds { limit: 3, ..Holds::default() };
         assert_eq!(holds.push("n", held(b"abc"), FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
         assert_eq!(holds.push("n", held(b"d"), FRESH, Time::ZERO), Err("d".into()));
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_for_ever() {
+    fn held_frames_expire() {
         let mut holds = Holds::default();
         let later = Time::ZERO + Duration::from_secs(6);
         holds.push("n", held(b"early"), FRESH, Time::ZERO).unwrap();

@@ -1,4 +1,4 @@
-//! The way from the router to other agents.
+//! The router's connection to other agents.
 
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{NodeId, Reason};

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_say_which_process() {
+    fn the_block_determines_the_process() {
         let table = table();
         assert_eq!(table.route(here(1, 0)), Route::Troupe);
         assert_eq!(table.route(here(2, 5)), Route::Process(W1));
@@ -219,13 +219,13 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_boot_is_nobody() {
+    fn an_earlier_incarnation_has_no_route() {
         let old = Direct { boot: Boot(9), ..here(2, 5) };
         assert_eq!(table().route(old), Route::Nobody(Reason::HostLost));
     }
 
     #[test]
-    fn another_node_is_its_agents_until_that_boot_is_dead() {
+    fn another_node_is_routed_to_its_agent_until_that_incarnation_is_dead() {
         let mut table = table();
         let there = |boot| Direct { node: NodeId(2), boot: Boot(boot), serial: Serial(7) };
         table.learn(&"n".into(), NamePlace { place: there(5), epoch: 1 });
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_place_is_nobodys_until_its_host_is() {
+    fn a_lost_address_is_remembered_until_its_host_is_dead() {
         let mut table = table();
         let there = |serial| Direct { node: NodeId(2), boot: Boot(5), serial: Serial(serial) };
         table.place_lost(there(7));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_process_takes_its_blocks_and_names_along() {
+    fn losing_a_process_removes_its_blocks_and_names() {
         let mut table = table();
         table.learn(&"mine".into(), NamePlace { place: here(2, 1), epoch: 4 });
         table.learn(&"other".into(), NamePlace { place: Direct { node: NodeId(2), ..here(2, 1) }, epoch: 5 });
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_of_a_block_speaks_for_it() {
+    fn only_the_owner_of_a_block_may_send_from_it() {
         let table = table();
         assert!(table.owns(W1, here(2, 5)));
         assert!(!table.owns(WorkerId(2), here(2, 5)));

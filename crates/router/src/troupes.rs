@@ -124,31 +124,31 @@ impl TroupeRoutes {
     pub(crate) fn settled(&mut self, report: &Header) {
         let count = u32::try_from(report.correlation).unwrap_or(u32::MAX);
         let had = self.handed.remove(report.from, (report.to, report.flow), report.sequence, count);
-        self.lessen(report.from, had);
+        self.reduce_load(report.from, had);
     }
 
     /// Removes a message from a member's load because it was returned, could not be delivered, or was an ask that has finished.
     pub(crate) fn came_back(&mut self, member: Direct, (sender, flow): (Direct, u32), number: u32) {
         let had = self.handed.remove(member, (sender, flow), number, 1);
-        self.lessen(member, had);
+        self.reduce_load(member, had);
     }
 
     /// Like `came_back`, but for an unknown member. An agent does not name the member if it belonged to one of its earlier incarnations.
     pub(crate) fn came_back_from_any(&mut self, (sender, flow): (Direct, u32), number: u32) {
         if let Some(member) = self.handed.remove_from_any((sender, flow), number) {
-            self.lessen(member, 1);
+            self.reduce_load(member, 1);
         }
     }
 
     /// Reduces a member's load when a local ask outside any flow is answered, forwarded or forgotten.
     pub(crate) fn ask_ended(&mut self, of: Direct) {
-        self.lessen(of, 1);
+        self.reduce_load(of, 1);
     }
 
     /// Stops counting the messages of local senders that are gone, because their outcome will not be reported.
     pub(crate) fn forget_senders(&mut self, gone: impl Fn(Direct) -> bool) {
         for (member, had) in self.handed.forget_senders(gone) {
-            self.lessen(member, had);
+            self.reduce_load(member, had);
         }
     }
 
@@ -198,7 +198,7 @@ impl TroupeRoutes {
         self.in_hand.get(&member).copied().unwrap_or(0)
     }
 
-    fn lessen(&mut self, member: Direct, count: u32) {
+    fn reduce_load(&mut self, member: Direct, count: u32) {
         if let Some(in_hand) = self.in_hand.get_mut(&member) {
             *in_hand = in_hand.saturating_sub(count);
         }
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_busy_member_takes_it_and_growth_is_asked_for_once() {
+    fn the_least_busy_member_is_chosen_and_growth_is_requested_once() {
         let mut troupes = TroupeRoutes::default();
         assert_eq!(troupes.pick(place(1, 1), &tell(0), Time::ZERO), Pick::Unknown);
         troupes.set(place(1, 1), &[place(1, 10), place(1, 11)], true, Time::ZERO);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_host_goes_first_unless_it_has_twice_as_much() {
+    fn a_local_member_is_preferred_unless_it_has_twice_the_load() {
         let mut troupes = TroupeRoutes::default();
         troupes.set(place(1, 1), &[place(1, 10), place(2, 20)], false, Time::ZERO);
         assert_eq!(picked(&mut troupes, 0).0, 10);
@@ -262,13 +262,13 @@ mod tests {
     }
 
     #[test]
-    fn a_member_out_of_reach_takes_nothing_as_long_as_there_are_others() {
+    fn an_unreachable_member_is_skipped_while_others_are_reachable() {
         let mut troupes = TroupeRoutes::default();
         troupes.set(place(1, 1), &[place(1, 10), place(2, 20), place(3, 30)], false, Time::ZERO);
         troupes.set_reachable(NodeId(2), false);
         assert_eq!([0, 1, 2, 3, 4].map(|number| picked(&mut troupes, number).0), [10, 30, 10, 10, 30]);
         troupes.set(place(1, 1), &[place(2, 20)], false, Time::ZERO);
-        assert_eq!(picked(&mut troupes, 0).0, 20, "it may be back in time");
+        assert_eq!(picked(&mut troupes, 0).0, 20, "the only member is chosen, because its host may reconnect");
         troupes.set(place(1, 1), &[place(2, 20), place(3, 30)], false, Time::ZERO);
         troupes.set_reachable(NodeId(2), true);
         troupes.set_reachable(NodeId(3), false);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_troupe_that_is_not_used_any_more_is_forgotten_unless_a_member_has_something() {
+    fn an_idle_troupe_is_forgotten_unless_messages_are_outstanding() {
         let mut troupes = TroupeRoutes::default();
         let later = Time::ZERO + TROUPE_KEPT_FOR;
         troupes.set(place(1, 1), &[place(1, 10)], false, Time::ZERO);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_gone_takes_nothing() {
+    fn a_removed_member_is_not_chosen() {
         let mut troupes = TroupeRoutes::default();
         troupes.set(place(1, 1), &[place(1, 10), place(1, 11)], false, Time::ZERO);
         troupes.member_gone(place(1, 1), place(1, 10));

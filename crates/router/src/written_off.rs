@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_off_is_known_for_a_while() {
+    fn written_off_messages_are_remembered_until_they_expire() {
         let mut all = WrittenOff::default();
         all.add(message_of(&sent(4)), Time::ZERO);
         assert!(all.has(&back(4, 2)) && !all.has(&back(5, 2)));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_that_has_the_number_of_an_earlier_one_inherits_nothing() {
+    fn a_flow_that_reuses_a_number_inherits_nothing() {
         let (mut all, first) = (WrittenOff::default(), Header { flags: flags::OPENS, ..sent(0) });
         all.add(message_of(&first), Time::ZERO);
         all.came_back(&back(0, 2), Time::ZERO);
@@ -263,12 +263,12 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_from_elsewhere_after_a_later_one_was_sent_on_is_overtaken() {
+    fn a_returned_message_is_overtaken_if_a_later_one_went_to_another_address() {
         let mut all = WrittenOff::default();
         (1..=2).for_each(|sequence| all.sent_on(&sent(sequence), at(8), Time::ZERO));
         assert!(is_overtaken(&all, 1, 7) && is_overtaken(&all, u32::MAX, 7));
-        assert!(!is_overtaken(&all, 2, 7) && !is_overtaken(&all, 3, 7), "itself, and what came after");
-        assert!(!is_overtaken(&all, 1, 8), "it was ahead there");
+        assert!(!is_overtaken(&all, 2, 7) && !is_overtaken(&all, 3, 7), "neither the last message nor later ones");
+        assert!(!is_overtaken(&all, 1, 8), "messages to one address stay in order");
         assert!(!all.is_overtaken((at(1), 4, 1), at(7)));
         all.sent_on(&sent(1), at(9), Time::ZERO);
         assert!(!is_overtaken(&all, 2, 8) && is_overtaken(&all, 0, 8));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_counts_until_it_is_forgotten_though_earlier_ones_are_sent_on_after_it() {
+    fn a_fence_counts_until_it_expires_although_earlier_ones_are_resent_after_it() {
         let mut all = WrittenOff::default();
         all.sent_on(&sent(1), at(8), Time::ZERO);
         all.fence(&sent(6), (at(8), true), Time::ZERO);
@@ -303,10 +303,10 @@ mod tests {
         all.fence(&sent(6), (at(9), false), Time::ZERO);
         assert!(is_overtaken(&all, 2, 7) && !is_overtaken(&all, 1, 9));
         all.fence(&sent(5), (at(7), false), Time::ZERO + COMES_BACK_FOR / 2);
-        assert!(is_overtaken(&all, 2, 7), "one that was sent to a place says nothing");
+        assert!(is_overtaken(&all, 2, 7), "a fence that was addressed directly changes nothing");
         all.fence(&sent(6), (at(9), false), Time::ZERO + COMES_BACK_FOR / 2);
         all.tick(Time::ZERO + COMES_BACK_FOR);
-        assert!(is_overtaken(&all, 2, 7), "it was used since");
+        assert!(is_overtaken(&all, 2, 7), "using the entry has extended its lifetime");
         all.tick(Time::ZERO + 2 * COMES_BACK_FOR);
         assert!(!is_overtaken(&all, 2, 7) && all.sent_on.oldest.is_empty());
     }

@@ -28,10 +28,10 @@ impl Router {
             return;
         }
         if header.has(flags::FENCE) {
-            return self.spare(troupe, header, frame);
+            return self.return_fence(troupe, header, frame);
         }
         if matches!(origin, FrameOrigin::Peer(_)) {
-            return self.not_chosen_here(troupe, header, frame);
+            return self.bounce_to_chooser(troupe, header, frame);
         }
         if header.bounced() >= BOUNCES_MAX {
             return self.give_back(&frame, &Why::not_run(Reason::Full, "no member of the troupe accepted the message"));
@@ -57,7 +57,7 @@ impl Router {
 
     /// Returns a fence that was sent to a troupe's name, because it could follow the messages of only one member. Instead,
     /// [`Router::members_lost`] reports the messages of lost members.
-    fn spare(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
+    fn return_fence(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
         let Some(Ok(fence)) = through(troupe, (header, troupe), frame).map(|frame| back::read(&frame)) else { return };
         let back = back::returned(&fence, &Why::not_run(Reason::Moved, "the name belongs to a troupe"));
         if let Ok((header, _)) = Header::read(&back) {
@@ -78,7 +78,7 @@ impl Router {
     }
 
     /// Bounces another agent's message for a troupe, so that the sender's agent chooses the member.
-    fn not_chosen_here(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
+    fn bounce_to_chooser(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
         if let Some(frame) = through(troupe, (header, troupe), frame) {
             self.bounce(frame, &format!("{} is a troupe", troupe_name(troupe)));
         }

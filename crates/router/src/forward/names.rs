@@ -53,7 +53,7 @@ impl Router {
         let known = self.table.name(name).unwrap_or(known);
         let mut senders: Vec<WorkerId> = Vec::new();
         for held in self.holds.release(name) {
-            if let Some(FrameOrigin::Process(sender)) = self.go_on(name, known, held)
+            if let Some(FrameOrigin::Process(sender)) = self.release_held(name, known, held)
                 && !senders.contains(&sender)
             {
                 senders.push(sender);
@@ -64,14 +64,14 @@ impl Router {
     }
 
     /// Delivers a held message to the name's address, or sends it back. Returns the message's origin if it was passed on for delivery.
-    fn go_on(&mut self, name: &str, known: NamePlace, mut held: HeldFrame) -> Option<FrameOrigin> {
+    fn release_held(&mut self, name: &str, known: NamePlace, mut held: HeldFrame) -> Option<FrameOrigin> {
         if let Err(why) = self.age(&mut held) {
             self.give_up((&held.frame, held.was), &why);
             return None;
         }
         let (header, _) = Header::read(&held.frame).ok()?;
         let origin = self.origin_of(header.from);
-        if matches!(origin, FrameOrigin::Peer(_)) && self.sends_back(&header, held.was, known) {
+        if matches!(origin, FrameOrigin::Peer(_)) && self.must_bounce(&header, held.was, known) {
             self.bounced.add(&header, held.was);
             frame::set_to(&mut held.frame, held.was, 0);
             self.bounce(held.frame, &format!("{name} is now at {}", known.place));
@@ -131,7 +131,7 @@ impl Router {
     }
 
     /// Returns whether another agent's message must be bounced, because the name is at another address or on another host.
-    fn sends_back(&self, header: &Header, was: Direct, known: NamePlace) -> bool {
+    fn must_bounce(&self, header: &Header, was: Direct, known: NamePlace) -> bool {
         let elsewhere = !was.is_none() && was != known.place || matches!(self.table.route(known.place), Route::Peer(_));
         elsewhere && header.kind != Kind::Signal && !planted::is(Fault::ForwardInsteadOfBounce)
     }

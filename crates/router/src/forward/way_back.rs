@@ -44,7 +44,7 @@ impl Router {
             from = %header.from, to = %header.to, header.flow, header.sequence, bounces = header.bounced(), overtaken,
             reason = ?back.reason(), "a message was returned"
         );
-        if self.may_go_again(origin, &back) && !overtaken {
+        if self.may_resend(origin, &back) && !overtaken {
             let mut message = back::again(&back);
             if let Some(troupe) = back.troupe() {
                 self.troupes.member_gone(troupe, back.header.from);
@@ -76,7 +76,7 @@ impl Router {
     ///
     /// The receiver's agent decides this once. The sender's agent resends a message for a name only if the other agent reports that the
     /// name has moved.
-    fn may_go_again(&self, origin: FrameOrigin, back: &Frame) -> bool {
+    fn may_resend(&self, origin: FrameOrigin, back: &Frame) -> bool {
         let Some((reason, _)) = back.reason() else { return false };
         if back.header.bounced() >= BOUNCES_MAX || back.header.has(flags::MAY_HAVE_RUN) {
             return false;
@@ -134,7 +134,7 @@ impl Router {
     }
 
     /// Returns `place` if it belongs to this incarnation of this agent, and the agent's own address otherwise.
-    fn of_this_start(&self, place: Direct) -> Direct {
+    fn in_this_incarnation(&self, place: Direct) -> Direct {
         if self.is_of_this_start(place) { place } else { self.me }
     }
 
@@ -145,7 +145,7 @@ impl Router {
     /// Sends a message back to its sender's agent, which resends it to the name's current address. The returned frame's sender is an
     /// address of this incarnation, because the other agent accepts no other.
     pub(super) fn bounce(&mut self, mut frame: BytesMut, text: &str) {
-        let to = self.of_this_start(to_of(&frame).unwrap_or(Direct::NONE));
+        let to = self.in_this_incarnation(to_of(&frame).unwrap_or(Direct::NONE));
         frame::set_to(&mut frame, to, 0);
         self.give_back(&frame, &Why::not_run(Reason::Moved, text));
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_full_link_gives_messages_back_with_their_bodies() {
+async fn a_full_link_returns_messages_with_their_bodies() {
     let mut world = World::new();
     *world.peers.full.lock() = true;
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(FAR, 2, 2), None));
@@ -13,7 +13,7 @@ async fn a_full_link_gives_messages_back_with_their_bodies() {
 }
 
 #[tokio::test]
-async fn a_message_for_a_host_that_nobody_knows_says_so() {
+async fn a_message_for_an_unknown_host_is_returned_with_that_reason() {
     let mut world = World::new();
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(NOWHERE, 2, 7), None));
     let (reason, text) = world.out(W1).await[0].reason().map(|(reason, text)| (reason, text.to_owned())).unwrap();
@@ -21,7 +21,7 @@ async fn a_message_for_a_host_that_nobody_knows_says_so() {
 }
 
 #[tokio::test]
-async fn a_frame_with_full_extensions_comes_back_with_its_reason() {
+async fn a_frame_with_full_extensions_is_returned_with_its_reason() {
     let mut world = World::new();
     let long = "x".repeat(1000);
     let header = Header { from: at(FAR, 2, 1), to: at(ME, 9, 1), ..Header::new(Kind::Tell) };
@@ -38,12 +38,12 @@ async fn a_frame_with_full_extensions_comes_back_with_its_reason() {
 async fn blocks_of_a_process_have_a_limit() {
     let mut world = World::new();
     let leased = (0u64..).take_while(|number| world.router.lease(1000 + number, W1)).count();
-    assert_eq!(leased, odeon_protocol::limits::BLOCKS_MAX - 1, "it had one");
+    assert_eq!(leased, odeon_protocol::limits::BLOCKS_MAX - 1, "the worker already had one block");
     assert!(world.router.lease(7, W2));
 }
 
 #[tokio::test]
-async fn answers_that_find_no_room_are_counted_and_told_of_once() {
+async fn dropped_replies_are_counted_and_reported_once() {
     let mut world = World::new();
     *world.peers.full.lock() = true;
     for sequence in 0..3 {
@@ -60,7 +60,7 @@ fn large(kind: Kind, from: Direct, to: Direct, bytes: usize) -> Frame {
 }
 
 #[tokio::test]
-async fn a_process_that_takes_no_large_answers_is_closed_and_one_that_does_is_not() {
+async fn only_a_process_that_stops_reading_large_replies_is_disconnected() {
     let mut world = World::new();
     let (_, slow) = world.router.attach(WorkerId(3), "slow".into(), Outbox::default(), &[4]);
     let (_, deaf) = world.router.attach(WorkerId(4), "deaf".into(), Outbox::default(), &[5]);
@@ -80,7 +80,7 @@ async fn a_process_that_takes_no_large_answers_is_closed_and_one_that_does_is_no
 }
 
 #[tokio::test]
-async fn what_waits_shuts_the_gates_and_in_the_end_gives_messages_back_but_no_answers() {
+async fn a_backlog_closes_the_gates_and_then_refuses_messages_but_not_replies() {
     let mut world = World::new();
     let mut sent = 0;
     let mut fill = |world: &mut World, until: usize| {
@@ -93,7 +93,7 @@ async fn what_waits_shuts_the_gates_and_in_the_end_gives_messages_back_but_no_an
         world.router.tick();
         (world.router.budget.peers.is_open(), world.router.budget.processes.is_open())
     };
-    assert_eq!(fill(&mut world, AGENT_LOCAL_BYTES), (true, true), "it waits for another agent");
+    assert_eq!(fill(&mut world, AGENT_LOCAL_BYTES), (true, true), "frames queued for a peer close no gate yet");
     assert_eq!(fill(&mut world, AGENT_WAITING_BYTES), (true, false));
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(ME, 3, 1), None));
     fill(&mut world, AGENT_BYTES_MAX);

@@ -147,7 +147,7 @@ async fn a_frame_goes_to_the_process_of_its_block() {
 }
 
 #[tokio::test]
-async fn nobody_speaks_for_another() {
+async fn a_forged_sender_is_refused() {
     let mut world = World::new();
     world.take(W1, &message(Kind::Tell, at(ME, 3, 1), at(ME, 3, 9), None));
     world.take_from_far(&message(Kind::Tell, at(NodeId(3), 2, 1), at(ME, 3, 9), None));
@@ -157,7 +157,7 @@ async fn nobody_speaks_for_another() {
 }
 
 #[tokio::test]
-async fn of_a_named_actor_nothing_is_taken_once_the_lease_was_not_renewed_in_time() {
+async fn frames_from_a_named_actor_are_refused_after_the_lease_expires() {
     let mut world = World::new();
     world.router.names_until = Some(Time::ZERO + Duration::from_secs(2));
     let (named, nameless) = (at(ME, 2, 1), at(ME, 2, 2));
@@ -183,7 +183,7 @@ async fn of_a_named_actor_nothing_is_taken_once_the_lease_was_not_renewed_in_tim
 }
 
 #[tokio::test]
-async fn a_name_is_asked_for_once_and_its_frames_go_on_in_order() {
+async fn a_name_is_resolved_once_and_its_frames_are_released_in_order() {
     let mut world = World::new();
     for sequence in 0..3 {
         let frame = message(Kind::Tell, at(ME, 2, 1), Direct::NONE, Some("n"));
@@ -199,16 +199,16 @@ async fn a_name_is_asked_for_once_and_its_frames_go_on_in_order() {
 }
 
 #[tokio::test]
-async fn a_name_that_went_elsewhere_is_followed_by_its_senders_agent() {
+async fn the_senders_agent_reroutes_messages_for_a_moved_name() {
     let mut world = World::new();
     // Another host believes that the name is here, but it is on a third host.
     world.take_from_far(&message(Kind::Tell, at(FAR, 2, 1), at(ME, 9, 9), Some("n")));
     assert_eq!(world.missed().await, 1);
     world.router.resolved(&"n".into(), NamePlace { place: at(NodeId(3), 2, 2), epoch: 4 });
     let far = world.far();
-    assert_eq!(far.len(), 1, "it is given back, not passed on");
+    assert_eq!(far.len(), 1, "the message is bounced, not forwarded");
     assert_eq!((far[0].header.kind, far[0].reason().unwrap().0), (Kind::Returned, Reason::Moved));
-    assert_eq!(far[0].header.from.node, ME, "or the other agent would not take it");
+    assert_eq!(far[0].header.from.node, ME, "the peer accepts no other sender");
     // The sender's agent then resolves the name again.
     let mut world = World::new();
     let back = back::returned(
@@ -217,11 +217,11 @@ async fn a_name_that_went_elsewhere_is_followed_by_its_senders_agent() {
     );
     world.take_from_far(&Frame::read(back.freeze()).unwrap());
     assert_eq!(world.missed().await, 1);
-    assert!(world.out(W1).await.is_empty(), "its sender does not notice");
+    assert!(world.out(W1).await.is_empty(), "the sender is not notified");
 }
 
 #[tokio::test]
-async fn what_comes_before_its_actor_is_started_is_ahead_of_what_comes_after() {
+async fn frames_that_arrive_before_the_actor_starts_stay_ahead_of_later_ones() {
     let mut world = World::new();
     let place = at(ME, 2, 9);
     let sent = |sequence| {
@@ -240,7 +240,7 @@ async fn what_comes_before_its_actor_is_started_is_ahead_of_what_comes_after() {
 }
 
 #[tokio::test]
-async fn what_waits_goes_to_the_newest_place_that_is_known() {
+async fn held_frames_go_to_the_newest_known_address() {
     let mut world = World::new();
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), Direct::NONE, Some("n")));
     world.router.table.learn(&"n".into(), NamePlace { place: at(FAR, 3, 9), epoch: 5 });
@@ -250,7 +250,7 @@ async fn what_waits_goes_to_the_newest_place_that_is_known() {
 }
 
 #[tokio::test]
-async fn a_lost_process_fails_the_asks_it_had_and_gives_back_what_it_had_not() {
+async fn losing_a_process_fails_its_open_asks_and_returns_undelivered_messages() {
     let mut world = World::new();
     world.take(W1, &message(Kind::Ask, at(ME, 2, 1), at(ME, 3, 9), None));
     let queued = message(Kind::Tell, at(ME, 2, 1), at(ME, 3, 9), None);
@@ -280,7 +280,7 @@ async fn an_answered_ask_is_not_failed_later() {
 }
 
 #[tokio::test]
-async fn what_was_on_its_way_to_a_lost_place_comes_back() {
+async fn messages_in_flight_to_a_lost_address_are_returned() {
     let mut world = World::new();
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 9), None));
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 8), None));
@@ -290,11 +290,11 @@ async fn what_was_on_its_way_to_a_lost_place_comes_back() {
     let out = world.out(W1).await;
     let seen: Vec<_> = out.iter().map(|frame| (frame.header.kind, frame.header.has(flags::MAY_HAVE_RUN))).collect();
     assert_eq!(seen, [(Kind::Returned, false); 2]);
-    assert_eq!(world.peers.frames.lock().len(), 1, "what is for others goes on");
+    assert_eq!(world.peers.frames.lock().len(), 1, "frames for other addresses stay queued");
 }
 
 #[tokio::test]
-async fn asks_of_a_hosts_next_start_outlive_the_loss_of_the_one_before() {
+async fn asks_to_a_new_incarnation_survive_the_loss_of_the_previous_one() {
     let mut world = World::new();
     for (correlation, boot) in [(7, 10), (8, 11)] {
         let place = Direct { boot: Boot(boot), ..at(FAR, 3, 9) };
@@ -309,16 +309,16 @@ async fn asks_of_a_hosts_next_start_outlive_the_loss_of_the_one_before() {
 }
 
 #[tokio::test]
-async fn a_fence_waits_for_an_agent_that_is_not_reached() {
+async fn a_fence_waits_for_an_unreachable_agent() {
     let mut world = World::new();
     let tell = message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 9), Some("n"));
     let fence = tell.with_header(Header { class: Class::Urgent, flags: flags::FENCE, flow: 5, ..tell.header });
     world.take(W1, &tell);
     world.take(W1, &fence);
     world.router.peer_unreachable(FAR, &Why::not_run(Reason::Unreachable, "cut off"));
-    assert_eq!(world.far().len(), 1, "what came there before the fence may yet come back");
+    assert_eq!(world.far().len(), 1, "earlier messages may still be returned");
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
-    assert!(world.router.held_bytes() > 0, "it goes after what went to the name's next place");
+    assert!(world.router.held_bytes() > 0, "the fence is held for the name's next address");
     world.router.missing("n", false, &Why::not_run(Reason::NoSuchActor, "n"));
     let ends = world.out(W1).await.into_iter().map(|frame| (frame.header.has(flags::FENCE), frame.reason().unwrap().0));
     assert_eq!(ends.collect::<Vec<_>>(), [(false, Reason::Unreachable), (true, Reason::NoSuchActor)]);
@@ -326,7 +326,7 @@ async fn a_fence_waits_for_an_agent_that_is_not_reached() {
 
 /// Covers each way in which an ask can fail while another agent may have it.
 #[tokio::test]
-async fn an_ask_that_failed_as_perhaps_run_is_not_sent_on_when_it_comes_back() {
+async fn an_ask_that_failed_with_may_have_run_is_not_resent_when_it_is_returned() {
     let cut_off = |router: &mut Router| {
         router.peer_unreachable(FAR, &Why::not_run(Reason::Unreachable, "cut off"));
     };
@@ -352,7 +352,7 @@ async fn an_ask_that_failed_as_perhaps_run_is_not_sent_on_when_it_comes_back() {
 }
 
 #[tokio::test]
-async fn a_peer_speaks_for_its_own_living_boot_only() {
+async fn a_peer_may_send_only_from_its_own_live_incarnation() {
     let mut world = World::new();
     let boot = |boot: u64| Direct { boot: Boot(boot), ..at(FAR, 2, 1) };
     world.router.table.host_dead(FAR, Boot(9));
@@ -363,11 +363,11 @@ async fn a_peer_speaks_for_its_own_living_boot_only() {
     let control = Header { from: boot(10), to: at(ME, 2, 1), ..Header::new(Kind::Control) };
     world.take_from_far(&Frame::new(control, &[], b"Stop"));
     world.take_from_far(&message(Kind::Tell, boot(10), at(ME, 2, 1), None));
-    assert_eq!(world.out(W1).await.len(), 1, "the last one");
+    assert_eq!(world.out(W1).await.len(), 1, "only the last frame is accepted");
 }
 
 #[tokio::test]
-async fn what_a_peer_sends_to_an_older_boot_comes_back() {
+async fn messages_from_a_peer_to_an_earlier_incarnation_are_returned() {
     let mut world = World::new();
     let old = Direct { boot: Boot(9), ..at(ME, 2, 1) };
     world.take_from_far(&message(Kind::Tell, at(FAR, 2, 1), old, None));
@@ -378,7 +378,7 @@ async fn what_a_peer_sends_to_an_older_boot_comes_back() {
 }
 
 #[tokio::test]
-async fn a_fence_that_comes_back_is_no_letter_and_counts_as_no_message() {
+async fn a_returned_fence_is_not_a_dead_letter_and_is_not_counted() {
     let mut world = World::new();
     world.router.want_letters(true);
     let tell = message(Kind::Tell, at(ME, 2, 1), at(ME, 9, 1), None);
@@ -395,24 +395,24 @@ async fn a_fence_that_comes_back_is_no_letter_and_counts_as_no_message() {
 }
 
 #[tokio::test]
-async fn what_clients_tell_and_what_is_given_back_is_counted() {
+async fn tells_from_clients_and_returned_messages_are_counted() {
     let mut world = World::new();
     let nowhere = message(Kind::Tell, at(ME, 2, 1), at(ME, 9, 9), None);
-    let told = |sequence, header: Header| nowhere.with_header(Header { sequence, ..header });
+    let numbered = |sequence, header: Header| nowhere.with_header(Header { sequence, ..header });
     // A runtime identifies a message type by number, while the command line and HTTP use its name.
-    world.take(W1, &told(0, Header { flow: 1, type_id: 7, ..nowhere.header }));
-    world.take(W1, &told(1, Header { flow: 1, ..nowhere.header }));
-    world.take(W1, &told(2, nowhere.header));
-    world.take(W1, &told(3, Header { flow: 1, flags: flags::FENCE, ..nowhere.header }));
+    world.take(W1, &numbered(0, Header { flow: 1, type_id: 7, ..nowhere.header }));
+    world.take(W1, &numbered(1, Header { flow: 1, ..nowhere.header }));
+    world.take(W1, &numbered(2, nowhere.header));
+    world.take(W1, &numbered(3, Header { flow: 1, flags: flags::FENCE, ..nowhere.header }));
     assert_eq!(world.metrics.client_messages.get(), 1);
     let returned: Vec<_> = world.metrics.returned_for.all().collect();
-    assert_eq!(returned, [(Reason::NoSuchActor, 3)], "a fence is no message");
+    assert_eq!(returned, [(Reason::NoSuchActor, 3)], "a fence is not counted as a message");
     assert_eq!(world.metrics.returned.get(), 3);
 }
 
 /// The process that returned the ask must not get the failure too, because the same number identifies a different ask there.
 #[tokio::test]
-async fn an_ask_that_comes_back_fails_at_its_asker_alone() {
+async fn a_returned_ask_fails_only_at_its_asker() {
     let mut world = World::new();
     let (asker, target) = (at(ME, 2, 1), at(FAR, 5, 1));
     let ask = message(Kind::Ask, asker, target, None);

@@ -43,7 +43,7 @@ async fn outcome(prepare: fn(&mut World), is_far: bool, batches: Vec<Vec<BytesMu
 }
 
 #[tokio::test]
-async fn tells_that_come_together_fare_as_they_do_one_by_one() {
+async fn a_run_of_tells_has_the_same_effects_as_individual_tells() {
     let senders = [(false, at(ME, 2, 1)), (false, at(ME, 3, 1)), (true, at(FAR, 2, 1)), (true, at(NodeId(3), 2, 1))];
     let receivers = [at(ME, 3, 9), at(FAR, 3, 9), at(ME, 9, 9), at(NOWHERE, 2, 2), Direct::NONE];
     let odd_ones: [fn(Header) -> Header; 7] = [

@@ -9,7 +9,7 @@ fn to_troupe(sequence: u32, troupe: Direct) -> Frame {
     Frame::new(header, &[], b"body")
 }
 
-fn told_lost(frames: &[Frame]) -> Vec<u32> {
+fn reported_lost(frames: &[Frame]) -> Vec<u32> {
     let lost = |frame: &&Frame| frame.header.kind == Kind::Settled && frame.header.has(flags::MAY_HAVE_RUN);
     frames.iter().filter(lost).map(|frame| frame.header.sequence).collect()
 }
@@ -41,7 +41,7 @@ async fn the_senders_agent_chooses_the_member_of_a_troupe_of_another_agent() {
 }
 
 #[tokio::test]
-async fn another_agents_message_for_a_troupe_goes_back_to_that_agent_which_chooses() {
+async fn a_peers_message_for_a_troupe_is_bounced_so_that_the_peer_chooses_the_member() {
     let mut world = World::new();
     let troupe = at(ME, Serial::TROUPES, 1);
     world.router.troupe(troupe, &[at(ME, 3, 7)], false);
@@ -63,7 +63,7 @@ async fn another_agents_message_for_a_troupe_goes_back_to_that_agent_which_choos
 }
 
 #[tokio::test]
-async fn members_take_messages_while_their_keeper_is_out_of_reach() {
+async fn members_receive_messages_while_their_keeper_is_unreachable() {
     let (mut world, troupe) = with_far_troupe(at(ME, 3, 7));
     let why = Why::not_run(Reason::Unreachable, "no answer");
     world.router.keeper_unreached(troupe, &why);
@@ -77,7 +77,7 @@ async fn members_take_messages_while_their_keeper_is_out_of_reach() {
 }
 
 #[tokio::test]
-async fn members_of_a_hosts_next_start_are_as_near_as_any_other() {
+async fn members_on_a_hosts_new_incarnation_receive_messages() {
     let (mut world, troupe) = (World::new(), at(ME, Serial::TROUPES, 1));
     world.router.resolved(&"n".into(), NamePlace { place: troupe, epoch: 3 });
     world.router.troupes.set_reachable(FAR, false);
@@ -85,11 +85,11 @@ async fn members_of_a_hosts_next_start_are_as_near_as_any_other() {
     let next = Direct { boot: Boot(11), ..at(FAR, 3, 7) };
     world.router.troupe(troupe, &[next, at(ME, 3, 7), at(ME, 3, 8)], false);
     (0..4).for_each(|_| world.take(W1, &for_name(Kind::Tell, at(ME, 2, 1))));
-    assert!(!world.far().is_empty(), "it takes what the busy ones do not");
+    assert!(!world.far().is_empty(), "the remote member is chosen when local ones are busy");
 }
 
 #[tokio::test]
-async fn what_waits_for_a_troupe_that_is_gone_waits_for_the_names_next_holder() {
+async fn messages_held_for_a_removed_troupe_wait_for_the_names_next_holder() {
     let (mut world, troupe) = with_far_troupe(at(FAR, 3, 7));
     world.router.troupe_missing(troupe, &Why::not_run(Reason::HostLost, "gone"));
     world.take(W1, &for_name(Kind::Tell, at(ME, 2, 1)));
@@ -103,7 +103,7 @@ async fn what_waits_for_a_troupe_that_is_gone_waits_for_the_names_next_holder() 
 }
 
 #[tokio::test]
-async fn what_a_lost_member_had_is_told_to_its_sender_and_what_it_had_not_goes_to_another() {
+async fn a_lost_members_messages_are_reported_and_undelivered_ones_go_to_another_member() {
     let mut world = World::new();
     let (troupe, here, there) = (at(ME, 1, 1), at(ME, 3, 7), at(FAR, 3, 7));
     world.router.troupe(troupe, &[here], false);
@@ -117,11 +117,11 @@ async fn what_a_lost_member_had_is_told_to_its_sender_and_what_it_had_not_goes_t
     world.router.lost(W2, vec![BytesMut::from(&unsent.bytes()[..])]);
     let sent: Vec<_> = world.peers.frames.lock().iter().map(|(_, frame)| frame.header.sequence).collect();
     assert_eq!(sent, [2], "another member may take it");
-    assert_eq!(told_lost(&world.out(W1).await), [1]);
+    assert_eq!(reported_lost(&world.out(W1).await), [1]);
 }
 
 #[tokio::test]
-async fn what_a_lost_member_had_is_told_only_once_its_host_is_reached_or_dead() {
+async fn a_lost_members_messages_are_reported_only_once_its_host_is_reachable_or_dead() {
     let mut world = World::new();
     let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
     world.router.troupe(troupe, &[there], false);
@@ -130,15 +130,19 @@ async fn what_a_lost_member_had_is_told_only_once_its_host_is_reached_or_dead() 
     world.peers.frames.lock().clear();
     world.router.blocks_lost(FAR, Boot(10), vec![3]);
     world.router.peer_unreachable(FAR, &Why::not_run(Reason::Unreachable, "cut off"));
-    assert_eq!(world.peers.frames.lock().len(), 1, "it may send the messages back before the fence");
+    assert_eq!(world.peers.frames.lock().len(), 1, "the peer may still return the messages");
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
     let out = world.out(W1).await;
-    assert_eq!(told_lost(&out), [0]);
-    assert_eq!((out.len(), out[0].header.correlation), (1, 3), "all three at once, and no fence");
+    assert_eq!(reported_lost(&out), [0]);
+    assert_eq!(
+        (out.len(), out[0].header.correlation),
+        (1, 3),
+        "one report covers all three messages, but not the fence"
+    );
 }
 
 #[tokio::test]
-async fn a_member_elsewhere_is_asked_first_what_comes_back() {
+async fn a_lost_remote_members_agent_returns_messages_before_the_loss_is_reported() {
     let mut world = World::new();
     let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
     world.router.troupe(troupe, &[there], false);
@@ -152,7 +156,7 @@ async fn a_member_elsewhere_is_asked_first_what_comes_back() {
     for frame in [second, fence] {
         world.take_from_far(&Frame::read(back::returned(&frame, &why).freeze()).unwrap());
     }
-    assert_eq!(told_lost(&world.out(W1).await), [0]);
+    assert_eq!(reported_lost(&world.out(W1).await), [0]);
 }
 
 /// Builds an ask from W1, in flow 5, to a troupe of this agent.
@@ -168,7 +172,7 @@ fn ask_of_troupe(sequence: u32, troupe: Direct) -> Frame {
 
 /// Otherwise the ask would occupy the sender's window permanently, because the loss of the host is detected only after the ask's timeout.
 #[tokio::test]
-async fn an_ask_that_was_lost_with_a_member_ends_for_its_sender_though_its_asker_has_given_up() {
+async fn an_ask_lost_with_a_member_is_settled_for_its_sender_even_after_its_timeout() {
     let mut world = World::new();
     let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
     world.router.troupe(troupe, &[there], false);
@@ -177,12 +181,12 @@ async fn an_ask_that_was_lost_with_a_member_ends_for_its_sender_though_its_asker
     world.router.now = Time::ZERO + Duration::from_secs(20);
     world.router.tick();
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
-    assert_eq!(told_lost(&world.out(W1).await), [0]);
+    assert_eq!(reported_lost(&world.out(W1).await), [0]);
 }
 
 /// The failure of a forwarded ask goes to the asker, so the sender needs its own report.
 #[tokio::test]
-async fn a_forwarded_ask_that_was_lost_with_a_member_ends_for_its_sender_too() {
+async fn a_forwarded_ask_lost_with_a_member_is_also_settled_for_its_sender() {
     let mut world = World::new();
     let (troupe, there, asker) = (at(ME, 1, 1), at(FAR, 3, 7), at(ME, 3, 1));
     world.router.troupe(troupe, &[there], false);
@@ -190,14 +194,14 @@ async fn a_forwarded_ask_that_was_lost_with_a_member_ends_for_its_sender_too() {
     world.take(W1, &ask);
     world.peers.frames.lock().clear();
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
-    assert_eq!(told_lost(&world.out(W1).await), [4]);
+    assert_eq!(reported_lost(&world.out(W1).await), [4]);
     let failed: Vec<_> = world.out(W2).await.iter().map(|end| (end.header.kind, end.header.correlation)).collect();
     assert_eq!(failed, [(Kind::Failure, 9)]);
 }
 
 /// Otherwise each returned message would add to the member's load, until it received no more messages.
 #[tokio::test]
-async fn what_a_member_gave_back_is_not_in_its_hands() {
+async fn a_returned_message_does_not_count_towards_a_members_load() {
     let mut world = World::new();
     let (troupe, one, another) = (at(ME, 1, 1), at(ME, 3, 7), at(ME, 3, 8));
     world.router.troupe(troupe, &[one, another], false);
@@ -214,7 +218,7 @@ async fn what_a_member_gave_back_is_not_in_its_hands() {
 
 /// A process that has forgotten the addresses of names sends a fence for every name, whichever process was lost.
 #[tokio::test]
-async fn a_fence_for_a_name_that_a_troupe_bears_goes_straight_back() {
+async fn a_fence_for_a_troupes_name_is_returned_immediately() {
     let (mut world, troupe) = with_far_troupe(at(ME, 3, 7));
     let tell = for_name(Kind::Tell, at(ME, 2, 1));
     let fence = tell.with_header(Header { flags: flags::FENCE, sequence: 1, ..tell.header });
@@ -229,12 +233,12 @@ async fn a_fence_for_a_name_that_a_troupe_bears_goes_straight_back() {
     world.take_from_far(&Frame::read(back::returned(&far, &Why::not_run(Reason::Moved, "a troupe")).freeze()).unwrap());
     let back: Vec<_> = world.out(W1).await.iter().map(|back| (back.header.sequence, back.troupe())).collect();
     assert_eq!(back, [(1, Some(troupe)), (2, Some(troupe))]);
-    assert_eq!(world.out(W2).await.len(), 1, "the message alone");
+    assert_eq!(world.out(W2).await.len(), 1, "only the message is delivered");
 }
 
 /// The router's fence has no sequence number, so it looks like the flow's first message, which was written off during an outage.
 #[tokio::test]
-async fn what_a_lost_member_had_is_told_though_the_first_message_of_its_flow_was_written_off() {
+async fn a_lost_members_messages_are_reported_although_the_flows_first_was_written_off() {
     let mut world = World::new();
     let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
     world.router.troupe(troupe, &[there], false);
@@ -246,12 +250,12 @@ async fn what_a_lost_member_had_is_told_though_the_first_message_of_its_flow_was
     let fence = world.peers.frames.lock().pop().unwrap().1;
     let why = Why::not_run(Reason::WorkerLost, "gone");
     world.take_from_far(&Frame::read(back::returned(&fence, &why).freeze()).unwrap());
-    assert_eq!(told_lost(&world.out(W1).await), [1]);
+    assert_eq!(reported_lost(&world.out(W1).await), [1]);
 }
 
 /// Otherwise the member's load would drift with each ask that ends without a reply.
 #[tokio::test]
-async fn a_member_has_in_hand_what_was_sent_to_it_and_has_not_ended() {
+async fn a_members_load_is_its_number_of_unsettled_messages() {
     let mut world = World::new();
     let (troupe, one, another) = (at(ME, 1, 1), at(ME, 3, 7), at(ME, 3, 8));
     world.router.troupe(troupe, &[one, another], false);
@@ -277,7 +281,7 @@ async fn a_member_has_in_hand_what_was_sent_to_it_and_has_not_ended() {
 
 /// The forwarder uses the same correlation numbers for its own asks, so the original asker's number must not close one of them.
 #[tokio::test]
-async fn a_forwarded_ask_that_comes_back_ends_no_other() {
+async fn a_returned_forwarded_ask_closes_no_other_ask() {
     let mut world = World::new();
     let (asker, forwarder, of) = (at(ME, 3, 1), at(ME, 2, 1), at(FAR, 3, 7));
     let own = message(Kind::Ask, forwarder, of, None);
@@ -289,5 +293,5 @@ async fn a_forwarded_ask_that_comes_back_ends_no_other() {
     world.take_from_far(&Frame::new(returned, &[reason, Extension::ReplyTo { to: asker, correlation: number }], b""));
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
     let failed: Vec<_> = world.out(W1).await.into_iter().filter(|frame| frame.header.kind == Kind::Failure).collect();
-    assert_eq!(failed.len(), 1, "its own ask was open still");
+    assert_eq!(failed.len(), 1, "the forwarder's own ask was still open");
 }

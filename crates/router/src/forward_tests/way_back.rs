@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn another_agents_message_goes_back_though_the_name_is_held_here_again() {
+async fn a_peers_message_is_bounced_although_the_name_is_held_here_again() {
     let mut world = World::new();
     world.router.lost(W1, Vec::new());
     world.take_from_far(&message(Kind::Tell, at(FAR, 2, 1), at(ME, 2, 8), Some("n")));
@@ -15,7 +15,7 @@ async fn another_agents_message_goes_back_though_the_name_is_held_here_again() {
 }
 
 #[tokio::test]
-async fn a_message_that_a_later_one_has_overtaken_goes_back_to_its_sender() {
+async fn an_overtaken_message_is_returned_to_its_sender() {
     let mut world = World::new();
     let sent = |sequence, flags| {
         let frame = message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 9), Some("n"));
@@ -30,7 +30,7 @@ async fn a_message_that_a_later_one_has_overtaken_goes_back_to_its_sender() {
     assert_eq!(world.missed().await, 1);
     world.router.resolved(&"n".into(), NamePlace { place: at(NodeId(3), 2, 2), epoch: 4 });
     let numbers: Vec<_> = world.far().iter().map(|frame| frame.header.sequence).collect();
-    assert_eq!(numbers, [0, 2], "from whichever place they came back");
+    assert_eq!(numbers, [0, 2], "the order does not depend on which address returned them");
     world.take_from_far(&back(&sent(1, 0)));
     assert_eq!(world.far().len(), 2);
     let out = world.out(W1).await;
@@ -51,17 +51,17 @@ async fn a_message_follows_its_predecessors_unless_its_own_sender_has_messages_o
 }
 
 #[tokio::test]
-async fn what_comes_back_for_a_former_start_of_this_agent_is_not_sent_on() {
+async fn a_returned_message_of_an_earlier_incarnation_is_not_resent() {
     let mut world = World::new();
     let former = Direct { boot: Boot(9), ..at(ME, 2, 1) };
     let sent = message(Kind::Tell, former, at(FAR, 3, 9), Some("n"));
     let back = back::returned(&sent, &Why::not_run(Reason::Moved, ""));
     world.take_from_far(&Frame::read(back.freeze()).unwrap());
-    assert_eq!(world.router.held_bytes(), 0, "that start may have written it off");
+    assert_eq!(world.router.held_bytes(), 0, "that incarnation may have written the message off");
 }
 
 #[tokio::test]
-async fn what_follows_a_message_that_went_back_goes_back_too_though_the_name_is_here_again() {
+async fn messages_after_a_bounced_one_are_bounced_although_the_name_is_here_again() {
     let mut world = World::new();
     let flow = |sequence| {
         let frame = message(Kind::Tell, at(FAR, 2, 1), at(ME, 3, 8), Some("n"));
@@ -88,7 +88,7 @@ async fn what_follows_a_message_that_went_back_goes_back_too_though_the_name_is_
 
 /// This happens when a lane's connection closes, for example because the other agent has restarted.
 #[tokio::test]
-async fn what_follows_a_message_that_was_taken_back_on_its_way_waits_with_it() {
+async fn messages_after_one_that_was_taken_back_are_held_with_it() {
     let mut world = World::new();
     let name: Arc<str> = "n".into();
     let place = NamePlace { place: at(FAR, 3, 9), epoch: 4 };
@@ -109,7 +109,7 @@ async fn what_follows_a_message_that_was_taken_back_on_its_way_waits_with_it() {
 
 /// If the former address is lost, the processes that were given it have to be notified.
 #[tokio::test]
-async fn a_names_next_place_replaces_its_former_one_which_is_told() {
+async fn a_names_new_address_replaces_the_previous_one_which_is_reported() {
     let mut world = World::new();
     let name: Arc<str> = "n".into();
     let [first, second] = [(FAR, 3), (NodeId(3), 4)].map(|(node, epoch)| NamePlace { place: at(node, 3, 9), epoch });
@@ -119,7 +119,7 @@ async fn a_names_next_place_replaces_its_former_one_which_is_told() {
 
 /// The name's new address is known before the former host is declared dead.
 #[tokio::test]
-async fn what_was_not_sent_goes_back_once_a_later_message_has_gone_elsewhere() {
+async fn an_unsent_message_is_returned_once_a_later_one_has_gone_elsewhere() {
     let mut world = World::new();
     let (name, former): (Arc<str>, _) = ("n".into(), at(FAR, 3, 9));
     let tell = |flow, sequence, to| {
@@ -141,16 +141,16 @@ async fn what_was_not_sent_goes_back_once_a_later_message_has_gone_elsewhere() {
 
 /// The other agent has restarted. It returns the message while its acknowledgement of that message is still in flight.
 #[tokio::test]
-async fn what_came_back_to_go_elsewhere_is_not_given_back_when_the_host_is_lost() {
+async fn a_rerouted_message_is_not_returned_when_the_old_host_is_lost() {
     // The other agent's own process may have returned the message before, and a process does not count retransmissions.
-    for (said, then) in [(0, 1), (1, 2), (3, 4)] {
+    for (flags_before, then) in [(0, 1), (1, 2), (3, 4)] {
         let mut world = World::new();
         let ask = message(Kind::Ask, at(ME, 2, 1), at(FAR, 3, 9), Some("n"));
         let ask = ask.with_header(Header { flow: 5, correlation: 8, ..ask.header });
         world.take(W1, &ask);
         let (_, first) = world.peers.frames.lock().pop().unwrap();
         let mut moved = back::returned(&first, &Why::not_run(Reason::Moved, "gone with an earlier start of its agent"));
-        moved[9] = said;
+        moved[9] = flags_before;
         world.take_from_far(&Frame::read(moved.freeze()).unwrap());
         let lost = |frame: &Frame| Undelivered { unsent: Vec::new(), unknown: vec![frame.bytes().clone()] };
         let why = Why::not_run(Reason::HostLost, "lost");
@@ -168,7 +168,7 @@ async fn what_came_back_to_go_elsewhere_is_not_given_back_when_the_host_is_lost(
 }
 
 #[tokio::test]
-async fn what_was_sent_to_an_earlier_start_goes_on_in_order_when_the_next_one_returns_it() {
+async fn messages_to_an_earlier_incarnation_are_resent_in_order_when_the_next_returns_them() {
     let mut world = World::new();
     let now = Direct { boot: Boot(11), ..at(FAR, 0, 0) };
     let sent = |sequence| {
@@ -190,7 +190,7 @@ async fn what_was_sent_to_an_earlier_start_goes_on_in_order_when_the_next_one_re
 }
 
 #[tokio::test]
-async fn a_former_holder_learns_what_becomes_of_its_messages() {
+async fn a_former_holder_learns_the_outcome_of_its_messages() {
     let mut world = World::new();
     let holder = at(FAR, 3, 9);
     world.router.places_lost(&[holder].into(), &Why::not_run(Reason::Unreachable, "its lease is lost"));
@@ -204,7 +204,7 @@ async fn a_former_holder_learns_what_becomes_of_its_messages() {
 
 /// The sender's agent accepts no frames from a dead incarnation.
 #[tokio::test]
-async fn all_that_goes_back_for_an_earlier_start_of_this_agent_is_from_this_one() {
+async fn frames_returned_for_an_earlier_incarnation_have_the_current_one_as_sender() {
     let mut world = World::new();
     for sequence in 0..2 {
         let tell = message(Kind::Tell, at(FAR, 2, 1), Direct { boot: Boot(9), ..at(ME, 3, 8) }, Some("n"));
@@ -215,7 +215,7 @@ async fn all_that_goes_back_for_an_earlier_start_of_this_agent_is_from_this_one(
 }
 
 #[tokio::test]
-async fn a_message_does_not_go_round_for_ever() {
+async fn a_message_is_rerouted_a_limited_number_of_times() {
     let mut world = World::new();
     let frame = message(Kind::Tell, at(ME, 2, 1), at(ME, 9, 9), Some("n"));
     let tired = Header { flags: BOUNCES_MAX << 8, ..frame.header };
