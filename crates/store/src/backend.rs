@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// For a replica to answer a batch or a page. Many states on a slow disk take long.
+/// The timeout for a replica's reply to a batch or a page. Writing many states to a slow disk takes a long time.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 /// A list is retried for this long, because the replica set may be changing.
 const LIST_WAIT: Duration = Duration::from_secs(2);
@@ -103,7 +103,7 @@ impl StateBackend {
         }
     }
 
-    /// Returns the entries of the due index after one that are due at `until`.
+    /// Returns the entries of the due index that follow `after` and are due at `until`.
     pub(crate) async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, StoreError> {
         let pages = match self {
             Self::Replicas(convention) => {

@@ -54,7 +54,7 @@ impl ReplicaCut {
         let mut reports = observe::reports_until(convention, &members, |_| false).await;
         if reports.values().filter(|report| observe::is_source(report, number)).count() >= needed {
             reports.retain(|_, report| observe::is_source(report, number));
-            // Every further source would only be read for nothing. The local one is the cheapest.
+            // Reading further sources would add nothing. The local one is the cheapest.
             while reports.len() > needed
                 && let Some(spare) = reports.keys().copied().find(|node| *node != convention.me())
             {

@@ -33,7 +33,7 @@ pub enum StoreError {
     /// The host of a replica did not answer.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The host of a replica answered with something else than was asked.
+    /// The host of a replica sent a reply of the wrong type.
     #[error("it sent an unexpected reply")]
     UnexpectedReply,
     /// Too few replicas have answered to include every committed save.

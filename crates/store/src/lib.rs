@@ -1,5 +1,5 @@
-//! The states of durable actors. This agent saves and loads those of its own actors, and keeps a replica of all states if the directory
-//! says so. The decisions are in [`odeon_cluster::states`].
+//! The states of durable actors. This agent saves and loads the states of its own actors, and keeps a replica of all states if the name
+//! directory assigns one to it. The decisions are in [`odeon_cluster::states`].
 //!
 //! ```text
 //! worker ─▶ router ─┬─────────────────┬─▶ client ── backend ──┬─▶ the agents that keep replicas ── replica ── engine

@@ -32,7 +32,7 @@ pub(crate) fn is_upgraded(convention: &ConventionHandle, node: NodeId) -> bool {
 pub(crate) async fn report_of(convention: &ConventionHandle, node: NodeId) -> Option<ReplicaReport> {
     let is_down = node != convention.me() && matches!(convention.liveness(node), Liveness::Suspect | Liveness::Down);
     let within = if is_down { REPORT_TIMEOUT_IF_DOWN } else { REPORT_TIMEOUT };
-    // An agent of the previous release says only whether it is complete, in its answer to an empty batch.
+    // An agent of the previous release reports only whether it is complete, in its reply to an empty batch.
     let number = convention.directory(|directory| directory.state_copies().number);
     let request = match is_upgraded(convention, node) {
         true => PeerRequest::Replica(ReplicaRequest::Report),

@@ -54,7 +54,7 @@ impl PostgresFault {
         matches!(self.kind, FaultKind::Settings | FaultKind::Encryption)
     }
 
-    /// Combines the faults of several connection attempts, and keeps the advice of the most telling one.
+    /// Combines the faults of several connection attempts, and keeps the advice of the most informative one.
     pub(crate) fn combine(faults: &[Self]) -> Self {
         let mut causes: Vec<&str> = faults.iter().map(|fault| fault.cause.as_str()).collect();
         causes.dedup();

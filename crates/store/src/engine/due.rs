@@ -64,7 +64,7 @@ impl DueReader {
 }
 
 impl Snapshot {
-    /// Returns the entries after one, up to and including the first that is due later than `until`.
+    /// Returns the entries that follow `after`, up to and including the first that is due later than `until`.
     pub(crate) fn due_page(&self, after: Option<&DueEntry>, until: UnixMillis) -> Outcome<Vec<DueEntry>> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let mut page = self.current(self.base()?.due.after(after)?, until)?;

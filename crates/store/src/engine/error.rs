@@ -1,4 +1,4 @@
-//! The failures of the engine, by what has to be done about them.
+//! The failures of the engine, classified by the action that they require.
 
 use odeon_protocol::ConventionId;
 use std::io;
@@ -6,10 +6,10 @@ use std::io;
 /// Why a replica's files cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
-    /// The disk refused. The data is intact, and a retry may succeed.
+    /// A disk write failed. The data is intact, and a retry may succeed.
     #[error("{0}")]
     Unwritable(String),
-    /// The data is wrong, and has to come from other replicas.
+    /// The data is corrupt, and must be fetched from other replicas.
     #[error("the file is damaged: {0}")]
     Damaged(String),
     /// A later release has written the file.

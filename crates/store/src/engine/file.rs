@@ -154,7 +154,7 @@ fn migrate(transaction: &WriteTransaction) -> Outcome {
     for row in states.iter()? {
         let (name, stored) = row?;
         let (id, at, type_name, state): StoredSave = postcard::from_bytes(stored.value())?;
-        // Old tombstones have no reliable time, so their day begins now.
+        // Old tombstones have no reliable time, so their retention period of one day begins now.
         let at = if state.is_some() { at } else { unix_now() };
         let entry = Entry::of_save(&StateSave { name: name.value().into(), id, type_name, at, state }, 0);
         heads.insert(name.value(), entry.head.unwrap_or_default().encode(name.value())?.as_slice())?;

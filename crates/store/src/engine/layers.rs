@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-/// The most names in one page.
+/// The maximum number of names in one page.
 const PAGE_NAMES: usize = 4096;
 /// The size of a record in a page without its name and state, roughly.
 const RECORD_BYTES: usize = 100;

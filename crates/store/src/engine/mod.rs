@@ -83,7 +83,7 @@ impl Engine {
         if loss.is_some() {
             meta.mark.condition = Condition::Lost;
         }
-        // Until the new log exists, a crash must not be taken for the loss of a log.
+        // Until the new log exists, a crash must not be mistaken for the loss of a log.
         (meta.sequence, meta.is_open) = (found.last, false);
         file.checkpoint(layers.freeze(), Some(&meta))?;
         let log = WriteAheadLog::create(medium, meta.id, meta.sequence, loss.is_some())?;

@@ -143,7 +143,7 @@ fn damage_to_any_committed_frame_is_reported_and_the_others_are_kept() {
         assert!(engine.loss().unwrap().contains("1 commits are damaged"), "frame {frame}, byte {byte}");
         assert_eq!((engine.mark().condition, contents(engine.snapshot()).len()), (Condition::Lost, 2));
         crash(&disk, Some(engine), || false);
-        assert_eq!(Engine::open(&medium, OWNER).unwrap().mark().condition, Condition::Lost, "it is remembered");
+        assert_eq!(Engine::open(&medium, OWNER).unwrap().mark().condition, Condition::Lost, "the loss is persisted");
     }
 }
 

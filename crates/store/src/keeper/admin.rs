@@ -34,7 +34,7 @@ use tokio::{
 
 /// An import is repeated this often if the actor restarts meanwhile.
 const IMPORT_ATTEMPTS: u32 = 10;
-/// For a killed actor to release its name, and for an adopted replica to serve.
+/// How long to wait for a killed actor to release its name, and for an adopted replica to serve.
 const SETTLE_WAIT: Duration = Duration::from_secs(20);
 /// The local view of the name directory rarely lags this far behind.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub struct Import {
     pub type_name: Arc<str>,
     /// The serialized state.
     pub state: StateBytes,
-    /// What the name starts, if the directory does not know the name.
+    /// The declaration that starts the actor, if the name directory does not know the name.
     pub declaration: Option<Arc<Declaration>>,
     /// Whether a running actor is killed, so that it restarts with this state.
     pub replace: bool,
@@ -101,7 +101,7 @@ impl StateKeeper {
         Ok(self.backend.page(after, whole).await?)
     }
 
-    /// Returns the entries of the due index after one that are due at `until`.
+    /// Returns the entries of the due index that follow `after` and are due at `until`.
     pub async fn due_page(&self, after: Option<DueEntry>, until: UnixMillis) -> Result<DuePage, Refusal> {
         self.check_backend()?;
         if self.is_unused() {

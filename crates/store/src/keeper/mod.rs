@@ -48,7 +48,7 @@ pub struct StateKeeper {
     backend: StateBackend,
     asked: Arc<Queue<ClientMessage>>,
     replica: Arc<Replica>,
-    /// The database of `--state`, for people.
+    /// The database of `--state`, for display.
     configured_database: Option<Arc<str>>,
     stopped: CancellationToken,
 }
@@ -91,7 +91,7 @@ impl StateKeeper {
         tokio::spawn(boxed(async move { _ = keeper.stopped.run_until_cancelled(view.follow(&keeper)).await }));
     }
 
-    /// Returns the database that keeps the states, for people.
+    /// Returns the database that stores the states, for display.
     pub fn database(&self) -> Option<String> {
         let known = self.convention.directory(|directory| Some(directory.state_database()?.label.clone()));
         known.or_else(|| self.configured_database.as_deref().map(str::to_owned))

@@ -1,4 +1,4 @@
-//! Carries out a batch of saves, loads and reads.
+//! Executes a batch of saves, loads and reads.
 //!
 //! The saves, the epochs of the loads and the reads each have a transaction. Each one locks its rows in name order, so
 //! agents cannot deadlock, and no lock is held while states are sent to an agent that may have stalled.

@@ -77,7 +77,7 @@ pub(super) async fn add_if_missing(session: &Session) -> Result<(), PostgresFaul
     session.execute(&format!("SET LOCAL lock_timeout = '200ms'; {ADD_COLUMN}")).await
 }
 
-/// Returns the entries after one, up to and including the first that is due later than `until`.
+/// Returns the entries that follow `after`, up to and including the first that is due later than `until`.
 pub(super) async fn page(session: &Session, after: Option<&DueEntry>, until: UnixMillis) -> Outcome<Vec<DueEntry>> {
     let signed = |time: UnixMillis| i64::try_from(time).unwrap_or(i64::MAX);
     let (due, name) = after.map_or((-1, ""), |(due, name)| (signed(*due), &**name));

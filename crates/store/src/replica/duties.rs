@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn a_replica_is_behind_until_a_catch_up_has_covered_every_gap() {
         let mut catch_up = CatchUp::default();
-        assert_eq!(catch_up.behind(4, 0), 1, "it has just started");
+        assert_eq!(catch_up.behind(4, 0), 1, "the replica has just started");
         catch_up.covered = (4, 0);
         assert_eq!([catch_up.behind(4, 0), catch_up.behind(5, 0), catch_up.behind(4, 2)], [0, 1, 2]);
         catch_up.note_missed(7);

@@ -237,7 +237,7 @@ impl LocalReplica {
         guarded(|| snapshot.page(after, false)).map_err(|error| self.fail(&error))
     }
 
-    #[expect(clippy::unnecessary_wraps, reason = "it is a job of the writer")]
+    #[expect(clippy::unnecessary_wraps, reason = "the writer's jobs return a `Result`")]
     pub(super) fn drop_snapshot(&mut self, id: u64) -> Result<(), ReplicaError> {
         self.snapshots.remove(&id);
         Ok(())

@@ -17,7 +17,7 @@ use x509_parser::prelude::{
     ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Extension, X509Version,
 };
 
-/// The most intermediate certificates that a server may send.
+/// The maximum number of intermediate certificates that a server may send.
 pub(super) const INTERMEDIATES_MAX: usize = 10;
 
 /// The certificates that a server has sent, and the roots that could have issued one of them.
