@@ -23,7 +23,7 @@ use serde_json::{Value, json, value::RawValue};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 /// How long to wait for a tell to be returned before it is reported as accepted.
-const TELL_LOOK: Duration = Duration::from_millis(250);
+const TELL_RETURN_WAIT: Duration = Duration::from_millis(250);
 
 /// The body of `POST /v1/actors`.
 #[derive(Deserialize)]
@@ -91,7 +91,7 @@ pub(super) async fn tell(
         shared.gateway.ask(message, wait(query.timeout.as_deref())?).await?;
         return Ok(Json(json!({})).into_response());
     }
-    match shared.gateway.tell(message, TELL_LOOK).await {
+    match shared.gateway.tell(message, TELL_RETURN_WAIT).await {
         // A message whose handler failed was accepted.
         Err(failure) if failure.reason != Reason::Failed => Err(failure.into()),
         _ => Ok(StatusCode::ACCEPTED.into_response()),

@@ -13,7 +13,7 @@ pub(super) struct BodyBudget(Semaphore);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BodyError {
-    /// The body is too large, or has broken off.
+    /// The body is too large, or its transfer was interrupted.
     TooBig,
     /// Other requests have used up the budget. Waiting with a part of it could deadlock.
     Busy,

@@ -19,7 +19,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The delay after a failed `accept`, for example when there are no free file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a connection may take to finish its response when the agent stops.
 const LAST_RESPONSE: Duration = Duration::from_secs(60);
 
@@ -54,7 +54,7 @@ pub(super) async fn serve(listener: TcpListener, pipeline: Arc<RequestPipeline>,
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an HTTP connection");
-                sleep(PAUSE).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }

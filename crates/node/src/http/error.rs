@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_have_the_statuses_that_are_promised() {
+    fn reasons_map_to_the_documented_statuses() {
         for (reason, status) in [
             (Reason::NoSuchActor, 404),
             (Reason::NoSuchType, 404),

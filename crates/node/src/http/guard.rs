@@ -17,12 +17,12 @@ use std::{
     path::Path,
 };
 
-/// The rules of one interface.
+/// The access rules of one HTTP interface.
 #[derive(Debug)]
 pub(super) struct AccessRules {
     /// Names under which the agent may be addressed.
     pub(super) names: Vec<String>,
-    /// The bearer token, where one is needed.
+    /// The bearer token, if one is required.
     pub(super) token: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl AccessRules {
         }
         // The files of the dashboard contain no data, and include its login page.
         let is_static = method == Method::GET && (matches!(path, "/" | "/ui") || path.starts_with("/ui/"));
-        if !open && !is_static && !self.token.as_ref().is_none_or(|token| bears(headers, token)) {
+        if !open && !is_static && !self.token.as_ref().is_none_or(|token| has_token(headers, token)) {
             let text = "a valid bearer token is required. See --http-token-file";
             return Some(HttpError::new(StatusCode::UNAUTHORIZED, "token", text));
         }
@@ -67,7 +67,7 @@ impl AccessRules {
     }
 }
 
-fn bears(headers: &HeaderMap, token: &str) -> bool {
+fn has_token(headers: &HeaderMap, token: &str) -> bool {
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given =
         given.and_then(|value| value.split_once(' ')).filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_is_needed_but_for_health() {
+    fn the_token_is_required_except_for_health_probes() {
         let guard = guard(Some("secret"));
         let get = |path, headers: &[(&'static str, &str)]| {
             let headers: Vec<_> = [("host", "localhost")].iter().chain(headers).copied().collect();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_of_a_web_page_is_no_message() {
+    fn a_form_post_from_a_web_page_is_refused() {
         let post = |headers: &[(&'static str, &str)]| {
             let headers: Vec<_> = [("host", "localhost")].iter().chain(headers).copied().collect();
             refused(&guard(None), &Method::POST, "/v1/tell/a/b", &headers)
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_made_once() {
+    fn the_token_is_created_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let made = token(&path).unwrap();

@@ -231,7 +231,7 @@ fn address(target: &str) -> Result<Address, HttpError> {
     })
 }
 
-/// Reads `250ms`, `5s`, `1m`, `1h`, `1d`.
+/// Parses a duration such as `250ms`, `5s`, `1m`, `1h` or `1d`.
 fn duration(text: &str) -> Option<Duration> {
     let split = text.find(|character: char| !character.is_ascii_digit() && character != '.')?;
     let (number, unit) = text.split_at(split);
@@ -261,7 +261,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         Err(error) => assert_eq!(error.into_response().status(), StatusCode::NOT_FOUND),
     }
     let guard = AccessRules { names: vec!["eu-1".to_owned()], token: None };
-    assert!(!guard.knows(text) || text.len() < 256, "a name that long is nobody's");
+    assert!(!guard.knows(text) || text.len() < 256, "no host name is that long");
 }
 
 #[cfg(test)]

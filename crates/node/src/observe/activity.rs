@@ -18,7 +18,7 @@ pub(super) const STEPS: u64 = 120;
 /// The lengths of the lists of actors and failures in an answer.
 pub(super) const LISTED: usize = 20;
 const FAILURES_KEPT: usize = 1000;
-/// A bound for the window, in case the clock stands still.
+/// Bounds the number of reports in the window, in case the clock does not advance.
 const REPORTS_KEPT: usize = 4096;
 /// The type and message under which handlers beyond the limit are counted.
 const OTHER: &str = "(other)";

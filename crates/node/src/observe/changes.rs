@@ -45,7 +45,7 @@ impl ClusterView {
         }
     }
 
-    /// Takes over a newer view, and returns the events that lead to it.
+    /// Replaces this view with a newer one, and returns the events that describe the differences.
     pub(crate) fn advance(&mut self, mut next: Self) -> Vec<Event> {
         let mut events = Vec::new();
         for (name, state) in &mut next.hosts {
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_is_no_event_and_a_restart_is_two() {
+    fn a_suspicion_causes_no_event_and_a_restart_causes_two() {
         use HostState::{Down, Joining, Left, Suspect, Up};
         let views = [Joining, Up, Suspect, Up, Suspect, Down, Joining, Down, Up, Left, Up]
             .map(|state| ClusterView { hosts: [("h2".to_owned(), state)].into(), ..ClusterView::default() });

@@ -1,4 +1,5 @@
-//! Records dead letters for the dashboard. Publishing them costs the senders time, so this happens only while somebody is looking.
+//! Records dead letters for the dashboard. Publishing them costs the senders time, so they are recorded only while a dashboard requests
+//! them.
 
 use super::journal::Journal;
 use odeon_protocol::{DeadLetter, Time, api::DeadLetterRow, frame::Codec};

@@ -230,11 +230,11 @@ mod tests {
     }
 
     #[test]
-    fn sums_of_processes_do_not_fall() {
+    fn totals_over_processes_never_decrease() {
         let metrics = Metrics::default();
         let counts = |accepted, outstanding| Counts { accepted, outstanding, ..Counts::default() };
         metrics.set_messages(&counts(5, 2), &counts(4, 1));
-        // A message that was numbered and then refused is no longer among them.
+        // A message that was refused after it got its sequence number is no longer counted.
         metrics.set_messages(&counts(4, 0), &counts(4, 1));
         let all = [&metrics.messages_accepted, &metrics.messages_unknown, &metrics.messages_outstanding];
         assert_eq!(all.map(|number| number.get()), [9, 1, 0]);

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_detected_in_both_formats() {
+    fn every_truncation_and_bit_flip_is_detected_in_both_formats() {
         let folder = tempfile::tempdir().unwrap();
         write(&folder.path().join("backup"), false).unwrap();
         for bytes in
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_is_wrong_with_the_file() {
+    fn errors_describe_the_problem_with_the_file() {
         let error = |bytes: &[u8]| read_all(bytes).unwrap_err().to_string();
         assert!(error(b"hello").contains("it is not an Odeon backup"));
         assert!(error(b"odeon-backup 3\n").contains("another version"));

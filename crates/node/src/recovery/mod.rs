@@ -10,7 +10,7 @@
 //! ones. Both first check whether the old voters are reachable, so that a working cluster is not replaced by mistake.
 //!
 //! [`Directory::recovered`](odeon_cluster::directory::Directory::recovered) determines what changes in the name directory. An agent that
-//! meets an agent of a later recovery either follows it or exits (see `convention::membership::recovered`).
+//! meets an agent of a later recovery either follows it or exits (see `membership::recovered` in `odeon_convention`).
 
 mod archive;
 mod backup;

@@ -20,7 +20,7 @@ use odeon_transport::tls::{Authority, NodeKey, TlsError};
 use std::path::PathBuf;
 
 /// Other hosts learn the address when the agent starts.
-const NOWHERE: &str = "0.0.0.0:0";
+const UNKNOWN_ADDRESS: &str = "0.0.0.0:0";
 
 /// The reason why a backup could not be restored.
 #[derive(Debug, thiserror::Error)]
@@ -71,9 +71,9 @@ pub struct RestoreRequest {
     pub data: PathBuf,
     /// The new host's name.
     pub name: String,
-    /// Restore even if a voter of the backup's convention answers.
+    /// Whether to restore even if a voter of the backup's cluster responds.
     pub force: bool,
-    /// Leave the backup's states out.
+    /// Whether to skip the backup's states.
     pub without_states: bool,
     /// The database that the states go into, if the cluster used one and it has no states.
     pub database: Option<PostgresUrl>,
@@ -115,7 +115,7 @@ pub struct Restored {
     pub states: RestoredStates,
 }
 
-/// Makes the data directory that of a new host, which is the only voter of the backup's convention.
+/// Creates the data directory of a new host, which is the only voter of the backup's convention (cluster).
 ///
 /// Unless `force` is set, it first checks whether a voter of that convention still answers, which takes up to three seconds. `progress`
 /// gets the current step and the bytes of the file that this step has read.
@@ -138,8 +138,8 @@ pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u6
     write_data_directory(request, (backup, reader), (&authority, &key), &HostFiles::of(&request.data), progress).await
 }
 
-/// The identity is written last but one, so an interrupted restore can be repeated in the same place. An agent refuses an identity
-/// without its log, which is the last.
+/// The identity record is written second to last, so an interrupted restore can be repeated in the same place. The log is written last, and
+/// an agent refuses to start without it.
 pub(super) async fn write_data_directory(
     request: &RestoreRequest,
     archive: (Backup, ArchiveReader),
@@ -249,7 +249,7 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<Beginning, De
         node: key.node(),
         key_hash: key.public().hash(),
         name: name.to_owned(),
-        address: NOWHERE.to_owned(),
+        address: UNKNOWN_ADDRESS.to_owned(),
         boot: Boot(0),
         role: Role::Voter,
         witness: false,
@@ -276,7 +276,7 @@ pub(super) mod tests {
     use odeon_sys::clock::unix_now;
     use std::{fs, path::Path};
 
-    /// Of a convention that the host `one` formed.
+    /// Returns a backup of a cluster that the host `one` formed.
     pub(in crate::recovery) fn backup() -> Backup {
         let convention = ConventionId(7);
         let authority = Authority::create(convention, wall()).unwrap();
@@ -331,20 +331,20 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn of_two_that_are_restored_the_later_one_gives_out_higher_numbers() {
+    async fn the_later_of_two_restores_issues_higher_numbers() {
         let (dir, file) = written(&backup());
         let mut last = (0, 0);
         for data in ["first", "second"] {
             let restored = restore(&file, &dir.path().join(data), "one", true).await.unwrap();
             assert!(restored.recovery > last.0 && restored.epoch > last.1, "{restored:?} after {last:?}");
             last = (restored.recovery, restored.epoch);
-            // The next one is made in another millisecond.
+            // Ensure that the next restore happens in a later millisecond.
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     }
 
     #[tokio::test]
-    async fn nothing_is_written_of_what_is_damaged() {
+    async fn nothing_is_restored_from_a_damaged_backup() {
         let (dir, file) = written(&backup());
         let data = dir.path().join("data");
         let bytes = fs::read(&file).unwrap();

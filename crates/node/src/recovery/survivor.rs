@@ -189,7 +189,7 @@ impl Survivor {
             asker.map_err(|error| RecoverError::Log(format!("the certificate authority is unusable: {error}")))?;
         let voters: Vec<NodeId> = self.kept.voters.iter().copied().collect();
         let living = probe::living(&asker, &self.kept.directory, &voters).await;
-        if living.iter().any(|host| host.recovery.is_some_and(|recovery| recovery > self.goes_by())) {
+        if living.iter().any(|host| host.recovery.is_some_and(|recovery| recovery > self.newest_recovery())) {
             return Err(RecoverError::Superseded(self.data.path().to_owned()));
         }
         let living: Vec<String> =
@@ -234,8 +234,8 @@ impl Survivor {
         Ok(Self { data, kept, belonging, key, opened, written, files, replica })
     }
 
-    /// The newest recovery that the host has heard of.
-    fn goes_by(&self) -> u64 {
+    /// Returns the newest recovery that the host knows of.
+    fn newest_recovery(&self) -> u64 {
         self.kept.recovery.max(self.belonging.recovery)
     }
 
@@ -338,8 +338,8 @@ impl Survivor {
             level: FEATURE_LEVEL,
         };
         // A superseded host's name directory does not reflect the recovery that it missed.
-        let before = if self.belonging.superseded { self.kept.recovery } else { self.goes_by() };
-        let (number, lost) = (later_than(self.goes_by()), self.lost().into_iter().collect());
+        let before = if self.belonging.superseded { self.kept.recovery } else { self.newest_recovery() };
+        let (number, lost) = (later_than(self.newest_recovery()), self.lost().into_iter().collect());
         let recovery = DirectoryRecovery { keeper, lost, number, before };
         let directory = self.kept.directory.recovered(&recovery).map_err(denied)?;
         Ok(Beginning {
@@ -379,7 +379,7 @@ mod tests {
         }
     }
 
-    /// The data directory of the only voter of a convention.
+    /// Creates the data directory of a cluster's only voter.
     fn voter() -> TempDir {
         let (dir, key) = (tempfile::tempdir().unwrap(), NodeKey::create().unwrap());
         let founder = Joiner {
@@ -406,12 +406,12 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_becomes_a_group_of_its_own_again_and_again() {
+    fn a_voter_can_be_recovered_repeatedly() {
         let dir = voter();
         let mut last = (0, 0, 0);
         for _ in 1..=2 {
             let survivor = Survivor::read(dir.path(), false, None).unwrap();
-            assert!(refused(&dir).contains("is in use by another agent"), "it is held meanwhile");
+            assert!(refused(&dir).contains("is in use by another agent"), "the survivor holds the lock");
             assert_eq!((survivor.kept().members, survivor.kept().host.as_str()), (1, "one"));
             let done = survivor.replace().unwrap();
             assert!(done.before.exists());
@@ -427,13 +427,13 @@ mod tests {
     }
 
     #[test]
-    fn who_is_no_voter_is_refused() {
+    fn a_host_that_is_not_a_voter_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         assert!(refused(&dir).contains("has no identity.json"));
         drop(DataDir::prepare(dir.path(), "two", NodeKey::create().unwrap().to_pem(), belonging(false)).unwrap());
         assert!(refused(&dir).contains("host two is not a voter"));
         let dir = voter();
-        // A log that says that others vote, and not this host.
+        // In this log, only other hosts are voters.
         let other = tempfile::tempdir().unwrap();
         let prepared = DataDir::prepare(other.path(), "two", NodeKey::create().unwrap().to_pem(), belonging(true));
         drop(prepared.unwrap());
@@ -442,12 +442,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_or_gone_is_named() {
+    fn damaged_or_missing_files_are_reported() {
         let dir = voter();
         let file = dir.path().join("directory.redb");
         fs::write(&file, b"this is no database").unwrap();
-        let said = refused(&dir);
-        assert!(said.contains("directory.redb") && said.contains("Restore the file"), "{said}");
+        let error_text = refused(&dir);
+        assert!(error_text.contains("directory.redb") && error_text.contains("Restore the file"), "{error_text}");
         fs::remove_file(&file).unwrap();
         let missing = format!("directory.redb in the data directory {} is missing", dir.path().display());
         assert!(refused(&dir).contains(&missing));
@@ -464,19 +464,19 @@ mod tests {
         data.update(|kept| *kept = Some(Belonging { superseded: true, recovery, ..self::belonging(true) })).unwrap();
         drop(data);
         assert!(refused(&dir).contains("recovered without this host"));
-        // What it was recovered with may be lost as well.
+        // The host that the cluster was recovered from may be lost too.
         let done = Survivor::read(dir.path(), true, None).unwrap().replace().unwrap();
-        assert!(done.epoch > recovery << 12, "the group of that recovery has given out {}", done.epoch);
+        assert!(done.epoch > recovery << 12, "the earlier recovery's group may have issued epoch {}", done.epoch);
         let superseded = || DataDir::open_stopped(dir.path()).unwrap().belonging().unwrap().superseded;
         assert!(!superseded());
 
-        // As if the power had been cut when the new log was in its place, and the record not yet written.
+        // Simulate a power cut after the new log was installed, but before the identity record was written.
         let data = DataDir::open_stopped(dir.path()).unwrap();
         data.update(|kept| kept.as_mut().unwrap().superseded = true).unwrap();
         finish_recovery(&data).unwrap();
         drop(data);
-        assert!(!superseded(), "its log is the only good one");
-        // Recovered elsewhere once more, it is from before.
+        assert!(!superseded(), "this host has the only current log");
+        // After another recovery on a different host, this log is outdated again.
         let data = DataDir::open_stopped(dir.path()).unwrap();
         let recovery = done.recovery + 1;
         data.update(|kept| *kept = Some(Belonging { superseded: true, recovery, ..self::belonging(true) })).unwrap();

@@ -29,11 +29,11 @@ pub(crate) async fn take_backup(
     let BackupRequest { file, force, without_states } = request;
     let directory =
         || async { convention.backup().await.map_err(|why| Refusal::new(Reason::NoQuorum, why.to_string())) };
-    // This refuses on a host that is no voter, before any replica is paused.
+    // This fails on a host that is not a voter, before any replica is paused.
     directory().await?;
     let path = file.clone();
     let mut output = Output(Some(on_disk(move || ArchiveWriter::create(&path, force)).await?));
-    // The states of a store that awaits an import would be taken for complete.
+    // The states of a store that awaits an import would be mistaken for complete.
     let cut = match without_states || states.is_unused() || states.awaits_import() {
         true => None,
         false => {

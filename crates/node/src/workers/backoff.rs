@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_doubles_up_to_a_limit_and_starts_over_after_a_healthy_run() {
+    fn the_delay_doubles_up_to_a_limit_and_resets_after_a_healthy_run() {
         let mut backoff = Backoff::default();
         let waits: Vec<_> = (0..10).map(|_| backoff.after(Duration::ZERO)).collect();
         assert_eq!(waits[..3], [FIRST, FIRST * 2, FIRST * 4]);

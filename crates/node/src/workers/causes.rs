@@ -66,7 +66,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
     #[test]
-    fn a_bare_name_of_a_file_in_the_current_directory_is_explained() {
+    fn the_error_for_a_bare_file_name_in_the_current_directory_has_advice() {
         let cause = of_spawn(Path::new("Cargo.toml"), &io::ErrorKind::NotFound.into());
         assert!(cause.ends_with("Write ./Cargo.toml"), "{cause}");
     }

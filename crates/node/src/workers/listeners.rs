@@ -58,7 +58,7 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// `asked` replaces declared addresses by name; `host` is where declared loopback addresses are bound.
+    /// `asked` overrides declared addresses by name. Declared loopback addresses are bound on `host` instead.
     pub(crate) fn new(asked: BTreeMap<String, String>, host: Option<Ipv4Addr>) -> Self {
         Self { asked, host, bound: Vec::new() }
     }
@@ -80,7 +80,7 @@ impl Listeners {
         declared.iter().map(|(name, default)| self.one(unit, (name, default), deployed)).collect()
     }
 
-    /// Names and addresses of a unit's sockets.
+    /// Returns the names and addresses of a unit's sockets.
     pub(crate) fn of(&self, unit: u32) -> Vec<(String, String)> {
         let mut own: Vec<_> = self
             .bound
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_port_moves_and_an_asked_one_does_not() {
+    fn only_a_declared_port_falls_back_to_a_free_one() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap().to_string();
         assert!(listeners(&[]).take(1, &declared(&address), &DeployedListeners::default()).is_ok());
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_loopback_address_is_bound_on_the_hosts_own() {
+    fn a_declared_loopback_address_is_bound_on_the_hosts_address() {
         let mut listeners = Listeners::new(BTreeMap::new(), Some(Ipv4Addr::new(127, 0, 0, 2)));
         listeners.take(1, &declared("127.0.0.1:0"), &DeployedListeners::default()).unwrap();
         assert!(listeners.of(1)[0].1.starts_with("127.0.0.2:"));

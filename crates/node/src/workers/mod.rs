@@ -50,7 +50,7 @@ const STOPPED_FOR: Duration = Duration::from_secs(10);
 /// The time for a process that closes its socket before the handshake to print its error and exit.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
-/// Everything a unit's task needs of the agent.
+/// The parts of the agent that a unit's task uses.
 #[derive(Clone)]
 pub(crate) struct Kit {
     pub(crate) spawner: Spawner,
@@ -163,10 +163,10 @@ impl UnitTask {
             if let Some(why) = &why {
                 warn!(worker = self.launch.name, "worker {}: {why}", self.launch.program().display());
             }
-            let for_good = matches!(self.after, Some(UnitOrder::Stop));
+            let is_final = matches!(self.after, Some(UnitOrder::Stop));
             let ran = self.admitted.map_or(Duration::ZERO, |admitted| admitted.elapsed());
             let wait = if self.after == Some(UnitOrder::Restart) { Duration::ZERO } else { backoff.after(ran) };
-            if for_good || !self.rest(why, wait).await {
+            if is_final || !self.back_off(why, wait).await {
                 self.kit.events.push(WorkerEvent::UnitEnded { unit: self.unit });
                 return;
             }
@@ -174,7 +174,7 @@ impl UnitTask {
     }
 
     /// Waits before the next launch. Returns `false` if the unit has to stop instead.
-    async fn rest(&mut self, why: Option<String>, wait: Duration) -> bool {
+    async fn back_off(&mut self, why: Option<String>, wait: Duration) -> bool {
         if !wait.is_zero() {
             info!(worker = self.launch.name, "restarting the worker in {} ms", wait.as_millis());
         }
@@ -268,7 +268,7 @@ impl UnitTask {
 
     async fn watch(&mut self, id: WorkerId, process: &mut WatchedProcess) -> ProcessEnd {
         let (mut grace, mut stopped) = (None, None);
-        let mut looks = time::interval(POLL_INTERVAL);
+        let mut checks = time::interval(POLL_INTERVAL);
         loop {
             let deadline = async {
                 match grace {
@@ -284,7 +284,7 @@ impl UnitTask {
                     process.kill();
                     grace = None;
                 }
-                _ = looks.tick() => self.look_at(process, &mut stopped),
+                _ = checks.tick() => self.check_suspended(process, &mut stopped),
                 order = self.orders.recv() => {
                     let order = order.unwrap_or(UnitOrder::Stop);
                     // A kill does not override an earlier order to stop or restart.
@@ -306,7 +306,7 @@ impl UnitTask {
 
 impl UnitTask {
     /// Detects a suspended process, for example after `kill -STOP`. It does not respond, although its actors appear to be alive.
-    fn look_at(&self, process: &WatchedProcess, since: &mut Option<Instant>) {
+    fn check_suspended(&self, process: &WatchedProcess, since: &mut Option<Instant>) {
         if !process.is_stopped() {
             if since.take().is_some() {
                 info!(worker = self.launch.name, "worker resumed");

@@ -46,14 +46,14 @@ impl Tail {
 /// Reads a process's output to its end.
 pub(super) async fn follow(output: OwnedFd, name: String, tail: Tail) -> io::Result<()> {
     lines(pipe::Receiver::from_owned_fd(output)?, |line| {
-        let (level, text) = leveled(&line);
+        let (level, text) = split_level(&line);
         match level {
             0..=3 => error!(target: "worker", worker = name, "{text}"),
             4 => warn!(target: "worker", worker = name, "{text}"),
             5 | 6 => info!(target: "worker", worker = name, "{text}"),
             _ => debug!(target: "worker", worker = name, "{text}"),
         }
-        if !is_of_backtrace(text) {
+        if !is_backtrace_line(text) {
             tail.push(text.to_owned());
         }
     })
@@ -62,7 +62,7 @@ pub(super) async fn follow(output: OwnedFd, name: String, tail: Tail) -> io::Res
 
 /// Backtrace lines are not kept, because they would push the panic message out of the last lines. The same applies to
 /// the lines with which Python underlines code.
-fn is_of_backtrace(line: &str) -> bool {
+fn is_backtrace_line(line: &str) -> bool {
     let first = line.split_whitespace().next().unwrap_or_default();
     let is_frame = first == "at" || first.strip_suffix(':').is_some_and(|number| number.parse::<u32>().is_ok());
     let is_underline = line.chars().all(|character| " ^~".contains(character));
@@ -72,7 +72,7 @@ fn is_of_backtrace(line: &str) -> bool {
 }
 
 /// Splits a line into its level, from 0 (most severe) to 7, and its text.
-fn leveled(line: &str) -> (u8, &str) {
+fn split_level(line: &str) -> (u8, &str) {
     let marked = line.strip_prefix('<').and_then(|rest| rest.split_once('>'));
     let marked = marked.and_then(|(level, text)| Some((level.parse().ok().filter(|level| *level < 8)?, text)));
     marked.unwrap_or((6, line))
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn output_is_cut_into_lines() {
+    async fn output_is_split_into_lines() {
         let mut seen = Vec::new();
         let long = "x".repeat(LINE_BYTES_MAX + 5);
         let text = format!("one\n\ntwo\r\n{long}\nlast");
@@ -121,7 +121,7 @@ mod tests {
     fn a_line_keeps_the_level_that_it_begins_with() {
         let cases = [("<4>full", (4, "full")), ("<p>x", (6, "<p>x")), ("<8>x", (6, "<8>x")), ("plain", (6, "plain"))];
         for (line, expected) in cases {
-            assert_eq!(leveled(line), expected);
+            assert_eq!(split_level(line), expected);
         }
     }
 

@@ -29,7 +29,7 @@ use std::{
 };
 use tokio::{io::unix::AsyncFd, sync::oneshot};
 
-/// Where a worker finds its agent's socket, as `ODEON_WORKER_FD` tells it.
+/// The descriptor of a worker's socket to its agent. It is passed in `ODEON_WORKER_FD`.
 const SOCKET_FD: i32 = 3;
 
 /// The variables that hold the agent's Postgres credentials or point to them. Workers do not inherit them.
@@ -42,9 +42,9 @@ pub(super) struct SpawnedProcess {
     pub(super) child: Child,
     /// Readable once the process has ended.
     pub(super) pidfd: OwnedFd,
-    /// Our end of its socket.
+    /// The agent's end of its socket.
     pub(super) socket: UnixStream,
-    /// What it writes to standard output and standard error.
+    /// Its standard output and standard error.
     pub(super) output: PipeReader,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Job {
     reply: oneshot::Sender<io::Result<SpawnedProcess>>,
 }
 
-/// What starts processes.
+/// Starts real or simulated processes.
 #[derive(Clone, Debug)]
 pub(crate) enum Spawner {
     /// The spawner thread, which exits when the last sender is dropped.
@@ -65,7 +65,7 @@ pub(crate) enum Spawner {
 }
 
 impl Spawner {
-    /// Starts the thread; `data` is the agent's data directory, which workers find in `ODEON_DATA`.
+    /// Starts the thread. `data` is the agent's data directory, which is passed to workers in `ODEON_DATA`.
     pub(crate) fn start(data: PathBuf) -> io::Result<Self> {
         let (jobs, queue) = mpsc::sync_channel::<Job>(1024);
         thread::Builder::new().name("odeon-spawner".to_owned()).spawn(move || {
@@ -92,7 +92,7 @@ impl Spawner {
 
 /// Registers a pidfd with the current runtime.
 pub(super) fn watch(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
-    // SAFETY: an OwnedFd gives out the same open descriptor for as long as it lives, and closes it only when dropped.
+    // SAFETY: an `OwnedFd` returns the same open descriptor for its whole lifetime, and closes it only when dropped.
     unsafe { AsyncFd::register(pidfd) }.map_err(io::Error::from)
 }
 

@@ -63,7 +63,7 @@ impl Workflows {
         ))
     }
 
-    /// Returns `false` if the actor has to be looked at again.
+    /// Returns `false` if the actor has to be checked again.
     async fn ask_to_delete(
         &self,
         name: &Arc<str>,

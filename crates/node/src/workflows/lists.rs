@@ -23,7 +23,7 @@ const POISONED_FAILURES: u32 = 4;
 const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(15));
 
 impl Workflows {
-    /// Unites the names in the store with those in the name directory, which also has the actors that have not saved anything.
+    /// Merges the names in the store with those in the name directory, which also has the actors that have not saved anything.
     pub(crate) async fn keys(self, type_name: String, after: Option<String>) -> Result<Page<String>, Refusal> {
         let prefix = format!("{type_name}/");
         // The first page starts just before the prefix, which is itself the name of the empty key.
