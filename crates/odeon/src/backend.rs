@@ -6,17 +6,17 @@
 //! A message to a global name takes the first of these paths that applies:
 //!
 //! - If the reference has a cached cell that accepts messages, the message is pushed to that cell.
-//! - [`Backend::local`] returns a cell if the sender may push to it directly. That is the case if none of the sender's earlier messages
+//! - [`Names::local`] returns a cell if the sender may push to it directly. That is the case if none of the sender's earlier messages
 //!   to the name are still buffered or in flight elsewhere. If this holds for every sender, the cell is cached.
-//! - [`Backend::send`] accepts the message, or returns it with the reason.
+//! - [`Messaging::send`] accepts the message, or returns it with the reason.
 //!
 //! A cell has a *record* if it has a name, belongs to a troupe or was started by [`Backend`] itself. Such a cell reports its exit in
 //! two steps, which are both called on its runner:
 //!
-//! - [`Backend::stopping`] is called before the `stopping` hook, or immediately if the hook does not run. The implementation publishes
+//! - [`Names::stopping`] is called before the `stopping` hook, or immediately if the hook does not run. The implementation publishes
 //!   that the cell accepts no more messages. It then calls `close`, which closes the mailbox and returns the remaining messages, oldest
-//!   first. Later senders find the mailbox closed and use [`Backend::send`], which preserves message order.
-//! - [`Backend::ended`] is called when the actor and its context have been dropped.
+//!   first. Later senders find the mailbox closed and use [`Messaging::send`], which preserves message order.
+//! - [`Names::ended`] is called when the actor and its context have been dropped.
 //!
 //! A link delivers a message as follows. `registry.get(serial)` finds the cell. `types::HandlerEntry::read`, called inside
 //! `current::enter_system`, builds an [`Envelope`] from the frame's body, with [`MessageOrigin::Remote`](crate::core::MessageOrigin)
@@ -31,7 +31,7 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{
-    Address, Counts, DeadLetter, Direct, ExitCause, Reason, Serial,
+    Address, Counts, DeadLetter, Direct, ExitCause, Serial,
     api::Page,
     control::{Placed, Refusal, Spec, Value},
     frame::{Codec, Frame},
@@ -97,12 +97,61 @@ pub(crate) struct FoundActor {
 }
 
 /// The operations that reach beyond the cells of this process.
-pub(crate) trait Backend: Send + Sync + 'static {
-    /// Returns the cell of a name if `sender` may push to it directly. `None` stands for a sender that is not an actor.
-    fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
+///
+/// The four traits have no default methods, so an implementation that wraps another cannot forget to delegate one.
+pub(crate) trait Backend: Messaging + Names + States + Agent + Send + Sync + 'static {}
 
+impl<T: Messaging + Names + States + Agent + Send + Sync + 'static> Backend for T {}
+
+/// Carries messages, replies, publications and dead letters to other processes.
+pub(crate) trait Messaging {
     /// Sends a message. If there is no capacity, `waker` is woken when there may be.
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome;
+
+    /// Sends the reply to an ask from another process.
+    fn answer(&self, answer: OutgoingAnswer);
+
+    /// Reports that another process will reply to an ask that arrived here, identified by its caller and correlation id.
+    fn answered_elsewhere(&self, asker: Direct, correlation: u64);
+
+    /// Returns `true` if the actor has outstanding messages to other processes.
+    fn has_outstanding(&self, sender: Serial) -> bool;
+
+    /// Returns the slots of the asks that this process has sent to others and that are not answered yet.
+    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>>;
+
+    /// Returns statistics about traffic with other processes.
+    fn figures(&self) -> Figures;
+
+    /// Returns a future that completes when everything sent before [`Agent::closed`] has left the process, or `None` if there is
+    /// nothing to wait for.
+    fn sent(&self) -> Option<BoxFuture<'static, ()>>;
+
+    /// Like [`Messaging::sent`], for the part of the way that leads over a network.
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>>;
+
+    /// Sets whether this process subscribes to dead letters from the whole cluster.
+    ///
+    /// The caller holds the subscribers' lock, so this must not deliver anything to them.
+    fn listen(&self, listen: bool);
+
+    /// Publishes a message that was returned within this process to the dead-letter subscribers. Returns whether it was published.
+    fn dead_letter(&self, letter: DeadLetter) -> bool;
+
+    /// Sends a publication to the subscribers of its topic, including those in this process.
+    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result;
+
+    /// Subscribes this process to a topic at once. The future completes when the other hosts know of it.
+    fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>>;
+
+    /// Unsubscribes this process from a topic.
+    fn unsubscribe(&self, topic: Arc<str>);
+}
+
+/// Finds and places actors, and follows the lifecycle of those that have a record.
+pub(crate) trait Names {
+    /// Returns the cell of a name if `sender` may push to it directly. `None` stands for a sender that is not an actor.
+    fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
 
     /// Places and starts an actor with a record.
     fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;
@@ -111,9 +160,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
 
     /// Returns the address of a name if this process already knows its holder, so that [`Self::find`] need not ask the agent.
-    fn find_cached(&self, _name: &str) -> Option<Address> {
-        None
-    }
+    fn find_cached(&self, name: &str) -> Option<Address>;
 
     /// Frees a name that no actor holds. Returns whether the name is now free.
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>>;
@@ -135,9 +182,10 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Cancels the `child_exited` notification for an anonymous child, because its local parent exits or restarts and the child stops
     /// with it.
-    fn disown(&self, parent: Serial, child: Direct) {
-        let _ = (parent, child);
-    }
+    fn disown(&self, parent: Serial, child: Direct);
+
+    /// Reports that a cell with a record has started and accepts messages.
+    fn started(&self, cell: &Arc<dyn AnyCell>);
 
     /// Reports that a cell with a record accepts no more messages, and why. See the module documentation.
     fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>);
@@ -151,83 +199,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Notifies a parent in another process that its child has exited.
     fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause);
 
-    /// Sends the reply to an ask from another process.
-    fn answer(&self, answer: OutgoingAnswer);
+    /// Reports that an actor continues to run although it was asked to move.
+    fn move_declined(&self, serial: Serial);
+}
 
-    /// Requests more serials before they run out. They arrive through `SystemInner::add_block`.
-    fn lease(&self);
-
-    /// Begins the shutdown. No new actors are started, and everything that this implementation owns is stopped.
-    fn close(&self) -> BoxFuture<'static, ()>;
-
-    /// Reports that another process will reply to an ask that arrived here, identified by its caller and correlation id.
-    fn answered_elsewhere(&self, _asker: Direct, _correlation: u64) {}
-
-    /// Reports that the system has stopped, because its last actor has exited or was abandoned.
-    fn closed(&self) {}
-
-    /// Returns a future that completes when everything sent before [`Backend::closed`] has left the process, or `None` if there is
-    /// nothing to wait for.
-    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
-        None
-    }
-
-    /// Like [`Backend::sent`], for the part of the way that leads over a network.
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
-        None
-    }
-
-    /// Returns `true` if the actor has outstanding messages to other processes.
-    fn has_outstanding(&self, _sender: Serial) -> bool {
-        false
-    }
-
-    /// Returns the slots of the asks that this process has sent to others and that are not answered yet.
-    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
-        Vec::new()
-    }
-
-    /// Returns statistics about traffic with other processes.
-    fn figures(&self) -> Figures {
-        Figures::default()
-    }
-
-    /// Sets whether this process subscribes to dead letters from the whole cluster.
-    ///
-    /// The caller holds the subscribers' lock, so this must not deliver anything to them.
-    fn listen(&self, listen: bool) {
-        let _ = listen;
-    }
-
-    /// Publishes a message that was returned within this process to the dead-letter subscribers. Returns whether it was published.
-    fn dead_letter(&self, letter: DeadLetter) -> bool {
-        let _ = letter;
-        false
-    }
-
-    /// Sends a publication to the subscribers of its topic, including those in this process.
-    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result;
-
-    /// Subscribes this process to a topic at once. The future completes when the other hosts know of it.
-    fn subscribe(&self, _topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-
-    /// Unsubscribes this process from a topic.
-    fn unsubscribe(&self, _topic: Arc<str>) {}
-
-    /// Subscribes to host changes, which are delivered to `SystemInner::hosts`.
-    fn watch_hosts(&self) {}
-
-    /// Sends an operator command to the agent and returns the JSON response.
-    fn operate(&self, _command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
-        let text = "this operation requires an agent, but the program is running standalone".to_owned();
-        Box::pin(std::future::ready(Err(Refusal { reason: Reason::Unsupported, text })))
-    }
-
-    /// Sets or removes a capability of this host.
-    fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
-
+/// Stores the states of durable actors.
+pub(crate) trait States {
     /// Loads the state of a name for the instance with this epoch. From then on, saves from earlier epochs are rejected.
     fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>>;
 
@@ -235,25 +212,32 @@ pub(crate) trait Backend: Send + Sync + 'static {
     fn save_state(&self, save: StateSave, receipt: SaveReceipt);
 
     /// Reports that an actor was deactivated. Only a backend that has given the actor spare epochs is called.
-    fn deactivated(&self, _serial: Serial) {}
+    fn deactivated(&self, serial: Serial);
 
     /// Requests the state of a deactivated actor. The answer goes to [`reloaded`](crate::core::run::reloaded).
-    fn reactivate(&self, _serial: Serial, _id: SaveId) {}
+    fn reactivate(&self, serial: Serial, id: SaveId);
 
-    /// Reports that an actor continues to run although it was asked to move.
-    fn move_declined(&self, _serial: Serial) {}
+    /// Persists states in `folder` from now on. This fails under an agent, because the agent decides where states are stored.
+    fn keep_states_in(&self, folder: &Path) -> Result;
+}
 
-    /// Persists states in `folder` from now on. The default implementation fails, because an agent decides where states are stored.
-    fn keep_states_in(&self, folder: &Path) -> Result {
-        let text = format!(
-            "cannot store states in {}, because the agent stores the states of this program's actors",
-            folder.display()
-        );
-        Err(Error::new(Reason::Unsupported, text))
-    }
+/// Manages this process and its host.
+pub(crate) trait Agent {
+    /// Requests more serials before they run out. They arrive through `SystemInner::add_block`.
+    fn lease(&self);
 
-    /// Reports that a cell with a record has started and accepts messages.
-    fn started(&self, cell: &Arc<dyn AnyCell>) {
-        let _ = cell;
-    }
+    /// Begins the shutdown. No new actors are started, and everything that this implementation owns is stopped.
+    fn close(&self) -> BoxFuture<'static, ()>;
+
+    /// Reports that the system has stopped, because its last actor has exited or was abandoned.
+    fn closed(&self);
+
+    /// Subscribes to host changes, which are delivered to `SystemInner::hosts`.
+    fn watch_hosts(&self);
+
+    /// Sends an operator command to the agent and returns the JSON response.
+    fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
+
+    /// Sets or removes a capability of this host.
+    fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
 }

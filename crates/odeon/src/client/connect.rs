@@ -93,7 +93,7 @@ async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result
         Some(agent) => {
             let rejoining = Rejoining::new(link.clone(), agent);
             let system = system_of(rejoining.clone(), welcome, SystemConfig::default())?;
-            system.inner.tokio.spawn(rejoining.keep(Arc::downgrade(&system.inner)));
+            system.inner.tokio.spawn(rejoining.stay_connected(Arc::downgrade(&system.inner)));
             system
         }
         None => system_of(Arc::new(LinkBackend(link.clone())), welcome, SystemConfig::default())?,

@@ -7,8 +7,10 @@
 
 use super::agent::AgentLocation;
 use crate::{
-    backend::{Backend, BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
-    core::{AnyCell, Envelope, envelope::MessageTable, saves::SaveReceipt},
+    backend::{
+        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+    },
+    core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
     error::Error,
     link::{
         Link, LinkState,
@@ -24,10 +26,11 @@ use odeon_protocol::{
     control::{Placed, Refusal, Role, Spec, Value},
     frame::Frame,
     operator::OperatorCommand,
-    state::{StateBytes, StateSave},
+    state::{SaveId, StateBytes, StateSave},
 };
 use parking_lot::RwLock;
 use std::{
+    path::Path,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -38,14 +41,14 @@ use std::{
 use tokio::time::sleep;
 
 /// The initial and the maximum backoff between connection attempts.
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A host is considered gone if the agent has not reported it within this time after the reconnection.
 const HOSTS_KNOWN: Duration = Duration::from_secs(10);
 
 /// A connection to the agent that replaces its link after a disconnect.
 pub(super) struct Rejoining {
-    now: RwLock<Arc<Link>>,
+    link: RwLock<Arc<Link>>,
     agent: AgentLocation,
     /// The program's subscriptions, which are renewed on each new link.
     letters: AtomicBool,
@@ -55,35 +58,40 @@ pub(super) struct Rejoining {
 impl Rejoining {
     pub(super) fn new(link: Arc<Link>, agent: AgentLocation) -> Arc<Self> {
         link.expect_another();
-        Arc::new(Self { now: RwLock::new(link), agent, letters: AtomicBool::new(false), hosts: AtomicBool::new(false) })
+        Arc::new(Self {
+            link: RwLock::new(link),
+            agent,
+            letters: AtomicBool::new(false),
+            hosts: AtomicBool::new(false),
+        })
     }
 
     fn backend(&self) -> LinkBackend {
-        LinkBackend(self.now.read().clone())
+        LinkBackend(self.link.read().clone())
     }
 
     /// Reconnects whenever the link is lost, until the system stops or is dropped.
-    pub(super) async fn keep(self: Arc<Self>, system: Weak<SystemInner>) {
+    pub(super) async fn stay_connected(self: Arc<Self>, system: Weak<SystemInner>) {
         loop {
-            let mut state = self.now.read().watch();
+            let mut state = self.link.read().watch();
             // An error means that the link is gone as well.
             let _ = state.wait_for(|state| matches!(state, LinkState::Lost(_))).await;
-            let Some(greeted) = again(&system, &self.agent).await else { return };
+            let Some(greeted) = reconnect(&system, &self.agent).await else { return };
             let Some(system) = system.upgrade() else { return };
             let host = greeted.admitted.welcome.host.clone();
-            self.go_on(&system, greeted);
+            self.switch_link(&system, greeted);
             tracing::info!(host, "reconnected to the agent");
-            let heard = Arc::downgrade(&system);
+            let weak = Arc::downgrade(&system);
             system.tokio.spawn(async move {
                 sleep(HOSTS_KNOWN).await;
-                if let Some(system) = heard.upgrade() {
+                if let Some(system) = weak.upgrade() {
                     system.hosts.forget_unheard();
                 }
             });
         }
     }
 
-    fn go_on(&self, system: &Arc<SystemInner>, greeted: Greeted) {
+    fn switch_link(&self, system: &Arc<SystemInner>, greeted: Greeted) {
         system.rejoin(&greeted.admitted.welcome);
         // An inbox that was created without an agent has an address of the lost connection.
         system.close_inboxes();
@@ -91,7 +99,7 @@ impl Rejoining {
         link.expect_another();
         // Bind the link to the system before anything is sent, and make it the current link before anything is received.
         link.bind(system);
-        *self.now.write() = link;
+        *self.link.write() = link;
         greeted.begin(system);
         system.topics.renew(system);
         if self.letters.load(Ordering::SeqCst) {
@@ -104,9 +112,9 @@ impl Rejoining {
 }
 
 /// Retries the handshake until an agent responds. Returns `None` if the system stops first. A refused token stops it.
-async fn again(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
+async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
     let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
-    let (mut pause, mut said) = (PAUSE, false);
+    let (mut backoff, mut has_warned) = (BACKOFF, false);
     while runs() {
         let dialled = agent.dial().await;
         if let Err(error) = &dialled
@@ -118,28 +126,53 @@ async fn again(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Gree
         }
         match async { greet(dialled?, hello(Role::Client)).await }.await {
             Ok(greeted) => return Some(greeted),
-            Err(error) if !said => {
+            Err(error) if !has_warned => {
                 tracing::warn!(%error, "the agent is unreachable; retrying")
             }
             Err(_) => {}
         }
-        said = true;
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        has_warned = true;
+        sleep(backoff).await;
+        backoff = (backoff * 2).min(BACKOFF_MAX);
     }
     None
 }
 
-macro_rules! by_the_link_of_now {
-    ($(fn $name:ident(&self$(, $argument:ident: $type:ty)*) $(-> $answer:ty)?;)*) => {
-        $(fn $name(&self$(, $argument: $type)*) $(-> $answer)? { self.backend().$name($($argument),*) })*
+/// Implements each method by calling it on the current link.
+macro_rules! delegate {
+    ($(fn $name:ident(&self$(, $argument:ident: $type:ty)*) $(-> $output:ty)?;)*) => {
+        $(fn $name(&self$(, $argument: $type)*) $(-> $output)? { self.backend().$name($($argument),*) })*
     };
 }
 
-impl Backend for Rejoining {
-    by_the_link_of_now! {
-        fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
+impl Messaging for Rejoining {
+    delegate! {
         fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome;
+        fn answer(&self, answer: OutgoingAnswer);
+        fn answered_elsewhere(&self, asker: Direct, correlation: u64);
+        fn has_outstanding(&self, sender: Serial) -> bool;
+        fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>>;
+        fn figures(&self) -> Figures;
+        fn sent(&self) -> Option<BoxFuture<'static, ()>>;
+        fn dead_letter(&self, letter: DeadLetter) -> bool;
+        fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error>;
+        fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>>;
+        fn unsubscribe(&self, topic: Arc<str>);
+    }
+
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        self.agent.flushed()
+    }
+
+    fn listen(&self, listen: bool) {
+        self.letters.store(listen, Ordering::SeqCst);
+        self.backend().listen(listen);
+    }
+}
+
+impl Names for Rejoining {
+    delegate! {
+        fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor>;
         fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;
         fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
         fn find_cached(&self, name: &str) -> Option<Address>;
@@ -150,35 +183,31 @@ impl Backend for Rejoining {
         fn members(&self, troupe: Direct) -> BoxFuture<'static, Result<Vec<Direct>, Refusal>>;
         fn end(&self, target: Address, kill: bool);
         fn disown(&self, parent: Serial, child: Direct);
+        fn started(&self, cell: &Arc<dyn AnyCell>);
         fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>);
         fn ended(&self, cell: &Arc<dyn AnyCell>, cause: &ExitCause, failure: Option<&Error>, told_to_stop: bool) -> bool;
         fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause);
-        fn answer(&self, answer: OutgoingAnswer);
-        fn answered_elsewhere(&self, asker: Direct, correlation: u64);
-        fn lease(&self);
-        fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
-        fn close(&self) -> BoxFuture<'static, ()>;
-        fn closed(&self);
-        fn sent(&self) -> Option<BoxFuture<'static, ()>>;
-        fn has_outstanding(&self, sender: Serial) -> bool;
-        fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error>;
-        fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>>;
-        fn unsubscribe(&self, topic: Arc<str>);
-        fn figures(&self) -> Figures;
-        fn dead_letter(&self, letter: DeadLetter) -> bool;
-        fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
-        fn started(&self, cell: &Arc<dyn AnyCell>);
+        fn move_declined(&self, serial: Serial);
+    }
+}
+
+impl States for Rejoining {
+    delegate! {
         fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>>;
         fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+        fn deactivated(&self, serial: Serial);
+        fn reactivate(&self, serial: Serial, id: SaveId);
+        fn keep_states_in(&self, folder: &Path) -> Result<(), Error>;
     }
+}
 
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
-        self.agent.flushed()
-    }
-
-    fn listen(&self, listen: bool) {
-        self.letters.store(listen, Ordering::SeqCst);
-        self.backend().listen(listen);
+impl Agent for Rejoining {
+    delegate! {
+        fn lease(&self);
+        fn close(&self) -> BoxFuture<'static, ()>;
+        fn closed(&self);
+        fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
+        fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
     }
 
     fn watch_hosts(&self) {

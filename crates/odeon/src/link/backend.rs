@@ -1,8 +1,10 @@
-//! Implements `Backend` for the link. The core reaches other processes through this trait.
+//! Implements the traits of `Backend` for the link. The core reaches other processes through them.
 
 use super::{Link, LinkState, check_size, names::Lookup};
 use crate::{
-    backend::{Backend, BoxFuture, Figures, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
+    backend::{
+        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+    },
     core::{
         AnyCell, Envelope, MessageOrigin, current, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt, wire,
     },
@@ -22,25 +24,101 @@ use odeon_protocol::{
 };
 use serde::de::DeserializeOwned;
 use std::{
+    path::Path,
     sync::{Arc, atomic::Ordering},
     task::Waker,
 };
 
-/// Implements the core's `Backend` trait. It wraps the link so that the trait's methods have access to an `Arc` of it.
+/// The `Backend` of a worker or client. It wraps the link so that its methods have access to an `Arc` of it.
 pub(crate) struct LinkBackend(pub(crate) Arc<Link>);
 
-impl Backend for LinkBackend {
-    fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
-        let json = serde_json::to_string(command).unwrap_or_default();
-        let answer = self.0.request(|request| ToAgent::Admin { request, json });
-        Box::pin(async move {
-            match answer.await? {
-                FromAgent::Admin { result, .. } => result,
-                _ => Err(odd()),
-            }
-        })
+impl Messaging for LinkBackend {
+    fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
+        self.0.send_out(message, waker, false)
     }
 
+    fn answer(&self, answer: OutgoingAnswer) {
+        let OutgoingAnswer { to, correlation, codec, fingerprint, result } = answer;
+        // The reply carries the flow id, which keeps it ahead of later reports for that flow.
+        let asked = self.0.receiving.answered(to, correlation);
+        let ((from, from_epoch), (flow, sequence)) = asked.unwrap_or(((self.0.me, 0), (0, 0)));
+        self.0.counting.changed();
+        let header = Header { class: Class::Urgent, codec, to, from, flow, correlation, ..Header::new(Kind::Reply) };
+        // The ask may have been forwarded to a named actor in this process. In that case the reply needs that actor's epoch.
+        let from_epoch = from_epoch.max(current::epoch());
+        let header = Header { from_epoch, sequence, fingerprint, ..header };
+        match result.and_then(|body| check_size("the reply", body.len(), true).map(|()| body)) {
+            Ok(body) => {
+                self.0.push(&header, &[], &body);
+                wire::keep(body);
+            }
+            Err(error) => {
+                let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
+                let header = Header { kind: Kind::Failure, flags: bits, ..header };
+                let text = error.text();
+                let body = text.as_bytes().get(..BODY_BYTES_MAX).unwrap_or(text.as_bytes());
+                self.0.push(&header, &[Extension::Reason { reason: error.reason(), text: &text }], body);
+            }
+        }
+    }
+
+    fn answered_elsewhere(&self, asker: Direct, correlation: u64) {
+        self.0.receiving.forget_ask(asker, correlation);
+    }
+
+    fn has_outstanding(&self, sender: Serial) -> bool {
+        self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
+    }
+
+    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
+        self.0.asks.slots()
+    }
+
+    fn figures(&self) -> Figures {
+        let link = &self.0;
+        Figures { flows: link.flows() as u64, counts: link.counts() }
+    }
+
+    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
+        if !self.0.has_thread.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut state = self.0.watch();
+        // An error also means that the link is gone.
+        Some(Box::pin(async move { drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await) }))
+    }
+
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
+    fn listen(&self, listen: bool) {
+        self.0.say(&ToAgent::ListenDeadLetters { listen });
+    }
+
+    fn dead_letter(&self, letter: DeadLetter) -> bool {
+        let body = control::encode(&ToAgent::DeadLetter(Box::new(letter)));
+        // This frame is not urgent, so the normal queue limit applies to it if the agent stops reading.
+        let write = |out: &mut BytesMut| {
+            frame::write(out, &Header::new(Kind::Control), &[], &body);
+        };
+        self.0.outbox.try_push(Class::Normal, write).is_ok()
+    }
+
+    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error> {
+        self.0.publish(table, publication)
+    }
+
+    fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
+        self.0.subscribe(topic)
+    }
+
+    fn unsubscribe(&self, topic: Arc<str>) {
+        self.0.unsubscribe(topic);
+    }
+}
+
+impl Names for LinkBackend {
     fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor> {
         let found = self.0.names.read().look_up(name);
         let Lookup::Here(serial) = found else { return None };
@@ -49,10 +127,6 @@ impl Backend for LinkBackend {
             return None;
         }
         Some(FoundActor { cell: self.0.system()?.registry.get(serial)?, for_all })
-    }
-
-    fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
-        self.0.send_out(message, waker, false)
     }
 
     fn create(&self, mut spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
@@ -127,6 +201,10 @@ impl Backend for LinkBackend {
         }
     }
 
+    fn started(&self, cell: &Arc<dyn AnyCell>) {
+        self.0.say(&ToAgent::Started { serial: cell.head().serial });
+    }
+
     fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>) {
         let link = &self.0;
         let head = cell.head();
@@ -162,35 +240,44 @@ impl Backend for LinkBackend {
         self.0.say_last(&ToAgent::ChildEnded { parent, child, cause: cause.clone() });
     }
 
-    fn answer(&self, answer: OutgoingAnswer) {
-        let OutgoingAnswer { to, correlation, codec, fingerprint, result } = answer;
-        // The reply carries the flow id, which keeps it ahead of later reports for that flow.
-        let asked = self.0.receiving.answered(to, correlation);
-        let ((from, from_epoch), (flow, sequence)) = asked.unwrap_or(((self.0.me, 0), (0, 0)));
-        self.0.counting.changed();
-        let header = Header { class: Class::Urgent, codec, to, from, flow, correlation, ..Header::new(Kind::Reply) };
-        // The ask may have been forwarded to a named actor in this process. In that case the reply needs that actor's epoch.
-        let from_epoch = from_epoch.max(current::epoch());
-        let header = Header { from_epoch, sequence, fingerprint, ..header };
-        match result.and_then(|body| check_size("the reply", body.len(), true).map(|()| body)) {
-            Ok(body) => {
-                self.0.push(&header, &[], &body);
-                wire::keep(body);
+    fn move_declined(&self, serial: Serial) {
+        self.0.say(&ToAgent::MoveDeclined { serial });
+    }
+}
+
+impl States for LinkBackend {
+    fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
+        let answer = self.0.request(|request| ToAgent::LoadState { request, name, epoch });
+        Box::pin(async move {
+            match answer.await? {
+                FromAgent::StateLoaded { result, .. } => result,
+                _ => Err(odd()),
             }
-            Err(error) => {
-                let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
-                let header = Header { kind: Kind::Failure, flags: bits, ..header };
-                let text = error.text();
-                let body = text.as_bytes().get(..BODY_BYTES_MAX).unwrap_or(text.as_bytes());
-                self.0.push(&header, &[Extension::Reason { reason: error.reason(), text: &text }], body);
-            }
-        }
+        })
     }
 
-    fn answered_elsewhere(&self, asker: Direct, correlation: u64) {
-        self.0.receiving.forget_ask(asker, correlation);
+    fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
+        self.0.save_state(save, receipt);
     }
 
+    fn deactivated(&self, serial: Serial) {
+        self.0.say(&ToAgent::Deactivated { serial });
+    }
+
+    fn reactivate(&self, serial: Serial, id: SaveId) {
+        self.0.say(&ToAgent::Reactivate { serial, id });
+    }
+
+    fn keep_states_in(&self, folder: &Path) -> Result<(), Error> {
+        let text = format!(
+            "cannot store states in {}, because the agent stores the states of this program's actors",
+            folder.display()
+        );
+        Err(Error::new(Reason::Unsupported, text))
+    }
+}
+
+impl Agent for LinkBackend {
     fn lease(&self) {
         let answer = self.0.request(|request| ToAgent::Lease { request });
         let link = self.0.clone();
@@ -218,48 +305,21 @@ impl Backend for LinkBackend {
         self.0.outbox.close();
     }
 
-    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
-        if !self.0.has_thread.load(Ordering::Relaxed) {
-            return None;
-        }
-        let mut state = self.0.watch();
-        // An error also means that the link is gone.
-        Some(Box::pin(async move { drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await) }))
-    }
-
-    fn has_outstanding(&self, sender: Serial) -> bool {
-        self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
-    }
-
-    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
-        self.0.asks.slots()
-    }
-
-    fn figures(&self) -> Figures {
-        let link = &self.0;
-        Figures { flows: link.flows() as u64, counts: link.counts() }
-    }
-
-    fn listen(&self, listen: bool) {
-        self.0.say(&ToAgent::ListenDeadLetters { listen });
-    }
-
-    fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error> {
-        self.0.publish(table, publication)
-    }
-
-    fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
-        self.0.subscribe(topic)
-    }
-
-    fn unsubscribe(&self, topic: Arc<str>) {
-        self.0.unsubscribe(topic);
-    }
-
     fn watch_hosts(&self) {
         if !self.0.watches_hosts.swap(true, Ordering::Relaxed) {
             self.0.say(&ToAgent::WatchHosts);
         }
+    }
+
+    fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
+        let json = serde_json::to_string(command).unwrap_or_default();
+        let answer = self.0.request(|request| ToAgent::Admin { request, json });
+        Box::pin(async move {
+            match answer.await? {
+                FromAgent::Admin { result, .. } => result,
+                _ => Err(odd()),
+            }
+        })
     }
 
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {
@@ -269,45 +329,6 @@ impl Backend for LinkBackend {
         };
         let answer = self.operate(&OperatorCommand::ChangeCapabilities { set, unset });
         Box::pin(async move { answer.await.map(drop) })
-    }
-
-    fn dead_letter(&self, letter: DeadLetter) -> bool {
-        let body = control::encode(&ToAgent::DeadLetter(Box::new(letter)));
-        // This frame is not urgent, so the normal queue limit applies to it if the agent stops reading.
-        let write = |out: &mut BytesMut| {
-            frame::write(out, &Header::new(Kind::Control), &[], &body);
-        };
-        self.0.outbox.try_push(Class::Normal, write).is_ok()
-    }
-
-    fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
-        let answer = self.0.request(|request| ToAgent::LoadState { request, name, epoch });
-        Box::pin(async move {
-            match answer.await? {
-                FromAgent::StateLoaded { result, .. } => result,
-                _ => Err(odd()),
-            }
-        })
-    }
-
-    fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
-        self.0.save_state(save, receipt);
-    }
-
-    fn deactivated(&self, serial: Serial) {
-        self.0.say(&ToAgent::Deactivated { serial });
-    }
-
-    fn reactivate(&self, serial: Serial, id: SaveId) {
-        self.0.say(&ToAgent::Reactivate { serial, id });
-    }
-
-    fn move_declined(&self, serial: Serial) {
-        self.0.say(&ToAgent::MoveDeclined { serial });
-    }
-
-    fn started(&self, cell: &Arc<dyn AnyCell>) {
-        self.0.say(&ToAgent::Started { serial: cell.head().serial });
     }
 }
 

@@ -134,12 +134,12 @@ impl Link {
     /// Handles a control frame.
     pub(super) fn control(self: &Arc<Self>, frame: &Frame) {
         match control::decode(&frame.body()) {
-            Ok(message) => self.told(message),
+            Ok(message) => self.on_control(message),
             Err(error) => self.break_off(&error.to_string()),
         }
     }
 
-    fn told(self: &Arc<Self>, message: FromAgent) {
+    fn on_control(self: &Arc<Self>, message: FromAgent) {
         match message {
             FromAgent::Created { request, .. }
             | FromAgent::Found { request, .. }
@@ -189,13 +189,13 @@ impl Link {
             FromAgent::Refused { text } => self.break_off(&text),
             other => {
                 if let Some(system) = self.system() {
-                    self.told_system(&system, other);
+                    self.on_system_control(&system, other);
                 }
             }
         }
     }
 
-    fn told_system(&self, system: &SystemInner, message: FromAgent) {
+    fn on_system_control(&self, system: &SystemInner, message: FromAgent) {
         match message {
             FromAgent::DeadLettersWanted { wanted } => system.letters.want(wanted),
             FromAgent::DeadLetter(letter) => system.letters.hear(&letter),

@@ -72,7 +72,7 @@ impl Link {
 
     /// Sends the counts to the agent whenever they have changed.
     pub(super) async fn report_counts(self: Arc<Self>) {
-        let mut told = Counts::default();
+        let mut reported = Counts::default();
         let mut pause = POLL_INTERVAL;
         loop {
             self.counting.change.notified().await;
@@ -83,9 +83,9 @@ impl Link {
             let began = Instant::now();
             self.counting.has_changed.store(false, Ordering::Relaxed);
             let counts = self.counts();
-            if counts != told {
+            if counts != reported {
                 self.say(&ToAgent::Counts(Box::new(counts.clone())));
-                told = counts;
+                reported = counts;
             }
             pause = POLL_INTERVAL.max(began.elapsed() * SHARE);
         }

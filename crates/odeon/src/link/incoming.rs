@@ -74,7 +74,7 @@ impl Link {
             }
             Kind::Failure => self.answered(system, header, end_by_failure(frame), |slot| slot.fail(error_of(frame))),
             Kind::Returned => self.returned(system, frame),
-            Kind::Settled if header.has(flags::MAY_HAVE_RUN) => self.told_lost(system, frame),
+            Kind::Settled if header.has(flags::MAY_HAVE_RUN) => self.on_lost_report(system, frame),
             Kind::Settled => {
                 if header.has(flags::WIDE) && self.is_wide.load(Ordering::Relaxed) {
                     self.shard_of_flow(header.flow).lock().widen(header.flow);
@@ -104,7 +104,7 @@ impl Link {
 
     /// Handles the agent's report that messages were lost with the troupe member that had them.
     #[inline(never)]
-    fn told_lost(&self, system: &Arc<SystemInner>, frame: &Frame) {
+    fn on_lost_report(&self, system: &Arc<SystemInner>, frame: &Frame) {
         let header = &frame.header;
         let count = u32::try_from(header.correlation).unwrap_or(0).min(Ring::BITS);
         let ended = self.settle(header.flow, (header.sequence, count), SentEnd::Unsettled);

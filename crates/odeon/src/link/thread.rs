@@ -229,7 +229,7 @@ async fn report_lazily(link: Arc<Link>) {
 
 /// Reports the load of this process to the agent whenever it has changed, and reports the states whose saves fail.
 async fn report_load(link: Arc<Link>) {
-    let mut told = (0, 0);
+    let mut reported = (0, 0);
     loop {
         sleep(LOAD_EVERY).await;
         let Some(system) = link.system() else { continue };
@@ -238,8 +238,8 @@ async fn report_load(link: Arc<Link>) {
         let cells = if actors <= WEIGHED_MAX { system.registry.all() } else { Vec::new() };
         let waiting = cells.iter().map(|cell| cell.head().load().0 as u64).sum();
         drop((cells, system));
-        if told != (actors, waiting) {
-            told = (actors, waiting);
+        if reported != (actors, waiting) {
+            reported = (actors, waiting);
             link.say(&ToAgent::Load { actors, waiting });
         }
     }

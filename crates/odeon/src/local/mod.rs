@@ -13,12 +13,15 @@ mod troupe;
 mod workflows;
 
 use crate::{
-    backend::{Backend, BoxFuture, FoundActor, OutgoingAnswer, OutgoingMessage, SendOutcome},
+    backend::{
+        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+    },
     core::{
         ActorType, AnyCell, Envelope,
         cell::{self, Birth, Extra},
         current,
         envelope::MessageTable,
+        reply::AnySlot,
         saves::SaveReceipt,
     },
     error::{Error, Result},
@@ -35,7 +38,8 @@ use odeon_protocol::{
     api::Page,
     control::{OnStop, Placed, Policy, Refusal, Restart, Spec, Value, WireCodec},
     frame::Frame,
-    state::{StateBytes, StateSave},
+    operator::OperatorCommand,
+    state::{SaveId, StateBytes, StateSave},
 };
 use parking_lot::Mutex;
 use states::{LocalStates, StoredCreation, TypeReviews};
@@ -217,11 +221,7 @@ fn start_nameless(system: &Arc<SystemInner>, declaration: &LocalDeclaration) -> 
     Ok(cell)
 }
 
-impl Backend for LocalSystem {
-    fn local(&self, name: &Arc<str>, _: Option<Serial>) -> Option<FoundActor> {
-        self.names.local(name).map(|cell| FoundActor { cell, for_all: true })
-    }
-
+impl Messaging for LocalSystem {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
@@ -242,6 +242,64 @@ impl Backend for LocalSystem {
         }
     }
 
+    fn answer(&self, answer: OutgoingAnswer) {
+        tracing::debug!(to = %answer.to, "dropping a reply, because the asker is unreachable");
+    }
+
+    fn answered_elsewhere(&self, _: Direct, _: u64) {}
+
+    fn has_outstanding(&self, _: Serial) -> bool {
+        false
+    }
+
+    fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
+        Vec::new()
+    }
+
+    fn figures(&self) -> Figures {
+        Figures::default()
+    }
+
+    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
+    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
+    fn listen(&self, listen: bool) {
+        if let Ok(system) = self.system() {
+            system.letters.want(listen);
+        }
+    }
+
+    fn dead_letter(&self, letter: DeadLetter) -> bool {
+        self.system().is_ok_and(|system| {
+            system.letters.hear(&letter);
+            true
+        })
+    }
+
+    fn publish(&self, _: &'static MessageTable, publication: &Frame) -> Result {
+        let system = self.system()?;
+        let _here = current::enter_system(&system);
+        system.topics.receive(publication, WrittenAs::own(publication.header.codec));
+        Ok(())
+    }
+
+    fn subscribe(&self, _: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    fn unsubscribe(&self, _: Arc<str>) {}
+}
+
+impl Names for LocalSystem {
+    fn local(&self, name: &Arc<str>, _: Option<Serial>) -> Option<FoundActor> {
+        self.names.local(name).map(|cell| FoundActor { cell, for_all: true })
+    }
+
     fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
         Box::pin(ready(self.place(&spec).map_err(Refusal::from)))
     }
@@ -255,6 +313,14 @@ impl Backend for LocalSystem {
         // An actor that has a state is dormant, even if it has never run in this program.
         let (state, is_stored) = (self.states.read(name.clone()), self.states.contains(&name));
         Box::pin(async move { Ok((state.await?.is_some() || is_stored).then(|| placed(Address::named(name, true)))) })
+    }
+
+    fn find_cached(&self, _: &str) -> Option<Address> {
+        None
+    }
+
+    fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
+        self.names.forget(name)
     }
 
     fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
@@ -301,6 +367,10 @@ impl Backend for LocalSystem {
         }
     }
 
+    fn disown(&self, _: Serial, _: Direct) {}
+
+    fn started(&self, _: &Arc<dyn AnyCell>) {}
+
     fn stopping(&self, cell: &Arc<dyn AnyCell>, why: &Error, close: &mut dyn FnMut() -> Vec<Envelope>) {
         if let Some(identity) = &cell.head().identity {
             self.names.stopping(&identity.name, cell, close);
@@ -322,47 +392,14 @@ impl Backend for LocalSystem {
         }
     }
 
-    fn listen(&self, listen: bool) {
-        if let Ok(system) = self.system() {
-            system.letters.want(listen);
-        }
+    fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {
+        tracing::debug!(%parent, %child, %cause, "cannot notify an actor's parent, because its process is unreachable");
     }
 
-    fn dead_letter(&self, letter: DeadLetter) -> bool {
-        self.system().is_ok_and(|system| {
-            system.letters.hear(&letter);
-            true
-        })
-    }
+    fn move_declined(&self, _: Serial) {}
+}
 
-    fn publish(&self, _: &'static MessageTable, publication: &Frame) -> Result {
-        let system = self.system()?;
-        let _here = current::enter_system(&system);
-        system.topics.receive(publication, WrittenAs::own(publication.header.codec));
-        Ok(())
-    }
-
-    fn watch_hosts(&self) {
-        if let Ok(system) = self.system() {
-            tell_of_host(&system, &system.capabilities.read());
-        }
-    }
-
-    fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
-        self.names.forget(name)
-    }
-
-    fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {
-        let changed = self.system().and_then(|system| {
-            let mut capabilities = system.capabilities.write();
-            change_capability(&mut capabilities, key, value)?;
-            // Done under the lock, so that changes are reported in order.
-            tell_of_host(&system, &capabilities);
-            Ok(())
-        });
-        Box::pin(ready(changed.map_err(Refusal::from)))
-    }
-
+impl States for LocalSystem {
     fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
         match self.names.kind_of(&name).map(|kind| self.reviews.check_actor(&self.states, kind, &name)) {
             Some(Err(why)) => Box::pin(ready(Err(why))),
@@ -375,9 +412,9 @@ impl Backend for LocalSystem {
         self.schedule_wakes(Duration::ZERO);
     }
 
-    fn closed(&self) {
-        self.states.close();
-    }
+    fn deactivated(&self, _: Serial) {}
+
+    fn reactivate(&self, _: Serial, _: SaveId) {}
 
     fn keep_states_in(&self, folder: &Path) -> Result {
         self.names.continue_after(self.states.keep_in(folder)?);
@@ -391,15 +428,9 @@ impl Backend for LocalSystem {
         self.schedule_wakes(REGISTRATION_TIME);
         Ok(())
     }
+}
 
-    fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {
-        tracing::debug!(%parent, %child, %cause, "cannot notify an actor's parent, because its process is unreachable");
-    }
-
-    fn answer(&self, answer: OutgoingAnswer) {
-        tracing::debug!(to = %answer.to, "dropping a reply, because the asker is unreachable");
-    }
-
+impl Agent for LocalSystem {
     fn lease(&self) {
         if let Ok(system) = self.system() {
             system.add_block(self.names.next_block());
@@ -410,6 +441,32 @@ impl Backend for LocalSystem {
         self.names.close();
         self.troupes.lock().values().for_each(|troupe| troupe.close());
         Box::pin(ready(()))
+    }
+
+    fn closed(&self) {
+        self.states.close();
+    }
+
+    fn watch_hosts(&self) {
+        if let Ok(system) = self.system() {
+            tell_of_host(&system, &system.capabilities.read());
+        }
+    }
+
+    fn operate(&self, _: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
+        let text = "this operation requires an agent, but the program is running standalone".to_owned();
+        Box::pin(ready(Err(Refusal { reason: Reason::Unsupported, text })))
+    }
+
+    fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {
+        let changed = self.system().and_then(|system| {
+            let mut capabilities = system.capabilities.write();
+            change_capability(&mut capabilities, key, value)?;
+            // Done under the lock, so that changes are reported in order.
+            tell_of_host(&system, &capabilities);
+            Ok(())
+        });
+        Box::pin(ready(changed.map_err(Refusal::from)))
     }
 }
 

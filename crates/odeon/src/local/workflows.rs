@@ -2,7 +2,7 @@
 
 use super::LocalSystem;
 use crate::{
-    backend::{Backend, SendOutcome},
+    backend::{Names, SendOutcome},
     core::{
         MessageOrigin, ReplyHandle, clock,
         envelope::AskPath,

@@ -44,7 +44,7 @@ pub use probe::Probe;
 
 use crate::{
     actor::Actor,
-    backend::Backend,
+    backend::Agent,
     core::{ActorType, cell, clock, saves::SAVE_DUE},
     local::LocalSystem,
     reference::ActorRef,

@@ -2,7 +2,7 @@
 //!
 //! - **L-1.** A parent is notified of a child's exit once, after the child's actor and context have been dropped.
 //! - **L-2.** If a cell has a record outside the core, the messages that remain in its mailbox are passed to
-//!   [`Backend::stopping`](crate::backend::Backend::stopping). Otherwise they are returned to their senders.
+//!   [`Names::stopping`](crate::backend::Names::stopping). Otherwise they are returned to their senders.
 
 mod deactivation;
 mod ending;
