@@ -365,7 +365,7 @@ async fn json_is_spoken_at_the_edge() {
     let recorder = pair.recorder().await;
     let target: Address = recorder.address();
     assert_eq!(admin.ask_json(&target, "Double", r#"{"n": 4}"#, LONG).await.unwrap(), "8");
-    assert_eq!(admin.ask_json(&target, "link.Double", r#"{"n": 5}"#, LONG).await.unwrap(), "10");
+    assert_eq!(admin.ask_json(&target, "runtime.Double", r#"{"n": 5}"#, LONG).await.unwrap(), "10");
     assert!(admin.tell_json(&target, "Record", r#"{"n": 3}"#, LONG).await.unwrap());
     for empty in ["", "null", "{}"] {
         assert_eq!(admin.ask_json(&target, "Seen", empty, LONG).await.unwrap(), "[3]", "{empty:?}");
@@ -374,7 +374,7 @@ async fn json_is_spoken_at_the_edge() {
     assert_eq!((failure.reason, failure.may_have_run), (Reason::Decode, false));
     let failure = admin.ask_json(&target, "Dubble", "{}", LONG).await.unwrap_err();
     assert_eq!(failure.reason, Reason::Unsupported);
-    assert!(failure.text.contains("link.Double"), "{}", failure.text);
+    assert!(failure.text.contains("runtime.Double"), "{}", failure.text);
     let failure = admin.tell_json(&target, "Fail", "{}", LONG).await.unwrap_err();
     assert_eq!(failure.reason, Reason::Failed);
     let nobody: Address = "odeon:a9.1.12345".parse().unwrap();

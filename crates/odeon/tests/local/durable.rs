@@ -113,7 +113,7 @@ async fn stopping_a_dormant_actor_does_not_start_it() {
     let counter = system.named::<Counter>("a");
     counter.ask(Add(2)).await.unwrap();
     counter.stop();
-    super::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
+    crate::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
     counter.stop();
     counter.kill();
     assert_eq!(counter.ask(Get).await.unwrap(), (2, 2));

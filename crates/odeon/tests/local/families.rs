@@ -2,7 +2,7 @@
 #![allow(missing_docs, missing_debug_implementations, unreachable_pub, reason = "a test's own actors")]
 #![allow(clippy::unwrap_used, reason = "a test's helpers and actors may fail it")]
 
-use super::common::eventually;
+use crate::common::eventually;
 use odeon::prelude::*;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Semaphore;

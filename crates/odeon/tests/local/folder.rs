@@ -161,7 +161,7 @@ async fn a_state_is_read_from_its_file_when_the_actor_starts() {
         fs::write(&file, whole).unwrap();
         assert_eq!(total.ask(Add(1)).await.unwrap(), expected);
         total.stop();
-        super::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
+        crate::common::eventually("the actor has stopped", async || system.stats().actors == 0).await;
     }
     system.stop().await;
 }

@@ -2,7 +2,7 @@
 #![allow(missing_docs, missing_debug_implementations, unreachable_pub, reason = "a test's own actors")]
 #![allow(clippy::unwrap_used, reason = "a test's helpers and actors may fail it")]
 
-use super::common::{Note, Notebook, Notes, eventually, jot};
+use crate::common::{Note, Notebook, Notes, eventually, jot};
 use odeon::{ExitCause, prelude::*};
 use std::{
     collections::BTreeSet,

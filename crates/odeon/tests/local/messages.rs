@@ -2,7 +2,7 @@
 #![allow(missing_docs, missing_debug_implementations, unreachable_pub, reason = "a test's own actors")]
 #![allow(clippy::unwrap_used, reason = "a test's helpers and actors may fail it")]
 
-use super::common::{Note, eventually};
+use crate::common::{Note, eventually};
 use odeon::{Deferred, prelude::*};
 use odeon_protocol::limits::FORWARDED_MAX;
 use std::{

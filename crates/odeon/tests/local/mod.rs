@@ -1,7 +1,5 @@
-//! Tests actors within one process. There is one test executable because each would link the whole runtime.
+//! Tests actors within one process.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod creations;
 mod data;
 mod deliveries;

@@ -1,10 +1,7 @@
-//! Tests processes against a minimal agent. There is one test executable because each would link the whole runtime.
+//! Tests processes against a minimal agent.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod actors;
-#[path = "../agent/mod.rs"]
-#[expect(dead_code, reason = "worker_process uses the rest")]
-mod agent;
 mod client;
 mod commits;
 mod counts;
@@ -16,3 +13,5 @@ mod pair;
 mod reminders;
 mod shared_saves;
 mod slow_handlers;
+
+use crate::agent;
