@@ -24,6 +24,20 @@ const FIELDS: &str = "#fields";
 /// The entry among the shapes that has the bytes of each field whose JSON would be written back differently, such as a map in another order.
 const EXACT: &str = "#exact";
 
+/// Why a field cannot be converted from JSON.
+#[derive(Debug, thiserror::Error)]
+enum FieldError {
+    #[error("its schema is missing or is not valid hexadecimal")]
+    NoSchema,
+    #[error("its schema is corrupt")]
+    CorruptSchema,
+    #[error("its bytes are not valid hexadecimal")]
+    InvalidBytes,
+    /// The value does not match the schema, for this reason.
+    #[error("{0}")]
+    Mismatch(String),
+}
+
 /// Converts a saved state to JSON. Returns the field values and the field schemas, which [`state_from_json`] needs to convert back.
 /// The actor's reminders, deliveries and idempotency keys are the entry `#workflow` among the schemas.
 ///
@@ -39,7 +53,7 @@ pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
     }
     for field in fields {
         let value = json::of_field(&field);
-        if bytes_of(&field.shape, &value).as_ref() != Ok(&field.value) {
+        if !bytes_of(&field.shape, &value).is_ok_and(|bytes| bytes == field.value) {
             exact.insert(field.name.clone(), hex(&field.value).into());
         }
         values.insert(field.name.clone(), value);
@@ -70,19 +84,16 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
     let mut values = by_stored_name(values, shapes, &listed);
     values.sort_by_key(|(name, _)| position(name).unwrap_or(usize::MAX));
     for (name, value) in values {
-        let wrong = |why: &str| Error::other(format!("field `{name}`: {why}"));
-        let shape = shapes
-            .get(name)
-            .and_then(Value::as_str)
-            .and_then(unhex)
-            .ok_or_else(|| wrong("its schema is missing or is not valid hexadecimal"))?;
+        let wrong = |why: FieldError| Error::other(format!("field `{name}`: {why}"));
+        let shape =
+            shapes.get(name).and_then(Value::as_str).and_then(unhex).ok_or_else(|| wrong(FieldError::NoSchema))?;
         let aliases = position(name).map(|at| listed[at][1..].to_vec()).unwrap_or_default();
         let exact = shapes.get(EXACT).and_then(|exact| exact[name].as_str()).and_then(unhex);
         let has_exact = exact.is_some();
         let mut field = SavedField { name: name.to_owned(), aliases, shape, value: exact.unwrap_or_default() };
         // An edited value takes precedence over the exact bytes.
         if !has_exact || json::of_field(&field) != *value {
-            field.value = bytes_of(&field.shape, value).map_err(|why| wrong(&why))?;
+            field.value = bytes_of(&field.shape, value).map_err(wrong)?;
         }
         append_field(&mut state, &field, &field.value);
     }
@@ -110,15 +121,15 @@ fn by_stored_name<'a>(
 }
 
 /// Serializes the value of a field, which may be given as its bytes.
-fn bytes_of(shape: &[u8], value: &Value) -> Result<Vec<u8>, String> {
+fn bytes_of(shape: &[u8], value: &Value) -> Result<Vec<u8>, FieldError> {
     let mut written = Vec::new();
-    match (Shape::read(shape).ok_or("its schema is corrupt")?, value[BYTES].as_str()) {
-        (Shape::Opaque(_), Some(bytes)) => Ok(unhex(bytes).ok_or("its bytes are not valid hexadecimal")?),
+    match (Shape::read(shape).ok_or(FieldError::CorruptSchema)?, value[BYTES].as_str()) {
+        (Shape::Opaque(_), Some(bytes)) => unhex(bytes).ok_or(FieldError::InvalidBytes),
         // An export of 0.1.2 has only the bytes of JSON that was too deep to show.
         (shape, Some(bytes)) if is_too_deep(&shape, bytes) => Ok(unhex(bytes).unwrap_or_default()),
         (shape, bytes) => match json::write(&shape, value, &mut written) {
             Ok(()) => Ok(written),
-            Err(why) => bytes.and_then(unhex).ok_or(why),
+            Err(why) => bytes.and_then(unhex).ok_or(FieldError::Mismatch(why)),
         },
     }
 }

@@ -72,6 +72,15 @@ pub(crate) struct DynamicClass {
     pub(crate) factory: Factory,
 }
 
+/// Why a key cannot be converted into an actor's arguments.
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error("its arguments cannot be built from a key, so create the actor first")]
+    Unsupported,
+    #[error("the key {key:?} is not valid for {type_name}")]
+    Invalid { key: String, type_name: &'static str },
+}
+
 impl DynamicClass {
     pub(crate) fn of(kind: &ActorType) -> &Self {
         kind.dynamic.as_ref().expect("a dynamic actor has a dynamic type")
@@ -95,16 +104,16 @@ impl DynamicClass {
         Ok(Value::Typed(self.args, bytes))
     }
 
-    fn read_key(&self, key: &str) -> Result<Vec<u8>, String> {
+    fn read_key(&self, key: &str) -> Result<Vec<u8>, KeyError> {
         let json = match &self.args.ty {
             ty if ty.is_unit() => return Ok(Vec::new()),
             Type::Plain(Plain::Text) | Type::Parsed(_) | Type::Uuid => serde_json::Value::from(key).to_string(),
             Type::Plain(_) => key.to_owned(),
-            _ => return Err("its arguments cannot be built from a key, so create the actor first".to_owned()),
+            _ => return Err(KeyError::Unsupported),
         };
         // Another spelling of the same value would name a different actor.
         let is_canonical = |bytes: &Vec<u8>| self.args.write_json(bytes).is_ok_and(|again| again == json.as_bytes());
         let bytes = self.args.read_json(json.as_bytes(), true).ok().filter(is_canonical);
-        bytes.ok_or_else(|| format!("the key {key:?} is not valid for {}", self.args.name))
+        bytes.ok_or_else(|| KeyError::Invalid { key: key.to_owned(), type_name: self.args.name })
     }
 }

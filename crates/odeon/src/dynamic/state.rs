@@ -4,7 +4,7 @@ use super::{ActorContext, DynamicActor, ValueType};
 use crate::{
     error::Result,
     shape::ShapeWriter,
-    state::{Durable, Loading, SavedField, StateAccess, StateLayout, unreadable},
+    state::{Durable, LoadError, Loading, SavedField, StateAccess, StateLayout, unreadable},
 };
 use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
 use std::{collections::BTreeMap, time::Duration};
@@ -35,7 +35,7 @@ impl StateDefinition {
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {
             let apply = move |actor: &mut DynamicActor, loading: &Loading<'_>| {
-                actor.instance.load_state(&loading.read_seed(&old.ty, &[])?, Some(index))
+                actor.instance.load_state(&loading.read_seed(&old.ty, &[])?, Some(index)).map_err(LoadError::Instance)
             };
             durable = durable.with_upgrade(|| old.shape(), fields(old), Box::new(apply));
         }
@@ -63,10 +63,11 @@ impl StateAccess<DynamicActor> for DynamicState {
         Ok(self.layout.write(&values, carried))
     }
 
-    fn read(&self, actor: &mut DynamicActor, loading: &Loading<'_>) -> Result<(), String> {
+    fn read(&self, actor: &mut DynamicActor, loading: &Loading<'_>) -> Result<(), LoadError> {
         // A transaction also undoes a handler that has left a value of the wrong type, and it has every field.
-        let missing = if loading.has_every_field() { Vec::new() } else { actor.instance.write_state()? };
-        actor.instance.load_state(&loading.read_seed(&self.ty.ty, &missing)?, None)
+        let missing = if loading.has_every_field() { Ok(Vec::new()) } else { actor.instance.write_state() };
+        let missing = missing.map_err(LoadError::Instance)?;
+        actor.instance.load_state(&loading.read_seed(&self.ty.ty, &missing)?, None).map_err(LoadError::Instance)
     }
 
     fn layout(&self) -> &StateLayout {

@@ -87,17 +87,19 @@ impl WrittenShape {
     #[cold]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
         wire::caught(|| {
-            let conversion = self.conversion(Reader::Rust(TypeId::of::<T>()), ShapeWriter::parsed::<T>);
-            let conversion = conversion.map_err(|why| unsupported(type_name::<T>(), &why))?;
+            let conversion =
+                self.conversion(Reader::Rust(TypeId::of::<T>()), type_name::<T>(), &ShapeWriter::parsed::<T>)?;
             conversion.read(bytes).map_err(|why| unsupported(type_name::<T>(), &why))
         })
     }
 
-    pub(crate) fn conversion(&self, to: Reader, own: impl FnOnce() -> Shape) -> Result<Arc<Conversion>, String> {
+    /// Returns the conversion to a reader's type. `own` returns the shape of that type, and is not called if the conversion is cached.
+    pub(crate) fn conversion(&self, to: Reader, type_name: &str, own: &dyn Fn() -> Shape) -> Result<Arc<Conversion>> {
         if let Some((_, known)) = self.conversions.lock().iter().find(|(known, _)| *known == to) {
             return Ok(known.clone());
         }
-        let conversion = Arc::new(Conversion::of_whole(&self.shape, &own())?);
+        let conversion =
+            Arc::new(Conversion::of_whole(&self.shape, &own()).map_err(|why| unsupported(type_name, &why))?);
         self.conversions.lock().push((to, conversion.clone()));
         Ok(conversion)
     }

@@ -1,7 +1,7 @@
 //! The declaration of an actor type's durable state, and the code that serializes and loads that state.
 
 use super::{
-    SavedField,
+    LoadError, SavedField,
     layout::{StateLayout, fields_of},
     read_fields,
 };
@@ -63,7 +63,7 @@ struct StateUpgrade<A> {
     apply: ApplyUpgrade<A>,
 }
 
-type ApplyUpgrade<A> = Box<dyn Fn(&mut A, &Loading<'_>) -> Result<(), String> + Send + Sync>;
+type ApplyUpgrade<A> = Box<dyn Fn(&mut A, &Loading<'_>) -> Result<(), LoadError> + Send + Sync>;
 
 /// A saved state, and the type as which it is read.
 pub(crate) struct Loading<'a> {
@@ -79,7 +79,7 @@ impl Loading<'_> {
     }
 
     /// Deserializes the state. `missing` holds the values for fields that were not saved.
-    fn read<S: Schema>(&self, missing: &[Vec<u8>]) -> Result<S, String> {
+    fn read<S: Schema>(&self, missing: &[Vec<u8>]) -> Result<S, LoadError> {
         self.read_seed(PhantomData, missing)
     }
 
@@ -88,10 +88,11 @@ impl Loading<'_> {
         &self,
         seed: impl for<'de> DeserializeSeed<'de, Value = T>,
         missing: &[Vec<u8>],
-    ) -> Result<T, String> {
-        let (conversion, sources) = self.schema.conversion(self.parsed, self.route, missing)?;
+    ) -> Result<T, LoadError> {
+        let (conversion, sources) =
+            self.schema.conversion(self.parsed, self.route, missing).map_err(LoadError::Schema)?;
         let bytes = sources.iter().map(|source| &self.saved[*source].value[..]).collect::<Vec<_>>().concat();
-        conversion.read_seed(seed, &bytes).map_err(|why| why.to_string())
+        Ok(conversion.read_seed(seed, &bytes)?)
     }
 }
 
@@ -229,7 +230,7 @@ impl<A: 'static> Durable<A> {
                 let Err(why) = loaded else { return Ok(route) };
                 first_error.get_or_insert(why);
             }
-            let why = first_error.unwrap_or_default();
+            let why = first_error.map(|why| why.to_string()).unwrap_or_default();
             let why = format_args!(
                 "{why}. Run the version that saved the state, or declare a conversion with `upgrade_from`, or in \
                  Python with `@odeon.upgrades`"
@@ -280,7 +281,7 @@ pub(crate) trait AnyDurable: Any + Send + Sync {
     /// Returns a saved state that has field names and schemas but no values.
     fn sample(&self) -> Vec<u8>;
     /// Checks whether states with the same schema as `saved` can be loaded.
-    fn check(&self, saved: &[u8]) -> Result<(), String>;
+    fn check(&self, saved: &[u8]) -> Result<(), LoadError>;
     /// Returns the types of the state, for the check of a deployment.
     fn describe(&self) -> StateDescription;
     /// Returns the details of those types.
@@ -292,11 +293,12 @@ impl<A: 'static> AnyDurable for Durable<A> {
         self.access.layout().sample()
     }
 
-    fn check(&self, saved: &[u8]) -> Result<(), String> {
-        let saved: Vec<_> = read_fields(saved).map_err(|error| error.text())?.iter().map(SavedField::parsed).collect();
+    fn check(&self, saved: &[u8]) -> Result<(), LoadError> {
+        let saved: Vec<_> = read_fields(saved).map_err(LoadError::Corrupt)?.iter().map(SavedField::parsed).collect();
         let route = self.schema.routes(&saved)[0];
         let missing = if route == Route::Direct { vec![Vec::new(); self.schema.own.len()] } else { Vec::new() };
-        self.schema.conversion(&saved, route, &missing)?.0.check_variants()
+        let conversion = self.schema.conversion(&saved, route, &missing);
+        conversion.and_then(|(conversion, _)| conversion.check_variants()).map_err(LoadError::Schema)
     }
 
     fn describe(&self) -> StateDescription {
@@ -320,7 +322,7 @@ impl<A: 'static> AnyDurable for Durable<A> {
 /// Serializes and loads the persisted part of an actor.
 pub(crate) trait StateAccess<A>: Send + Sync {
     fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;
-    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), String>;
+    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), LoadError>;
     fn layout(&self) -> &StateLayout;
     fn shape(&self) -> ShapeWriter;
     /// See [`ValueDetails::defaults`]. Those of a Rust type are unknown, because `start` computes them.
@@ -359,9 +361,9 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
         Ok(self.layout.write(&values, carried))
     }
 
-    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), String> {
+    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), LoadError> {
         let state = (self.get_mut)(actor);
-        let mut loaded: S = loading.read(&self.layout.split(state).map_err(|error| error.to_string())?)?;
+        let mut loaded: S = loading.read(&self.layout.split(state)?)?;
         loaded.swap_skipped(state);
         *state = loaded;
         Ok(())

@@ -17,7 +17,7 @@ pub(crate) struct StateLayout {
 /// A value cannot be saved. `field` is empty if the state has no fields.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{cause}", if field.is_empty() { String::new() } else { format!("field `{field}`: ") })]
-pub(super) struct Unsavable {
+pub(crate) struct Unsavable {
     field: String,
     cause: String,
 }

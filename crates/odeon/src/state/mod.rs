@@ -13,7 +13,30 @@ pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
 
 use crate::error::{Error, Result};
-use odeon_protocol::{Reason, shape::SavedStateError};
+use odeon_protocol::{
+    Reason,
+    shape::{SavedStateError, Unfit},
+};
+
+/// Why a saved state cannot be loaded into an actor.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    /// The bytes are not a saved state.
+    #[error("{}", .0.text())]
+    Corrupt(Error),
+    /// The saved schema is incompatible with the type, for this reason.
+    #[error("{0}")]
+    Schema(String),
+    /// A saved value does not fit its field.
+    #[error(transparent)]
+    Value(#[from] Unfit),
+    /// The initial state, which supplies the fields that were not saved, cannot be serialized.
+    #[error(transparent)]
+    Initial(#[from] layout::Unsavable),
+    /// The code of a dynamic actor has failed with this text.
+    #[error("{0}")]
+    Instance(String),
+}
 
 /// Reads the fields of a saved state.
 pub(crate) fn read_fields(bytes: &[u8]) -> Result<Vec<SavedField>> {

@@ -5,7 +5,7 @@ use crate::{
     actor::{Actor, Outcome},
     context::Context,
     core::{cell::Head, saves::Fate, wire::caught},
-    error::Result,
+    error::{Error, Result},
 };
 use odeon_protocol::limits::{STATE_BYTES_MAX, WORKFLOW_BYTES_MAX};
 
@@ -14,6 +14,15 @@ use odeon_protocol::limits::{STATE_BYTES_MAX, WORKFLOW_BYTES_MAX};
 pub struct Transaction {
     /// It is `None` for a handler that takes `&self`.
     before: Option<Result<Vec<u8>>>,
+}
+
+/// Why a transaction is undone although its handler has succeeded.
+#[derive(Debug, thiserror::Error)]
+enum CannotCommit {
+    #[error("{}, so the message was undone", .0.text())]
+    Unserializable(Error),
+    #[error("the {part} would have {size} bytes, but the limit is {limit}, so the message was undone")]
+    TooLarge { part: &'static str, size: usize, limit: usize },
 }
 
 impl Transaction {
@@ -57,7 +66,7 @@ impl Transaction {
         let outcome = match outcome {
             Outcome::Failed(_) => outcome,
             _ if undo.is_none() && saves.is_none_or(|saves| !saves.has_changed()) => outcome,
-            _ => check_size(head, actor).map_or_else(Outcome::Failed, |()| outcome),
+            _ => check_size(head, actor).map_or_else(|why| Outcome::Failed(why.to_string()), |()| outcome),
         };
         let undone = if let Outcome::Failed(error) = &outcome {
             let had_changes = undo.map_or(Ok(false), |undo| undo(actor));
@@ -92,13 +101,13 @@ fn write<A: Actor>(head: &Head, actor: &A) -> Result<Vec<u8>> {
     head.kind.durable_of::<A>().map_or(Ok(Vec::new()), |durable| caught(|| durable.write(actor, &carried)))
 }
 
-fn check_size<A: Actor>(head: &Head, actor: &A) -> std::result::Result<(), String> {
-    let size = write(head, actor).map_err(|error| format!("{}, so the message was undone", error.text()))?.len();
+fn check_size<A: Actor>(head: &Head, actor: &A) -> Result<(), CannotCommit> {
+    let size = write(head, actor).map_err(CannotCommit::Unserializable)?.len();
     let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
     let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {
         _ if size > STATE_BYTES_MAX => ("state", size, STATE_BYTES_MAX),
         Some(size) if size > WORKFLOW_BYTES_MAX => ("reminders and deliveries", size, WORKFLOW_BYTES_MAX),
         _ => return Ok(()),
     };
-    Err(format!("the {part} would have {size} bytes, but the limit is {limit}, so the message was undone"))
+    Err(CannotCommit::TooLarge { part, size, limit })
 }

@@ -96,8 +96,8 @@ impl ValueType {
             (Codec::Raw | Codec::Cbor, _) => Err(self.cannot("be deserialized", &"its codec is not supported")),
             _ if !written.differs_from(self.fingerprint) => Ok(bytes.to_vec()),
             (_, Some(shape)) => shape
-                .conversion(Reader::Dynamic(ptr::from_ref(self).addr()), || self.parsed_shape())
-                .and_then(|conversion| conversion.read_seed(&self.ty, bytes).map_err(|why| why.to_string()))
+                .conversion(Reader::Dynamic(ptr::from_ref(self).addr()), self.name, &|| self.parsed_shape())?
+                .read_seed(&self.ty, bytes)
                 .map_err(|why| unsupported(self.name, &why)),
             (_, None) => Err(unsupported(self.name, &UNKNOWN_SCHEMA)),
         }

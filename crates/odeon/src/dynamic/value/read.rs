@@ -123,7 +123,7 @@ impl<'de> Visitor<'de> for Append<'_> {
     fn visit_enum<A: EnumAccess<'de>>(self, from: A) -> Result<(), A::Error> {
         let Type::Enum(variants) = self.0 else { return Err(Error::custom("unexpected variant")) };
         let (index, content) = from.variant_seed(Position(variants))?;
-        let index = index.map_err(|name| Error::unknown_variant(&name, variants.names))?;
+        let index = index.map_err(|UnknownName(name)| Error::unknown_variant(&name, variants.names))?;
         put(self.1, &index);
         let ty = &variants.list[index].ty;
         if ty.is_unit() { content.unit_variant() } else { content.newtype_variant_seed(Append(ty, self.1)) }
@@ -204,11 +204,14 @@ fn identify(fields: &Fields, name: &str) -> Option<FieldName> {
     })
 }
 
-/// Finds a field or variant by its name or number. The error is the unknown name.
+/// The name or number of a field or variant that the type does not have.
+struct UnknownName(String);
+
+/// Finds a field or variant by its name or number.
 struct Position<'a>(&'a Fields);
 
 impl<'de> DeserializeSeed<'de> for Position<'_> {
-    type Value = Result<usize, String>;
+    type Value = Result<usize, UnknownName>;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Self::Value, D::Error> {
         from.deserialize_identifier(self)
@@ -216,17 +219,20 @@ impl<'de> DeserializeSeed<'de> for Position<'_> {
 }
 
 impl Visitor<'_> for Position<'_> {
-    type Value = Result<usize, String>;
+    type Value = Result<usize, UnknownName>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "one of {:?}", self.0.names)
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<Self::Value, E> {
-        Ok(usize::try_from(number).ok().filter(|index| *index < self.0.list.len()).ok_or_else(|| number.to_string()))
+        Ok(usize::try_from(number)
+            .ok()
+            .filter(|index| *index < self.0.list.len())
+            .ok_or_else(|| UnknownName(number.to_string())))
     }
 
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(identify(self.0, name).map(|found| found.field).ok_or_else(|| name.to_owned()))
+        Ok(identify(self.0, name).map(|found| found.field).ok_or_else(|| UnknownName(name.to_owned())))
     }
 }
