@@ -4,7 +4,7 @@ use crate::errors::Errors;
 use std::time::Duration;
 use syn::{Attribute, LitStr, Token, meta::ParseNestedMeta, parse::Parse, token::Bracket};
 
-/// `TYPE_NAME_BYTES_MAX` of the protocol, which this crate does not depend on; the tests' `tidy` compares them.
+/// A copy of the protocol's `TYPE_NAME_BYTES_MAX`, because this crate does not depend on the protocol. The `tidy` test compares them.
 const NAME_BYTES_MAX: usize = 128;
 
 /// Checks the name of an actor type or a message.

@@ -38,7 +38,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     quote! { #item #schema #errors }
 }
 
-/// The struct or enum below the attribute.
+/// Parses the struct or enum below the attribute.
 pub(crate) fn parse_item(which: &str, item: &TokenStream) -> syn::Result<DeriveInput> {
     let input = syn::parse2::<DeriveInput>(item.clone());
     match input {
@@ -150,7 +150,7 @@ impl Described {
         Self { fingerprint: fingerprint.clone(), owes: quote!(false), shape: quote!(shape.opaque(#fingerprint);) }
     }
 
-    /// A type with these parts, which its shape writes after `begin`.
+    /// Describes a type with these parts. Its shape writes them after `begin`.
     fn of(kind: &str, parts: &[Part], begin: &TokenStream) -> Self {
         let fingerprints = parts.iter().map(|Part { conditions, name, described, .. }| {
             let fingerprint = &described.fingerprint;
@@ -196,7 +196,7 @@ impl Described {
 
 /// A field or variant.
 struct Part {
-    /// The conditions under which it exists.
+    /// Its `#[cfg]` attributes.
     conditions: Vec<Attribute>,
     /// Its name in the fingerprint.
     name: String,
@@ -234,7 +234,7 @@ struct Shape<'a> {
     owner: &'a Ident,
     opaque: bool,
     generic: bool,
-    /// `#[serde(default)]` stands on the type.
+    /// Whether the type has `#[serde(default)]`.
     has_default: bool,
     is_transparent: bool,
     /// The serde options of these names.
@@ -333,7 +333,7 @@ impl Shape<'_> {
         if self.has_default || has("default") {
             return Some(quote!(::odeon::hidden::FieldDefault::Declared));
         }
-        // With these the field is not read as its type writes it.
+        // With these attributes, the field is not deserialized in the format that its type serializes to.
         (!has("with") && !has("deserialize_with")).then(|| {
             quote!(::odeon::hidden::FieldDefault::OfType(|| {
                 #[allow(unused_imports, reason = "which one is used depends on the type")]

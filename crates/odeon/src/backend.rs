@@ -156,7 +156,7 @@ pub(crate) trait Names {
     /// Places and starts an actor with a record.
     fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>>;
 
-    /// Looks a global name up, creating nothing.
+    /// Looks up a global name without creating an actor.
     fn find(&self, name: Arc<str>) -> BoxFuture<'static, Result<Option<Placed>, Refusal>>;
 
     /// Returns the address of a name if this process already knows its holder, so that [`Self::find`] need not ask the agent.

@@ -467,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_crosses_the_wire_comes_back_the_same() {
+    fn errors_round_trip_through_the_wire_format() {
         for number in 1..=64 {
             let Some(reason) = Reason::from_wire(number) else { continue };
             for ran in [false, true] {
@@ -481,14 +481,14 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_that_answered_an_error_has_run_and_a_full_mailbox_has_not() {
+    fn may_have_run_is_set_for_a_handler_error_but_not_for_a_full_mailbox() {
         assert!(Error::Handler("poll.question: no".into()).may_have_run());
         assert!(!Error::from_wire(Reason::Full, "poll.question", true).may_have_run());
         assert!(Error::new(Reason::Deadline, "").having_run(true).may_have_run());
     }
 
     #[test]
-    fn display_is_one_level_and_debug_the_chain() {
+    fn display_shows_one_error_and_debug_shows_its_sources() {
         #[derive(Debug, thiserror::Error)]
         #[error("the archive is closed")]
         struct LinkClosed(#[source] std::io::Error);
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_was_not_sent_is_given_back() {
+    fn an_unsent_message_is_returned() {
         let back = TellError::new(7u8, Error::Full("poll.cast/cast".into()));
         assert_eq!(back.message, 7);
         assert_eq!(Error::from(back).http_status(), 429);

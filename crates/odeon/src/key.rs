@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn integers_and_texts_are_read_from_keys() {
+    fn integers_and_strings_are_parsed_from_keys() {
         assert_eq!(String::from_key("pizza").unwrap(), "pizza");
         assert_eq!(u32::from_key("42").unwrap(), 42);
         assert!(u8::from_key("300").unwrap_err().to_string().contains("300"));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::needless_borrow, reason = "as the macro writes it: the reference decides which method is found")]
-    fn the_probe_tells_who_implements_it() {
+    fn the_probe_detects_types_that_implement_from_key() {
         struct Foreign;
         assert_eq!((&KeyProbe::<u16>::new()).args_from_key("t", "7").unwrap(), 7);
         let error = (&KeyProbe::<Foreign>::new()).args_from_key("t", "7").err().map(|error| error.to_string()).unwrap();

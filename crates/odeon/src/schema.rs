@@ -274,14 +274,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_form_on_the_wire_is_one_fingerprint() {
+    fn types_with_the_same_encoding_share_a_fingerprint() {
         assert_eq!(Vec::<u8>::FINGERPRINT, <Box<[u8]>>::FINGERPRINT);
         assert_eq!(String::FINGERPRINT, <Arc<str>>::FINGERPRINT);
         assert_eq!(HashMap::<String, u8>::FINGERPRINT, BTreeMap::<String, u8>::FINGERPRINT);
     }
 
     #[test]
-    fn any_difference_in_shape_is_another_fingerprint() {
+    fn any_difference_in_shape_changes_the_fingerprint() {
         let all = [
             u32::FINGERPRINT,
             i32::FINGERPRINT,

@@ -4,7 +4,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-/// Its error is found while a constant is computed, and quotes the standard library where that one's source is installed.
+/// This file's error comes from constant evaluation, and quotes the standard library if its source is installed.
 const QUOTES_STD: &str = "actor_same_names.rs";
 
 fn has_source_of_std() -> bool {

@@ -119,7 +119,7 @@ impl Block {
         &self.item.self_ty
     }
 
-    /// The actor's bare name.
+    /// Returns the actor's name without its path.
     pub(crate) fn actor_name(&self) -> Ident {
         match &*self.item.self_ty {
             Type::Path(path) => path.path.segments.last().map(|last| last.ident.clone()),

@@ -13,12 +13,12 @@ pub(super) fn located(at: Span) -> Span {
     Span::call_site().located_at(at)
 }
 
-/// `.await` after a call of an `async fn`.
+/// Returns `.await` if the called function is `async`.
 pub(super) fn awaited(is_async: bool, at: Span) -> Option<TokenStream> {
     is_async.then(|| quote_spanned!(located(at)=> .await))
 }
 
-/// `, ctx` where the user's function takes it.
+/// Returns the `ctx` argument if the user's function takes one.
 pub(super) fn passed(ctx: Option<Span>) -> Option<TokenStream> {
     ctx.map(|at| {
         let ctx = syn::Ident::new("ctx", located(at));
@@ -136,14 +136,14 @@ fn start(block: &Block, args: &Type) -> TokenStream {
     });
     let (ctx, wait) = (passed(start.ctx), awaited(start.is_async, start.span));
     let call = quote_spanned!(span=> <#actor>::start(#passed_args #ctx)#wait);
-    if answers_itself(&start.output, actor) {
+    if returns_actor(&start.output, actor) {
         return quote!(::core::result::Result::Ok(#call));
     }
     quote_spanned!(located(output_span(&start.output, start.span))=> ::odeon::hidden::started(#call))
 }
 
 /// Returns `true` if `start` returns the actor directly instead of a `Result`.
-fn answers_itself(output: &ReturnType, actor: &Type) -> bool {
+fn returns_actor(output: &ReturnType, actor: &Type) -> bool {
     match output {
         ReturnType::Default => false,
         ReturnType::Type(_, ty) => **ty == *actor || **ty == parse_quote!(Self),

@@ -31,7 +31,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     quote! { #item #life #calls #errors }
 }
 
-/// The `impl` block of a plain struct or enum.
+/// Parses the `impl` block of a non-generic struct or enum.
 fn parse_block(item: &TokenStream) -> syn::Result<ItemImpl> {
     let Ok(block) = syn::parse2::<ItemImpl>(item.clone()) else {
         let text = "`#[actor]` must be on the `impl` block that contains the actor's handlers";
@@ -68,7 +68,7 @@ mod tests {
         syn::parse2(written).unwrap()
     }
 
-    /// All texts of `#[doc]` in what is written.
+    /// Returns the text of every `#[doc]` attribute in the generated code.
     fn docs(file: &syn::File) -> String {
         struct Docs(String);
         impl<'ast> syn::visit::Visit<'ast> for Docs {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_what_the_actor_takes_and_replies() {
+    fn the_table_lists_the_messages_and_replies_of_the_actor() {
         let written = expanded(
             r#""poll.question", on_stop = dormant"#,
             "impl Question {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_mistake_the_rest_is_still_written() {
+    fn the_remaining_code_is_generated_after_an_error() {
         let block = "impl Question { fn helper(&self) {} fn count(&mut self, response: Response) {} }";
         let written = quote::ToTokens::to_token_stream(&expanded(r#""poll.question""#, block)).to_string();
         assert!(written.contains("compile_error"), "{written}");

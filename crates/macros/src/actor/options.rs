@@ -19,7 +19,7 @@ pub(crate) struct ActorOptions {
     pub(crate) name: String,
     /// Its former names, the oldest first.
     pub(crate) was: Vec<LitStr>,
-    /// Calls on `Options::default()`.
+    /// The generated builder calls on `Options::default()`.
     pub(crate) calls: TokenStream,
     /// The options for durable state.
     pub(crate) durable: DurableOptions,
@@ -34,7 +34,7 @@ pub(crate) struct DurableOptions {
     pub(crate) field: Option<Member>,
     /// Chains of earlier types of the state. Each type converts into the next one, and the last one into the state.
     pub(crate) upgrades: Vec<Vec<syn::Type>>,
-    /// Calls on `Durable`.
+    /// The generated builder calls on `Durable`.
     pub(crate) calls: TokenStream,
     /// Whether each handler is undone if it fails.
     pub(crate) is_transactional: bool,

@@ -3,14 +3,14 @@
 use crate::prelude::*;
 use std::time::Instant;
 
-/// Sixty-four bytes.
+/// A message of 64 bytes.
 #[message]
 #[derive(Debug)]
 pub(crate) struct Parcel {
     pub(super) words: [u64; 8],
 }
 
-/// When this many have come, the answer.
+/// Replies once this many messages have arrived.
 #[message(reply = u64)]
 #[derive(Debug)]
 pub(crate) struct WhenAll {
@@ -44,7 +44,7 @@ impl Sink {
     }
 }
 
-/// Sends so many parcels.
+/// Sends the given number of parcels.
 #[message]
 #[derive(Debug)]
 pub(crate) struct Send {
@@ -52,7 +52,7 @@ pub(crate) struct Send {
     pub(super) to: ActorRef<Sink>,
 }
 
-/// Asks so often; answers each ask's time in nanoseconds.
+/// Makes the given number of asks, and replies with the latency of each in nanoseconds.
 #[message(reply = Vec<u32>)]
 #[derive(Debug)]
 pub(crate) struct AskOften {
@@ -60,7 +60,7 @@ pub(crate) struct AskOften {
     pub(super) whom: ActorRef<Echo>,
 }
 
-/// Pokes all of these so often; answered once they have handled it.
+/// Pokes each of these actors the given number of times, and replies once they have handled the pokes.
 #[message(reply = ())]
 #[derive(Debug)]
 pub(crate) struct PokeAll {
@@ -68,7 +68,7 @@ pub(crate) struct PokeAll {
     pub(super) crowd: Vec<ActorRef<Echo>>,
 }
 
-/// Sends and asks.
+/// The actor that sends tells and asks.
 #[derive(Debug, Default)]
 pub(crate) struct Source;
 
@@ -104,7 +104,7 @@ impl Source {
     }
 }
 
-/// Answered with its number.
+/// An ask whose reply is its number.
 #[message(reply = u64)]
 #[derive(Debug)]
 pub(crate) struct Ping {
@@ -133,14 +133,14 @@ impl Echo {
     }
 }
 
-/// Passed round a ring.
+/// A message that is passed around a ring.
 #[message]
 #[derive(Debug)]
 pub(crate) struct Token {
     pub(super) left: u64,
 }
 
-/// The next in the ring, and whom to tell at the end.
+/// Sets the next actor in the ring, and the actor to notify at the end.
 #[message]
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -148,7 +148,7 @@ pub(crate) struct Link {
     pub(super) end: ActorRef<Sink>,
 }
 
-/// One of a ring.
+/// A member of a ring.
 #[derive(Debug, Default)]
 pub(crate) struct Hop {
     link: Option<Link>,
@@ -169,7 +169,7 @@ impl Hop {
     }
 }
 
-/// How many to create, and whether each is told something and stopped.
+/// Sets how many actors to create, and whether each one gets a message and is stopped.
 #[message(reply = u64)]
 #[derive(Debug)]
 pub(crate) struct Breed {
@@ -177,7 +177,7 @@ pub(crate) struct Breed {
     pub(super) stop: bool,
 }
 
-/// Creates actors and forgets them.
+/// Creates actors without keeping references to them.
 #[derive(Debug, Default)]
 pub(crate) struct Breeder {
     ended: u64,
@@ -211,12 +211,12 @@ impl Breeder {
     }
 }
 
-/// Works without end, in pieces of 20 µs.
+/// Starts endless work, in slices of 20 µs.
 #[message]
 #[derive(Debug)]
 pub(crate) struct Work;
 
-/// Keeps a core busy by telling itself to.
+/// Keeps a core busy by sending messages to itself.
 #[derive(Debug, Default)]
 pub(crate) struct Busy;
 

@@ -97,7 +97,7 @@ pub(crate) fn is_looking() -> bool {
 
 #[inline]
 fn head<'a>() -> Option<&'a Head> {
-    // SAFETY: T-1; callers in this module keep the reference for the length of one expression.
+    // SAFETY: T-1. Callers in this module use the reference within a single expression.
     unsafe { RUNNING.get().head.as_ref() }
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn origin(system: &Arc<SystemInner>, starts: bool) -> MessageOrigin {
 }
 
 /// Returns whether the actor with this serial is the running actor and has no global name.
-pub(crate) fn is_nameless(system: &Arc<SystemInner>, serial: Serial) -> bool {
+pub(crate) fn is_anonymous(system: &Arc<SystemInner>, serial: Serial) -> bool {
     head().is_some_and(|head| head.serial == serial && head.identity.is_none() && Arc::ptr_eq(&head.system, system))
 }
 
@@ -163,11 +163,11 @@ pub(crate) fn ask_facts(system: &Arc<SystemInner>, span_nanos: Option<u64>, mess
 /// Returns the actors that wait for this actor's current work, and their deadline.
 ///
 /// # Safety
-/// As [`Head::current`].
+/// See [`Head::current`].
 unsafe fn waiting_for(head: &Head) -> (Option<Arc<Chain>>, u64) {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     let Some(slot) = unsafe { head.current() }.reply.slot() else {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         return (unsafe { head.awaits_start() }, clock::NEVER);
     };
     let ask = slot.facts();
@@ -239,7 +239,7 @@ pub(crate) fn take_reply(head: &Head) -> ReplyHandle {
 
 /// Returns the sender of the message that this actor's running handler is handling.
 pub(crate) fn sender(head: &Head) -> Option<Address> {
-    // SAFETY: called through `ctx`, as above; the reference ends with the expression.
+    // SAFETY: called through `ctx`, as above. The reference does not outlive the expression.
     match unsafe { &head.current().origin } {
         MessageOrigin::Outside { .. } => None,
         MessageOrigin::Local(sender) => Some(match head.system.registry.get(sender.serial()) {

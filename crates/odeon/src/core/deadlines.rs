@@ -60,7 +60,7 @@ impl Deadlines {
     #[inline]
     pub(super) fn add(&mut self, at: u64, what: Arc<dyn Expire>) -> Option<Arc<dyn Expire>> {
         let over = self.in_order.pop_front_if(|due| due.what.is_over());
-        // A far deadline at the end would keep all nearer ones out of the queue.
+        // A distant deadline at the end would keep all earlier ones out of the queue.
         if let Some(later) = self.in_order.pop_back_if(|last| last.at > at) {
             self.others.push(later);
         }
@@ -115,7 +115,7 @@ mod tests {
     use proptest::prelude::*;
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-    /// Notes its time when it expires.
+    /// Records its deadline when it expires.
     struct Noted {
         at: u64,
         is_over: AtomicBool,
@@ -141,7 +141,7 @@ mod tests {
     proptest! {
         #[test]
         #[cfg_attr(miri, ignore = "no unsafe code, and many cases")]
-        fn deadlines_expire_in_order_and_none_that_lives_is_lost(
+        fn deadlines_expire_in_order_and_no_live_one_is_lost(
             armed in prop::collection::vec((0..100_u64, any::<bool>(), any::<bool>()), 0..60),
             now in 0..100_u64,
         ) {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_of_answered_asks_do_not_gather_behind_a_far_one() {
+    fn deadlines_of_answered_asks_do_not_accumulate_behind_a_distant_one() {
         let (mut deadlines, expired) = (Deadlines::default(), Arc::default());
         deadlines.add(1_000_000, noted(1_000_000, &expired));
         for at in 0..100 {

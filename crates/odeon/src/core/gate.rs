@@ -94,7 +94,7 @@ impl Gate {
         self.acting.load(Ordering::SeqCst) > 0
     }
 
-    /// Whether named actors may act now.
+    /// Returns whether named actors may run now.
     pub(crate) fn is_open(&self) -> bool {
         let until = self.until.load(Ordering::SeqCst);
         until == clock::NEVER || clock::boot() < until || planted::is(Fault::GateOff)
@@ -160,7 +160,7 @@ mod tests {
     /// Sends to a counter after the gate has shut.
     #[derive(Debug, Default)]
     struct Late;
-    /// Without waiting.
+    /// Sends without waiting.
     #[message(reply = bool)]
     #[derive(Debug)]
     struct Now(ActorRef<Counter>);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_named_actor_sends_past_the_deadline_waits_or_fails() {
+    async fn sends_of_a_named_actor_wait_or_fail_after_the_deadline() {
         let system = System::local();
         let (late, nameless) = (system.named::<Late>("a"), system.create::<Late>(()).await.unwrap());
         let counter = system.create::<Counter>(()).await.unwrap();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn past_the_deadline_named_actors_rest_until_a_later_one() {
+    async fn named_actors_pause_until_the_deadline_is_extended() {
         let system = System::local();
         let named = system.named::<Counter>("a");
         let nameless = system.create::<Counter>(()).await.unwrap();

@@ -62,7 +62,7 @@ impl Registry {
         self.shards.iter().any(|shard| shard.lock().values().any(|cell| fits(&**cell)))
     }
 
-    /// All cells, in no order.
+    /// Returns all cells, in arbitrary order.
     pub(crate) fn all(&self) -> Vec<Arc<dyn AnyCell>> {
         self.shards.iter().flat_map(|shard| shard.lock().values().cloned().collect::<Vec<_>>()).collect()
     }

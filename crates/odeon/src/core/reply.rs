@@ -137,7 +137,7 @@ pub(crate) trait AnySlot: Send + Sync {
     /// Returns where the reply goes.
     fn route(&self) -> ReplyRoute;
     /// Records that another process is now responsible for the reply.
-    fn goes_away(&self) {}
+    fn note_handed_over(&self) {}
     /// Returns the slot if its outcome waits for a commit.
     fn as_held(&self) -> Option<&HeldSlot> {
         None
@@ -427,7 +427,7 @@ where
         ReplyRoute::Remote(self.to, self.correlation, self.codec)
     }
 
-    fn goes_away(&self) {
+    fn note_handed_over(&self) {
         self.system.backend().answered_elsewhere(self.to, self.correlation);
     }
 }

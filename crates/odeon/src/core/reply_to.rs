@@ -101,7 +101,7 @@ impl<R> Drop for ReplyTo<R> {
     fn drop(&mut self) {
         let Some(slot) = self.handle.take() else { return };
         if *self.away.get_mut() {
-            self.held_if_lazy(slot).goes_away();
+            self.held_if_lazy(slot).note_handed_over();
         } else {
             drop(ReplyHandle::new(slot).held());
         }

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_ends_where_it_says() {
+    fn restarts_stop_at_the_limit_of_the_policy() {
         let policy = Restart::UpTo { max: 2, within_ms: 1000 };
         let mut restarts = Restarts::default();
         assert_eq!(restarts.allow(policy, 5_000_000_000), Some(10_000_000));

@@ -39,7 +39,7 @@ pub(crate) enum PollStep {
     Done(StepEnd),
     /// It is pending, and is stored in [`Scratch::parked`].
     Parked,
-    /// It panicked, with this text, and is dropped.
+    /// It panicked with this message, and was dropped.
     Panicked(ThinText),
 }
 
@@ -51,7 +51,7 @@ const BUFFER: Layout = match Layout::from_size_align(896, 16) {
     Ok(layout) => layout,
     Err(_) => panic!("size 896 with alignment 16 is a valid layout"),
 };
-/// Buffers that a thread keeps for reuse.
+/// The number of buffers that a thread keeps for reuse.
 const KEPT: usize = 64;
 
 thread_local! {
@@ -86,13 +86,13 @@ impl Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        // SAFETY: every `Buffer` came from `allocate(BUFFER)` and is owned.
+        // SAFETY: every `Buffer` owns memory from `allocate(BUFFER)`.
         unsafe { dealloc(self.0.as_ptr(), BUFFER) };
     }
 }
 
 fn allocate(layout: Layout) -> NonNull<u8> {
-    // SAFETY: the layout is not of size zero.
+    // SAFETY: the layout has a non-zero size.
     NonNull::new(unsafe { alloc(layout) }).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
@@ -112,11 +112,11 @@ impl Scratch {
         Self { place: Buffer::take(), parked: None }
     }
 
-    /// Makes a future in place and polls it once.
+    /// Constructs a future in place and polls it once.
     ///
     /// # Safety
-    /// What the future borrows lives, and is not touched by others, until it has ended or its [`Parked`] is dropped; the
-    /// future is `Send`, if its type does not say so, because whatever it holds is.
+    /// Everything that the future borrows must stay valid and unused by other code until the future has finished or its [`Parked`] is
+    /// dropped. The future must be safe to move to another thread, even if its type is not `Send`.
     #[inline]
     pub(crate) unsafe fn run<F: Future<Output = StepEnd>>(
         &mut self,
@@ -128,14 +128,14 @@ impl Scratch {
         let place = if small { self.place } else { allocate(layout) }.cast::<F>();
         let mut made = false;
         let polled = catch_unwind(AssertUnwindSafe(|| {
-            // SAFETY: the place is large enough, aligned, ours, and empty.
+            // SAFETY: the memory is large enough, aligned, exclusively owned and holds no value.
             unsafe { place.write(make()) };
             made = true;
-            // SAFETY: the future stays where it is until it is dropped there.
+            // SAFETY: the future is not moved before it is dropped in place.
             let poll = unsafe { Pin::new_unchecked(&mut *place.as_ptr()) }.poll(cx);
             if poll.is_ready() {
                 made = false;
-                // SAFETY: written above and not used again.
+                // SAFETY: the future was written above, and is not used again.
                 unsafe { place.drop_in_place() };
             }
             poll
@@ -151,14 +151,14 @@ impl Scratch {
             }
             Err(panic) => {
                 if made {
-                    // SAFETY: written above, not dropped, not used again.
+                    // SAFETY: the future was written above, has not been dropped, and is not used again.
                     let _ = catch_unwind(AssertUnwindSafe(|| unsafe { place.drop_in_place() }));
                 }
                 PollStep::Panicked(Box::new((panic_text(&*panic),)))
             }
         };
         if !small {
-            // SAFETY: allocated above with this layout; the future in it is dropped.
+            // SAFETY: the memory was allocated above with this layout, and the future in it has been dropped.
             unsafe { dealloc(place.as_ptr().cast(), layout) };
         }
         step
@@ -174,20 +174,20 @@ impl Drop for Scratch {
 /// A pending future.
 pub(crate) struct Parked(NonNull<WorkFuture>);
 
-// SAFETY: `Scratch::run` takes only futures that may change threads.
+// SAFETY: `Scratch::run` accepts only futures that can be moved to another thread.
 unsafe impl Send for Parked {}
 
 impl Parked {
     fn new<F: Future<Output = StepEnd>>(place: NonNull<F>) -> Self {
         let work: NonNull<dyn Future<Output = StepEnd> + '_> = place;
-        // SAFETY: only the lifetime changes; `Scratch::run`'s caller keeps what is borrowed.
+        // SAFETY: only the lifetime changes. The caller of `Scratch::run` keeps the borrowed data alive.
         Self(unsafe { std::mem::transmute::<NonNull<dyn Future<Output = StepEnd> + '_>, NonNull<WorkFuture>>(work) })
     }
 
     /// Polls the future again, and returns it if it is still pending.
     #[inline]
     pub(crate) fn poll(mut self, cx: &mut Context<'_>) -> Result<PollStep, Self> {
-        // SAFETY: F-1; the future has not moved since it was made.
+        // SAFETY: F-1. The future has not moved since it was constructed.
         let future = unsafe { Pin::new_unchecked(self.0.as_mut()) };
         match catch_unwind(AssertUnwindSafe(|| future.poll(cx))) {
             Ok(Poll::Ready(end)) => Ok(PollStep::Done(end)),
@@ -199,9 +199,9 @@ impl Parked {
 
 impl Drop for Parked {
     fn drop(&mut self) {
-        // SAFETY: F-1; the layout is that of the live future.
+        // SAFETY: F-1. The future is still alive when its layout is read.
         let layout = unsafe { Layout::for_value(self.0.as_ref()) };
-        // SAFETY: F-1; dropped once, here. A panic in a destructor ends the future's drop, not the runner.
+        // SAFETY: F-1. The future is dropped only here. A panic in a destructor aborts the drop, but does not stop the runner.
         let _ = catch_unwind(AssertUnwindSafe(|| unsafe { self.0.drop_in_place() }));
         if is_small(layout) {
             Buffer::give(self.0.cast());

@@ -18,25 +18,25 @@ const DEPTH_MAX: u32 = 12;
 /// The maximum number of values that one pass reads.
 const VALUES_MAX: u32 = 10_000;
 /// The maximum number of passes over one type. Each pass picks a different variant of its enums.
-const LOOKS_MAX: usize = 64;
+const PASSES_MAX: usize = 64;
 
 /// Returns whether a type, or a type inside it, needs a self-describing format. A type that rejects the sample values is not inspected
 /// further.
 pub(crate) fn needs_self_description<'de, T: Deserialize<'de>>() -> bool {
     let seen = SeenTypes::default();
-    for turn in 0..LOOKS_MAX {
+    for turn in 0..PASSES_MAX {
         seen.values.set(0);
         drop(T::deserialize(TypeReader { seen: &seen, depth: 0, turn }));
-        if seen.looks.get() || turn + 1 >= seen.variants.get() {
+        if seen.needs_description.get() || turn + 1 >= seen.variants.get() {
             break;
         }
     }
-    seen.looks.get()
+    seen.needs_description.get()
 }
 
 #[derive(Default)]
 struct SeenTypes {
-    looks: Cell<bool>,
+    needs_description: Cell<bool>,
     /// The largest number of variants of any enum.
     variants: Cell<usize>,
     values: Cell<u32>,
@@ -56,7 +56,7 @@ impl TypeReader<'_> {
     }
 
     /// Whether an option or a list may be non-empty.
-    fn goes_on(self) -> bool {
+    fn may_descend(self) -> bool {
         self.depth < DEPTH_MAX && self.seen.values.get() < VALUES_MAX
     }
 }
@@ -93,12 +93,12 @@ impl<'de> Deserializer<'de> for TypeReader<'_> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stopped> {
-        self.seen.looks.set(true);
+        self.seen.needs_description.set(true);
         Err(Stopped::custom("the type requires a self-describing format"))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stopped> {
-        if self.goes_on() { visitor.visit_some(self.inner()) } else { visitor.visit_none() }
+        if self.may_descend() { visitor.visit_some(self.inner()) } else { visitor.visit_none() }
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stopped> {
@@ -114,7 +114,7 @@ impl<'de> Deserializer<'de> for TypeReader<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stopped> {
-        visitor.visit_seq(Values { reader: self, left: usize::from(self.goes_on()) })
+        visitor.visit_seq(Values { reader: self, left: usize::from(self.may_descend()) })
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Stopped> {
@@ -131,7 +131,7 @@ impl<'de> Deserializer<'de> for TypeReader<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stopped> {
-        visitor.visit_map(Values { reader: self, left: usize::from(self.goes_on()) })
+        visitor.visit_map(Values { reader: self, left: usize::from(self.may_descend()) })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(

@@ -34,7 +34,7 @@ unsafe impl<T: Send> Sync for SpinLock<T> {}
 /// Releases the lock when it is dropped.
 pub(crate) struct SpinGuard<'a, T> {
     lock: &'a SpinLock<T>,
-    /// It may be shared between threads only if the value may.
+    /// Makes the guard `Sync` only if the value is.
     value: PhantomData<&'a mut T>,
 }
 
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spin_lock_lets_one_thread_in_also_where_its_holder_sleeps() {
+    fn spin_lock_is_exclusive_even_if_its_holder_sleeps() {
         let (count, rounds) = (SpinLock::new(0), if cfg!(miri) { 20 } else { 20_000 });
         thread::scope(|scope| {
             for _ in 0..4 {

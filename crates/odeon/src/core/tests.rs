@@ -9,13 +9,13 @@ use std::future::IntoFuture as _;
 /// Miri interprets all threads on one core while the clock runs at its normal speed, so one ask takes several seconds.
 const TIMEOUT: Duration = Duration::from_secs(if cfg!(miri) { 120 } else { 5 });
 
-/// With something to be dropped once.
+/// Contains a value that must be dropped exactly once.
 #[message(reply = String)]
 #[derive(Debug)]
 struct Say {
     text: String,
 }
-/// Passes it on, and answers what the other did.
+/// Forwards the text to another actor, whose reply becomes the reply.
 #[message(reply = String)]
 #[derive(Debug)]
 struct Pass {
@@ -25,7 +25,7 @@ struct Pass {
 #[message]
 #[derive(Debug)]
 struct Fail;
-/// Answered later, or never.
+/// An ask that gets its reply later or never.
 #[message(reply = String)]
 #[derive(Debug)]
 struct Later;
@@ -86,14 +86,14 @@ async fn mailbox_messages_of_several_threads_are_handled_and_dropped_once() {
 }
 
 #[tokio::test]
-async fn mailbox_that_is_left_gives_everything_back() {
+async fn mailbox_of_an_exited_actor_returns_every_message() {
     let system = System::local().restless(false);
     let speaker = speaker(&system).await;
     let asked = system.spawn(speaker.ask(Later).into_future());
-    // Nobody waits for this one any more.
+    // The asker stops waiting for this ask.
     drop(speaker.ask(Later).into_future());
     speaker.tell(Fail).await.unwrap();
-    // It comes back, or is refused: the actor may have ended by now.
+    // The message is either returned or refused, because the actor may have exited by now.
     drop(speaker.tell(Say { text: "too late".into() }).await);
     asked.await.unwrap().unwrap_err();
     speaker.ask(Say { text: "too late".into() }).await.unwrap_err();
@@ -112,7 +112,7 @@ impl Drop for Brittle {
     }
 }
 
-/// Waits until it is let go.
+/// Waits until the test releases it.
 #[message(reply = ())]
 #[derive(Debug)]
 struct Wait;
@@ -134,10 +134,10 @@ impl Waiter {
 }
 
 #[tokio::test]
-async fn mailbox_goes_on_after_a_late_ask_whose_drop_panics() {
+async fn mailbox_continues_after_a_late_ask_whose_drop_panics() {
     let system = System::local().restless(false);
     if system.inner.restless() {
-        // The message would be dropped at its sender, once it is written.
+        // The message would be dropped by its sender after it is serialized.
         return;
     }
     let waiter = system.create::<Waiter>(()).await.unwrap();
@@ -150,7 +150,7 @@ async fn mailbox_goes_on_after_a_late_ask_whose_drop_panics() {
     system.stop().await;
 }
 
-/// Leaves something to be sent, and waits until it is.
+/// Schedules a flush, and waits until it has happened.
 #[message(reply = ())]
 #[derive(Debug)]
 struct SendOff;
@@ -163,12 +163,12 @@ struct Sender;
 #[actor("core.sender")]
 impl Sender {
     async fn send_off(&mut self, _: SendOff) {
-        super::scheduler::send_off_later();
+        super::scheduler::flush_later();
         SENT_OFF.notified().await;
     }
 }
 
-/// As one is that waits for room in the link's queue.
+/// This happens to a cell that waits for capacity in the link's queue.
 #[tokio::test]
 async fn runner_runs_a_cell_that_was_woken_by_its_last_send_before_sleep() {
     let system = System::local().restless(false);

@@ -37,7 +37,7 @@ struct TimerShard(SpinLock<Deadlines>);
 /// The timers of a system.
 pub(crate) struct Timers {
     shards: [TimerShard; SHARDS],
-    /// When the thread wakes; [`clock::NEVER`] while nothing is armed.
+    /// When the thread wakes up, or [`clock::NEVER`] if no timer is armed.
     next: AtomicU64,
     asleep: Mutex<()>,
     wake: Condvar,
@@ -169,7 +169,7 @@ fn sweep(mut deadlines: SpinGuard<'_, Deadlines>) {
     drop(over);
 }
 
-/// Wakes a task at a time.
+/// Wakes a task at a deadline.
 pub(crate) struct Alarm {
     state: Mutex<AlarmState>,
 }
@@ -218,7 +218,7 @@ impl Expire for Alarm {
     }
 }
 
-/// Calls a function at a time.
+/// Calls a function at a deadline.
 pub(crate) struct Later<F>(Mutex<Option<F>>);
 
 impl<F: FnOnce() + Send> Later<F> {
@@ -250,7 +250,7 @@ pub(crate) struct ActorTimers {
 /// One timer of an actor.
 #[derive(Clone, Debug)]
 pub(crate) struct ActorTimer {
-    /// Its number within the actor.
+    /// The timer's id within the actor.
     pub(crate) id: u64,
     /// The message's type.
     pub(crate) type_id: u64,
@@ -312,7 +312,7 @@ struct ActorDue {
 impl Expire for ActorDue {
     fn expire(self: Arc<Self>) {
         if let Some(cell) = self.cell.upgrade().filter(|_| !self.is_over()) {
-            // A closed mailbox belongs to an actor that needs no timers any more.
+            // If the mailbox is closed, the actor no longer needs its timers.
             let _ = cell::push(&cell, MailboxEntry::Tick(self.id), true);
         }
     }
@@ -335,7 +335,7 @@ pub(crate) fn ring(cell: &Arc<dyn AnyCell>, id: u64) -> Option<super::envelope::
             let timer = extra.timers.list.swap_remove(place);
             return Some((timer.type_id, timer.body, None));
         }
-        // A late tick does not bring the next one closer than half a period.
+        // After a late tick, the next one is still at least half a period away.
         timer.at = (timer.at + timer.period).max(now + timer.period / 2);
         Some((timer.type_id, timer.body.clone(), Some((timer.at, Arc::downgrade(&timer.is_set)))))
     })?;

@@ -58,7 +58,7 @@ impl<T: Serialize> Writable for T {
 /// Serializes a value.
 pub(crate) fn write<T: Serialize + ?Sized>(codec: Codec, value: &T) -> Result<Vec<u8>> {
     match codec {
-        // Most messages fit without growing step by step.
+        // The initial capacity saves most messages from repeated reallocation.
         Codec::Postcard => {
             postcard(value, Vec::with_capacity(SMALL)).map_err(|error| cannot::<T>("be serialized", &error))
         }
@@ -133,7 +133,7 @@ impl Flavor for UpTo<'_> {
         if bytes.len() > self.most - self.bytes.len() {
             return Err(postcard::Error::SerializeBufferFull);
         }
-        // Most are short numbers that were just written byte by byte: a copy of several at once would wait for those stores.
+        // Most slices are short numbers that were just written byte by byte. A wider copy would stall until those stores complete.
         if bytes.len() <= NUMBER_BYTES {
             bytes.iter().for_each(|byte| self.bytes.push(*byte));
         } else {
@@ -220,7 +220,7 @@ mod tests {
     use serde::Serializer;
 
     #[test]
-    fn what_is_larger_than_asked_for_is_counted_and_can_be_appended() {
+    fn a_value_above_the_limit_is_measured_and_can_be_appended() {
         let value = (7_u64, "a text".to_owned(), vec![1_u8; 1000], format_args!("{:>200}", 1).to_string());
         for codec in [Codec::Postcard, Codec::Json] {
             let whole = write(codec, &value).unwrap();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_written_within_another_has_memory_of_its_own() {
+    fn a_nested_serialization_gets_its_own_buffer() {
         with_memory(|outer| {
             outer.push(1);
             keep(write_short_lived(Codec::Postcard, &2_u8).unwrap());
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_of_the_value_that_is_read_is_an_error() {
+    fn a_panic_during_deserialization_is_an_error() {
         #[derive(Debug, serde::Deserialize)]
         #[serde(try_from = "u8")]
         struct Even;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_says_so_whatever_its_size() {
+    fn a_serialization_error_is_reported_under_any_size_limit() {
         struct Never;
         impl Serialize for Never {
             fn serialize<S: Serializer>(&self, to: S) -> std::result::Result<S::Ok, S::Error> {

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_both_codecs() {
+    fn json_round_trips_through_both_codecs() {
         let value = Json(json!({"a": [1, 2.5, null], "b": {"c": "d"}}));
         let bytes = postcard::to_stdvec(&value).unwrap();
         assert_eq!(postcard::from_bytes::<Json>(&bytes).unwrap(), value);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_fields_is_nothing_null_or_braces() {
+    fn a_message_without_fields_accepts_an_empty_body_null_or_braces() {
         for body in ["", " ", "null", "{}", " {}\n"] {
             assert_eq!(decode::<Unit>(body.as_bytes()).unwrap(), Unit, "{body:?}");
             assert_eq!(decode::<Braces>(body.as_bytes()).unwrap(), Braces {}, "{body:?}");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_says_where() {
+    fn a_decode_error_names_the_field_or_position() {
         assert!(decode::<Unit>(b"3").is_err());
         assert!(decode::<Full>(b"").unwrap_err().to_string().contains("missing field `by`"));
         assert!(decode::<Full>(b"{}").unwrap_err().to_string().contains("missing field `by`"));

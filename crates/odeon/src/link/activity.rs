@@ -37,13 +37,13 @@ impl Link {
         let mut warnings_sent = 0;
         loop {
             ticks.tick().await;
-            self.say_figures();
-            self.say_warnings(&mut warnings_sent);
+            self.send_figures();
+            self.send_warnings(&mut warnings_sent);
         }
     }
 
     /// Sends the warnings about states if there are new ones. Their list only grows.
-    fn say_warnings(&self, sent: &mut usize) {
+    fn send_warnings(&self, sent: &mut usize) {
         let Some(system) = self.system() else { return };
         let warnings = system.state_warnings.lock();
         if std::mem::replace(sent, warnings.list().len()) != *sent {
@@ -51,7 +51,7 @@ impl Link {
         }
     }
 
-    fn say_figures(&self) {
+    fn send_figures(&self) {
         let Some(system) = self.system() else { return };
         let activity = system.activity.report(system.scheduler.take_counts());
         if activity != Activity::default() {
@@ -86,7 +86,7 @@ impl Link {
     }
 
     /// Reports the actors whose saves fail, and those that have ended like that.
-    pub(super) fn say_unsaved(&self) {
+    pub(super) fn send_unsaved(&self) {
         let Some(system) = self.system() else { return };
         let lost = system.unsaved.take_lost();
         if !lost.is_empty() && self.reports_activity.load(Ordering::Relaxed) {
@@ -109,7 +109,7 @@ impl Link {
             holds_replies.into_iter().for_each(|holds| unsaved::hold_replies(&system, only, holds));
             return drop(system.tokio.clone().spawn(async move {
                 let unsaved = unsaved::check(&system, only).await;
-                link.say_unsaved();
+                link.send_unsaved();
                 link.say(&ToAgent::QueryAnswer { request, json: json!(unsaved).to_string() });
             }));
         }

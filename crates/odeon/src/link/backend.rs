@@ -122,8 +122,8 @@ impl Names for LinkBackend {
     fn local(&self, name: &Arc<str>, sender: Option<Serial>) -> Option<FoundActor> {
         let found = self.0.names.read().look_up(name);
         let Lookup::Here(serial) = found else { return None };
-        let for_all = !self.0.is_on_its_way(name);
-        if !for_all && self.0.is_on_its_way_of(sender, name, None) {
+        let for_all = !self.0.is_in_flight_to(name);
+        if !for_all && self.0.is_in_flight_from(sender, name, None) {
             return None;
         }
         Some(FoundActor { cell: self.0.system()?.registry.get(serial)?, for_all })
@@ -138,7 +138,7 @@ impl Names for LinkBackend {
         Box::pin(async move {
             match answer.await? {
                 FromAgent::Created { result, .. } => result,
-                _ => Err(odd()),
+                _ => Err(unexpected_response()),
             }
         })
     }
@@ -148,7 +148,7 @@ impl Names for LinkBackend {
         Box::pin(async move {
             match answer.await? {
                 FromAgent::Found { result, .. } => result,
-                _ => Err(odd()),
+                _ => Err(unexpected_response()),
             }
         })
     }
@@ -191,7 +191,7 @@ impl Names for LinkBackend {
     fn end(&self, target: Address, kill: bool) {
         // Unlike a kill, a stop must stay behind the messages that the sender has already sent.
         let (sender, flow) = if kill { (Direct::NONE, 0) } else { self.0.flow_to(&target) };
-        self.0.say_last(&ToAgent::End { target, kill, sender, flow });
+        self.0.say_in_order(&ToAgent::End { target, kill, sender, flow });
     }
 
     fn disown(&self, parent: Serial, child: Direct) {
@@ -220,7 +220,7 @@ impl Names for LinkBackend {
         let failed = why.is_of_start().then(|| why.text());
         link.say(&ToAgent::Stopping { serial: head.serial, failed });
         for envelope in close() {
-            link.leave_over(cell, why, envelope);
+            link.return_unhandled(cell, why, envelope);
         }
         drop(leaving);
         if let Some((name, epoch)) = name {
@@ -231,13 +231,13 @@ impl Names for LinkBackend {
 
     fn ended(&self, cell: &Arc<dyn AnyCell>, cause: &ExitCause, failure: Option<&Error>, told_to_stop: bool) -> bool {
         let (serial, cause, not_found) = (cell.head().serial, cause.clone(), matches!(failure, Some(Error::NotFound)));
-        self.0.say_last(&ToAgent::Ended { serial, cause, not_found, told_to_stop });
+        self.0.say_in_order(&ToAgent::Ended { serial, cause, not_found, told_to_stop });
         // The agent has the actor's record, so it is the agent that starts a successor or notifies the parent.
         false
     }
 
     fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {
-        self.0.say_last(&ToAgent::ChildEnded { parent, child, cause: cause.clone() });
+        self.0.say_in_order(&ToAgent::ChildEnded { parent, child, cause: cause.clone() });
     }
 
     fn move_declined(&self, serial: Serial) {
@@ -251,7 +251,7 @@ impl States for LinkBackend {
         Box::pin(async move {
             match answer.await? {
                 FromAgent::StateLoaded { result, .. } => result,
-                _ => Err(odd()),
+                _ => Err(unexpected_response()),
             }
         })
     }
@@ -299,9 +299,9 @@ impl Agent for LinkBackend {
 
     fn closed(&self) {
         self.0.receiving.report();
-        self.0.say_counts();
-        self.0.say_unsaved();
-        self.0.say_last(&ToAgent::Stopped);
+        self.0.send_counts();
+        self.0.send_unsaved();
+        self.0.say_in_order(&ToAgent::Stopped);
         self.0.outbox.close();
     }
 
@@ -317,7 +317,7 @@ impl Agent for LinkBackend {
         Box::pin(async move {
             match answer.await? {
                 FromAgent::Admin { result, .. } => result,
-                _ => Err(odd()),
+                _ => Err(unexpected_response()),
             }
         })
     }
@@ -336,7 +336,7 @@ impl Link {
     /// Passes a message that a stopping actor did not handle back to the agent.
     ///
     /// The agent buffers it for the name's next instance, gives it to another member of the troupe, or returns it to its sender.
-    fn leave_over(self: &Arc<Self>, cell: &Arc<dyn AnyCell>, why: &Error, mut envelope: Envelope) {
+    fn return_unhandled(self: &Arc<Self>, cell: &Arc<dyn AnyCell>, why: &Error, mut envelope: Envelope) {
         let head = cell.head();
         let troupe = head.with_extra(|extra| extra.troupe);
         // If no other actor can take the message, its sender receives the reason why this actor stopped.
@@ -379,11 +379,11 @@ fn parse<T: DeserializeOwned>(answer: Result<String, Refusal>) -> Result<T, Refu
             let text = "this host's agent is older than this program. Upgrade Odeon on it".to_owned();
             Err(Refusal { reason: Reason::Unsupported, text })
         }
-        answer => serde_json::from_str(&answer?).map_err(|_| odd()),
+        answer => serde_json::from_str(&answer?).map_err(|_| unexpected_response()),
     }
 }
 
-pub(super) fn odd() -> Refusal {
+pub(super) fn unexpected_response() -> Refusal {
     Refusal { reason: Reason::Protocol, text: "the agent's response does not match the request".to_owned() }
 }
 
@@ -451,13 +451,13 @@ mod tests {
 
     /// A program may exit as soon as its system has stopped.
     #[tokio::test]
-    async fn a_system_waits_until_its_link_has_written_all() {
+    async fn a_system_waits_until_its_link_is_flushed() {
         let link = Link::new(Direct { node: NodeId(1), boot: Boot(1), serial: Serial::first_of(1) });
         assert!(LinkBackend(link.clone()).sent().is_none(), "nobody writes");
         link.has_thread.store(true, Ordering::Relaxed);
         let mut sent = LinkBackend(link.clone()).sent().unwrap();
         assert!(std::future::poll_fn(|cx| Poll::Ready(sent.as_mut().poll(cx))).await.is_pending());
-        link.say_lost("closed");
+        link.mark_lost("closed");
         sent.await;
     }
 
@@ -495,7 +495,7 @@ mod tests {
 
     /// A local message behaves like a message from another process that was sent in the same way.
     #[tokio::test]
-    async fn what_a_stopping_name_leaves_over_starts_the_next_instance_if_it_was_sent_so() {
+    async fn unhandled_messages_of_a_stopping_actor_keep_their_starts_flag() {
         let (process, _) = with_named();
         process.system().named::<Named>("key").try_tell(Halt).unwrap();
         process.run();
@@ -506,7 +506,7 @@ mod tests {
 
     /// The next instance replies to the ask. An HTTP client cannot read another codec, and does not wait beyond its original deadline.
     #[tokio::test]
-    async fn an_ask_that_a_stopping_name_leaves_over_stays_as_its_asker_wrote_it() {
+    async fn an_unhandled_ask_of_a_stopping_actor_keeps_its_codec_and_deadline() {
         let (process, to) = with_named();
         process.system().named::<Named>("key").try_tell(Rest).unwrap();
         process.run();

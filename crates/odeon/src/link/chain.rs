@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chain_is_read_back_in_order_as_far_as_it_fits() {
+    fn a_chain_round_trips_in_order_up_to_its_limit() {
         for length in [0, 1, 2, 3, CHAIN_MAX + 5] {
             let place = |number| Direct { node: NodeId(1), boot: Boot(2), serial: Serial(number as u64 + 3) };
             let chain = (1..length).rev().fold(None, |up, number| Some(Chain::link(place(number), up)));

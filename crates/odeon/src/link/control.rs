@@ -108,7 +108,7 @@ impl Link {
         let (parent, unheard) = match open {
             Some((parent, waiting)) => {
                 if let (FromAgent::Created { result: Ok(placed), .. }, Some(system)) = (&message, self.system()) {
-                    system.notice_away(parent, &placed.address);
+                    system.record_remote_child(parent, &placed.address);
                 }
                 (parent, waiting.send(message).err())
             }
@@ -127,7 +127,7 @@ impl Link {
             if let (Address::Direct(place), true) = (&address, parent != Serial::default()) {
                 self.disowned.lock().insert((parent, *place));
             }
-            self.say_last(&ToAgent::End { target: address, kill: false, sender: Direct::NONE, flow: 0 });
+            self.say_in_order(&ToAgent::End { target: address, kill: false, sender: Direct::NONE, flow: 0 });
         }
     }
 
@@ -298,7 +298,7 @@ impl Link {
         for shard in &self.sending {
             let _nobody_writes = shard.writing.write();
             let names = self.names.read();
-            let fences = shard.lock().fence_where(|key, route| ways_to_lost(key, route, &names, gone, taken_back));
+            let fences = shard.lock().fence_where(|key, route| routes_to_lost(key, route, &names, gone, taken_back));
             drop(names);
             for fence in &fences {
                 if planted::is(Fault::NoFence) {
@@ -312,7 +312,7 @@ impl Link {
     }
 
     /// Reports messages as lost, because their outcome will never be known.
-    pub(super) fn lost_for_good(&self, flow: u32, key: &FlowKey, numbers: &[u32]) {
+    pub(super) fn report_lost(&self, flow: u32, key: &FlowKey, numbers: &[u32]) {
         let to = match &key.to {
             FlowTarget::Name(name) => Address::named(&**name, false),
             FlowTarget::Direct(place) => Address::Direct(*place),
@@ -347,7 +347,7 @@ impl Link {
 
 /// Returns the routes on which a flow needs barriers, with the first barrier's route last. The list is empty if none of the flow's
 /// messages can have reached a lost actor.
-fn ways_to_lost(
+fn routes_to_lost(
     key: &FlowKey,
     route: FlowRoute,
     names: &NameCache,
@@ -453,13 +453,13 @@ mod tests {
     use odeon_protocol::{Boot, NodeId};
 
     #[test]
-    fn fences_go_wherever_an_agent_may_have_sent_what_came_back_from_a_lost_place() {
+    fn fences_cover_every_route_of_messages_returned_from_a_lost_location() {
         let at = |serial| Direct { node: NodeId(serial), boot: Boot(1), serial: Serial(serial) };
         let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
         let key = FlowKey { from: Serial(9), to: FlowTarget::Name(name.clone()), lane: 0 };
         let ways = |names: &NameCache, lost, taken_back| {
             let mut ways =
-                ways_to_lost(&key, FlowRoute::Place(at(1), 1), names, &|place| place == at(lost), taken_back);
+                routes_to_lost(&key, FlowRoute::Place(at(1), 1), names, &|place| place == at(lost), taken_back);
             ways.reverse();
             ways
         };

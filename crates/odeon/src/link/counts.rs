@@ -63,7 +63,7 @@ impl Link {
     }
 
     /// Sends the current counts to the agent, unless they are all zero.
-    pub(super) fn say_counts(&self) {
+    pub(super) fn send_counts(&self) {
         let counts = self.counts();
         if counts != Counts::default() {
             self.say(&ToAgent::Counts(Box::new(counts)));

@@ -55,7 +55,7 @@ impl Link {
                 gathering = Some(system.scheduler.gather());
             }
             match &Frame::read(share(bytes)) {
-                Ok(frame) if self.puts_aside(&system, frame) => {}
+                Ok(frame) if self.queue_if_slow(&system, frame) => {}
                 Ok(frame) => self.take(&system, frame, &mut last),
                 Err(error) => return self.break_off(&error.to_string()),
             }

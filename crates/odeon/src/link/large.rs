@@ -61,7 +61,7 @@ impl LargeQueue {
 
 impl Link {
     /// Queues a frame if it is large, needs a schema lookup, or must stay behind a queued frame. Returns whether it was queued.
-    pub(super) fn puts_aside(&self, system: &SystemInner, frame: &Frame) -> bool {
+    pub(super) fn queue_if_slow(&self, system: &SystemInner, frame: &Frame) -> bool {
         let takes_long = self.seeks_shape(system, &frame.header) || frame.bytes().len() > LARGE_FRAME_BYTES;
         if !takes_long && !self.large.busy.load(Ordering::Acquire) {
             return false;

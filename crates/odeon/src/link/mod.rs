@@ -283,7 +283,7 @@ impl Link {
         woken.into_iter().for_each(Waker::wake);
         fence.into_iter().for_each(|fence| self.send_fence(&fence));
         if let Some((key, numbers)) = lost {
-            self.lost_for_good(flow, &key, &numbers);
+            self.report_lost(flow, &key, &numbers);
         }
         ended
     }
@@ -313,7 +313,7 @@ impl Link {
         if self.outbox.try_push_quietly(class, write)? > GATHERED_BYTES {
             self.outbox.flush();
         } else {
-            scheduler::send_off_later();
+            scheduler::flush_later();
         }
         Ok(())
     }
@@ -335,7 +335,7 @@ impl Link {
     }
 
     /// Like [`Link::say`], but the message stays behind all earlier frames, including large ones.
-    fn say_last(&self, message: &ToAgent) {
+    fn say_in_order(&self, message: &ToAgent) {
         let header = Header { class: Class::Bulk, ..Header::new(Kind::Control) };
         self.push(&header, &[], &odeon_protocol::control::encode(message));
     }
@@ -362,7 +362,7 @@ impl Link {
     fn lose(&self, why: &str) {
         self.outbox.close();
         self.fail_asks(why);
-        self.say_lost(why);
+        self.mark_lost(why);
         self.requests.lose();
         self.system().inspect(|system| system.close_inboxes());
         match self.system() {
@@ -382,14 +382,14 @@ impl Link {
         self.forget_large();
     }
 
-    /// Call this before [`Self::say_lost`], because the loss may stop the system, which would end the asks as timed out.
+    /// Call this before [`Self::mark_lost`], because the loss may stop the system, which would end the asks as timed out.
     fn fail_asks(&self, why: &str) {
         let lost = Error::from_wire(Reason::Unreachable, why, true);
         self.asks.take_where(|_| true).into_iter().for_each(|ask| ask.slot.fail(lost.clone()));
     }
 
     /// Sets the state of the link to lost. If it is already lost, the first reason is kept.
-    fn say_lost(&self, why: &str) {
+    fn mark_lost(&self, why: &str) {
         self.state.send_if_modified(|state| {
             let first = !matches!(state, LinkState::Lost(_));
             if first {
@@ -403,7 +403,7 @@ impl Link {
     fn break_off(&self, why: &str) {
         tracing::error!("closing the connection to the agent: {why}");
         self.fail_asks(why);
-        self.say_lost(why);
+        self.mark_lost(why);
         self.outbox.close();
         self.broken.notify_one();
     }

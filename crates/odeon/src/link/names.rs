@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_higher_epoch_counts() {
+    fn the_higher_epoch_wins() {
         let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
         assert_eq!(route(&names, "n"), FlowRoute::Agent);
         drop(names.resolved(&name, place(1), 5));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bearer_here_is_found_until_it_has_ended() {
+    fn a_local_holder_is_found_until_it_has_exited() {
         let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
         drop(names.begin(&name, Serial(3), 2));
         assert!(matches!(names.look_up("n"), Lookup::Here(Serial(3))));
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_say_whether_a_place_is_the_first_since_then() {
+    fn versions_identify_the_first_location_after_a_lookup() {
         let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
         let Lookup::Out(opened) = names.look_up("n") else { panic!() };
         drop(names.resolved(&name, place(1), 1));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_bearers_here_are_kept() {
+    fn memory_is_bounded_and_local_holders_are_kept() {
         let mut names = NameCache::default();
         drop(names.begin(&"here".into(), Serial(3), 1));
         for number in 0..REMEMBERED {
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn bearers_here_are_not_looked_through_at_each_new_one() {
+    fn adding_a_local_holder_does_not_scan_the_others() {
         let mut names = NameCache::default();
         let mut forgot = 0;
         for number in 0..REMEMBERED as u64 + 100 {

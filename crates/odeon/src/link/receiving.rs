@@ -457,7 +457,7 @@ mod tests {
 
     /// All processes count their correlation ids from the same value, so ids of different processes collide.
     #[tokio::test]
-    async fn an_ask_of_another_process_that_comes_back_to_its_forwarder_fails_none_of_its_own() {
+    async fn a_returned_forwarded_ask_fails_no_ask_of_the_forwarder() {
         let process = process(1);
         let asking = tokio::spawn(process.system().named::<Taker>("key").ask(Count).into_future());
         yield_now().await;
@@ -475,7 +475,7 @@ mod tests {
 
     /// Otherwise the sender would get an error that the name has no holder.
     #[tokio::test]
-    async fn what_comes_behind_a_fence_starts_its_name_still() {
+    async fn a_message_after_a_fence_still_starts_its_actor() {
         let (sending, receiving) = (process(1), process(3));
         let name = sending.system().named::<Taker>("key");
         name.try_tell(Note).unwrap();

@@ -205,7 +205,7 @@ impl Link {
                         // Earlier messages of this sender are still outstanding at the name's former location, or have only just
                         // finished. The sender waits only for its own messages, because those of other senders may in turn be waiting for
                         // it.
-                        if !self.is_on_its_way_of(from, name, waker) {
+                        if !self.is_in_flight_from(from, name, waker) {
                             waker.inspect(|waker| waker.wake_by_ref());
                         }
                         SendWay::Wait
@@ -221,12 +221,12 @@ impl Link {
     }
 
     /// Returns whether messages from this process to a name are outstanding in another process.
-    pub(super) fn is_on_its_way(&self, name: &str) -> bool {
+    pub(super) fn is_in_flight_to(&self, name: &str) -> bool {
         self.sending.iter().any(|shard| shard.lock().has_flow_to(name))
     }
 
     /// Returns whether messages from one sender to a name are outstanding. If so, `waker` is woken once they are finished.
-    pub(super) fn is_on_its_way_of(&self, from: Option<Serial>, name: &Arc<str>, waker: Option<&Waker>) -> bool {
+    pub(super) fn is_in_flight_from(&self, from: Option<Serial>, name: &Arc<str>, waker: Option<&Waker>) -> bool {
         let first = FlowKey { from: from.unwrap_or(self.me.serial), to: FlowTarget::Name(name.clone()), lane: 0 };
         self.wait_in(first.from, |sending| sending.wait_for_all(&first, waker, clock::coarse()))
     }
@@ -296,7 +296,7 @@ impl Link {
             // The sender's serial belongs to an earlier incarnation of the agent.
             return backend();
         }
-        if current::is_nameless(system, sender.serial()) {
+        if current::is_anonymous(system, sender.serial()) {
             return FlowSender { place: system.place(sender.serial()), epoch: 0, name: None };
         }
         self.sender_of(system, sender.serial())
@@ -434,7 +434,7 @@ const fn class(header: &Header) -> Class {
 
 /// Why a message was not queued.
 enum SendFailure {
-    /// The queue towards the agent is full.
+    /// The queue to the agent is full.
     NoRoom { large: bool },
     /// The message is not small, and its flow has more outstanding messages than the initial window allows. The flow is then limited to
     /// that window.

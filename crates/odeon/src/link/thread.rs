@@ -166,7 +166,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
         () = link.broken.notified() => CLOSED.to_owned(),
         _ = &mut writing => {
             // The link was closed from this side or is no longer writable. Still read what the agent has already sent.
-            link.say_lost(CLOSED);
+            link.mark_lost(CLOSED);
             match timeout(FAREWELL, reading).await {
                 Ok(end) => said(end),
                 Err(_) => CLOSED.to_owned(),
@@ -233,7 +233,7 @@ async fn report_load(link: Arc<Link>) {
     loop {
         sleep(LOAD_EVERY).await;
         let Some(system) = link.system() else { continue };
-        link.say_unsaved();
+        link.send_unsaved();
         let actors = system.registry.len() as u64;
         let cells = if actors <= WEIGHED_MAX { system.registry.all() } else { Vec::new() };
         let waiting = cells.iter().map(|cell| cell.head().load().0 as u64).sum();

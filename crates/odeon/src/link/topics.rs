@@ -1,6 +1,6 @@
 //! Sends publications and subscriptions to the agent.
 
-use super::{Link, backend::odd};
+use super::{Link, backend::unexpected_response};
 use crate::{
     backend::BoxFuture,
     core::envelope::MessageTable,
@@ -41,7 +41,7 @@ impl Link {
         Box::pin(async move {
             match answer?.await? {
                 FromAgent::Subscribed { result, .. } => result,
-                _ => Err(odd()),
+                _ => Err(unexpected_response()),
             }
         })
     }

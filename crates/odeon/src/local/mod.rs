@@ -188,11 +188,11 @@ impl LocalSystem {
                 let troupe = LocalTroupe::start(&system, declaration, None)?;
                 let address = Address::Troupe(system.place(troupe.serial));
                 self.troupes.lock().insert(troupe.serial, troupe);
-                system.notice_away(parent, &address);
+                system.record_remote_child(parent, &address);
                 Ok(Placed { address, created: true, host: system.host.clone() })
             }
             None => {
-                let cell = start_nameless(&system, &declaration)?;
+                let cell = start_anonymous(&system, &declaration)?;
                 Ok(Placed { address: cell.head().address(), created: true, host: system.host.clone() })
             }
         }
@@ -209,7 +209,7 @@ impl LocalSystem {
     }
 }
 
-fn start_nameless(system: &Arc<SystemInner>, declaration: &LocalDeclaration) -> Result<Arc<dyn AnyCell>> {
+fn start_anonymous(system: &Arc<SystemInner>, declaration: &LocalDeclaration) -> Result<Arc<dyn AnyCell>> {
     let again = declaration.policy.restart != Restart::Never && declaration.codec == WireCodec::Postcard;
     let extra = again.then(|| {
         let policy = Some(Box::new(declaration.policy.clone()));
@@ -354,7 +354,7 @@ impl Names for LocalSystem {
                 let system = self.system().ok().filter(|system| system.is_mine(*place));
                 match system.and_then(|system| system.registry.get(place.serial)) {
                     Some(cell) => cell::end(&cell, kill),
-                    // Troupes have serials like others here.
+                    // In a standalone system, the serial of a troupe looks like that of an actor.
                     None => self.end(Address::Troupe(*place), kill),
                 }
             }
@@ -449,7 +449,7 @@ impl Agent for LocalSystem {
 
     fn watch_hosts(&self) {
         if let Ok(system) = self.system() {
-            tell_of_host(&system, &system.capabilities.read());
+            report_host(&system, &system.capabilities.read());
         }
     }
 
@@ -463,7 +463,7 @@ impl Agent for LocalSystem {
             let mut capabilities = system.capabilities.write();
             change_capability(&mut capabilities, key, value)?;
             // Done under the lock, so that changes are reported in order.
-            tell_of_host(&system, &capabilities);
+            report_host(&system, &capabilities);
             Ok(())
         });
         Box::pin(ready(changed.map_err(Refusal::from)))
@@ -481,7 +481,7 @@ fn change_capability(capabilities: &mut Map, key: String, value: Option<Value>) 
 }
 
 /// Reports the only host to the host watchers.
-fn tell_of_host(system: &SystemInner, capabilities: &Map) {
+fn report_host(system: &SystemInner, capabilities: &Map) {
     let Direct { node, boot, .. } = system.place(Serial::default());
     let capabilities = capabilities.clone().into_iter().collect();
     system.hosts.known(HostInfo {
@@ -509,7 +509,7 @@ fn push(
         MailboxEntry::Message(envelope) => envelope,
         _ => unreachable!("the pushed entry was a message"),
     };
-    let force = envelope.goes_on(force, || cell.head().load().0);
+    let force = envelope.may_exceed_capacity(force, || cell.head().load().0);
     match cell::push_or_wait(cell, MailboxEntry::Message(envelope), force, waiting) {
         Ok(()) => Ok(SendOutcome::Accepted),
         Err(NotTaken::Full(entry)) => Ok(SendOutcome::Full(message(entry))),
@@ -519,11 +519,11 @@ fn push(
 }
 
 /// Returns the error for a name that no actor holds.
-fn nobody(name: &str) -> Error {
+fn no_holder(name: &str) -> Error {
     Error::new(Reason::NoSuchActor, name)
 }
 
-/// Whether a stopped holder of a name leaves the name dormant.
-fn sleeps(policy: &Policy) -> bool {
+/// Returns whether a name becomes dormant when its holder stops.
+fn becomes_dormant(policy: &Policy) -> bool {
     policy.on_stop == OnStop::Dormant
 }

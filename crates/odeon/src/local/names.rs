@@ -7,7 +7,7 @@
 //!   Otherwise a message could find the state just before its deletion, and create the actor again. The store is locked after the table.
 //! - **N-4.** The declaration of a durable actor is stored before the actor handles a message, and outlives the program like its state.
 
-use super::{LocalDeclaration, nobody, push, sleeps, states::LocalStates, troupe::LocalTroupe};
+use super::{LocalDeclaration, becomes_dormant, no_holder, push, states::LocalStates, troupe::LocalTroupe};
 use crate::{
     backend::{BoxFuture, SendOutcome},
     core::{
@@ -50,7 +50,7 @@ pub(super) struct LocalNames {
 #[derive(Default)]
 struct LocalNameTable {
     names: BTreeMap<Arc<str>, LocalName>,
-    /// No holder is started any more.
+    /// Whether the system is stopping, so that no more holders are started.
     closed: bool,
 }
 
@@ -116,7 +116,7 @@ impl LocalName {
     /// Replaces the declaration, because the actor is created again while its predecessor is dormant or about to be.
     fn replace(&mut self, declaration: LocalDeclaration) {
         let before = mem::replace(&mut self.declaration, declaration);
-        self.before = Some(before).filter(|before| sleeps(&before.policy));
+        self.before = Some(before).filter(|before| becomes_dormant(&before.policy));
     }
 
     /// Makes the name dormant after a failed start, and restores the previous declaration if there is one.
@@ -129,7 +129,7 @@ impl LocalName {
 
     fn hold(&mut self, envelope: Envelope, starts: bool, force: bool, waker: Option<&Waker>) -> SendOutcome {
         let is_full = self.held.len() >= self.declaration.kind.options.mailbox;
-        if is_full && !envelope.goes_on(force, || self.held.len()) {
+        if is_full && !envelope.may_exceed_capacity(force, || self.held.len()) {
             self.waiters.extend(waker.cloned());
             return SendOutcome::Full(envelope);
         }
@@ -252,7 +252,7 @@ impl LocalNames {
             let Some(found) = table.names.get_mut(name) else {
                 // An actor that has a state is dormant, even if it has never run in this program (N-3).
                 if !(starts || self.states.contains(name)) {
-                    return SendOutcome::Refused(nobody(name), envelope);
+                    return SendOutcome::Refused(no_holder(name), envelope);
                 }
                 if closed {
                     return SendOutcome::Refused(closing(name), envelope);
@@ -402,7 +402,7 @@ impl LocalNames {
         tracing::trace!(actor = %cell.head().label(), "stopping a named actor");
     }
 
-    /// Whether the end is final.
+    /// Records the exit of a holder, and returns whether the exit is final.
     pub(super) fn ended(
         &self,
         name: &Arc<str>,
@@ -433,11 +433,11 @@ impl LocalNames {
         }
         let error = failure
             .cloned()
-            .or_else(|| is_freed.then(|| if closed { closing(name) } else { nobody(name) }))
+            .or_else(|| is_freed.then(|| if closed { closing(name) } else { no_holder(name) }))
             .unwrap_or_else(|| Error::ActorStopped { text: format!("{name}: {cause}"), may_have_run: false });
         let failed_for_good = matches!(failure, Some(Error::NotFound)) || (failure.is_some() && !found.proven);
         let forget = failed_for_good && found.before.is_none();
-        let stays = (sleeps(&found.declaration.policy) || failure.is_some()) && !forget && !is_freed;
+        let stays = (becomes_dormant(&found.declaration.policy) || failure.is_some()) && !forget && !is_freed;
         let wanted = mem::take(&mut found.wanted);
         let asked_for = found.held.iter().any(|held| stays || held.starts);
         let mut aftermath = Aftermath::default();
@@ -574,7 +574,7 @@ fn hand_over(system: &Arc<SystemInner>, name: &mut LocalName, bearer: &LocalName
         let sent = match bearer {
             LocalNameState::Live(cell) => match push(cell, envelope, true, None) {
                 Ok(sent) => sent,
-                Err(envelope) => SendOutcome::Refused(nobody(""), envelope),
+                Err(envelope) => SendOutcome::Refused(no_holder(""), envelope),
             },
             LocalNameState::Troupe(troupe) => troupe.send(system, envelope, true, None),
             LocalNameState::Starting | LocalNameState::Stopping(_) | LocalNameState::Dormant => return back,

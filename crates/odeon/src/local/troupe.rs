@@ -208,7 +208,7 @@ impl LocalTroupe {
         back
     }
 
-    /// Takes no more messages.
+    /// Stops accepting messages.
     pub(super) fn close(&self) {
         self.inside.lock().closed = true;
     }

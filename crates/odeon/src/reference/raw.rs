@@ -37,15 +37,15 @@ enum RawTarget {
     Cell(Arc<dyn AnyCell>),
     /// Any other target.
     Far(Arc<Far>),
-    /// Decoded outside any system.
+    /// The reference was deserialized outside any system.
     Unbound(Arc<Address>),
 }
 
-/// A name, a troupe, or an actor elsewhere.
+/// A global name, a troupe, or an actor in another process.
 struct Far {
     system: Arc<SystemInner>,
     address: Address,
-    /// The cell of the name, once every sender of this process may push to it.
+    /// The cell that holds the name. It is set once every sender in this process may push to it.
     cached: RwLock<Option<Arc<dyn AnyCell>>>,
 }
 
@@ -99,7 +99,7 @@ impl RawRef {
         Self { target: RawTarget::Unbound(Arc::new(address)) }
     }
 
-    /// Bound to the system whose code this thread runs, if it runs any.
+    /// Creates a reference that is bound to this thread's current system, if there is one.
     fn decoded(address: Address) -> Self {
         match current::system() {
             Some(system) => Self::bound(&system, address),
@@ -156,7 +156,7 @@ impl RawRef {
         }
     }
 
-    /// Where the actor is, as far as this process knows without asking.
+    /// Returns the actor's location if this process knows it without a lookup.
     pub(crate) fn place(&self) -> Option<Direct> {
         match &self.target {
             RawTarget::Cell(cell) => Some(cell.head().place()),
@@ -169,11 +169,11 @@ impl RawRef {
         }
     }
 
-    /// Whether the actor waits for an ask with these facts, which would then wait for itself.
+    /// Returns whether the actor is waiting for this ask, so that sending the ask to it would deadlock.
     #[inline]
     pub(crate) fn waits_for(&self, ask: &AskFacts) -> bool {
         match &self.target {
-            // Without a chain only the asker waits, and that is of the same process.
+            // Without a chain, only the asker waits, and the asker is in this process.
             RawTarget::Cell(cell) if ask.chain.is_none() => ask.asker.serial == cell.head().serial,
             _ => self.place().is_some_and(|place| ask.is_waiting(place)),
         }
@@ -259,7 +259,7 @@ fn push_cell(
         MailboxEntry::Message(envelope) => envelope,
         _ => unreachable!("the pushed entry was a message"),
     };
-    let force = to_itself || envelope.goes_on(force, || cell.head().load().0);
+    let force = to_itself || envelope.may_exceed_capacity(force, || cell.head().load().0);
     cell::push_or_wait(cell, MailboxEntry::Message(envelope), force, waiting).map_err(|not_taken| match not_taken {
         NotTaken::Full(entry) => PushFailure::Kept(SendRefusal::Full(message(entry), Some(cell.clone()))),
         NotTaken::Closed(entry) => PushFailure::Closed(message(entry)),
@@ -283,7 +283,7 @@ fn send(
 }
 
 impl Far {
-    /// The cell of the name, from the cache or from outside.
+    /// Returns the cell that holds the name, from the cache or from the backend.
     fn cell(&self) -> Option<Arc<dyn AnyCell>> {
         let name = self.address.name()?;
         if let Some(cell) = &*self.cached.read()

@@ -35,7 +35,7 @@ fn every_value_is_shown_and_written_back() {
 }
 
 #[test]
-fn what_does_not_fit_is_named() {
+fn a_mismatch_names_its_field() {
     let shape = Shape::read(&ShapeWriter::of::<Choice>()).unwrap();
     let wrong = |value: Value| write(&shape, &value, &mut Vec::new()).unwrap_err();
     assert_eq!(wrong(json!("Maybe")), "there is no variant `Maybe`");

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shape_says_what_a_type_is_made_of() {
+    fn a_shape_describes_the_fields_of_its_type() {
         let bytes = ShapeWriter::of::<Outer>();
         let Some(Shape::Struct(fields)) = Shape::read(&bytes) else { panic!("{bytes:?}") };
         let fields: Vec<_> = fields.into_iter().map(|field| (field.name, field.shape)).collect();
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_shape_is_refused() {
+    fn an_invalid_shape_is_refused() {
         let bytes = ShapeWriter::of::<Outer>();
         for end in 0..bytes.len() {
             assert_eq!(Shape::read(&bytes[..end]), None, "cut off at {end}");

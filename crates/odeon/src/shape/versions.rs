@@ -63,7 +63,7 @@ fn fields_and_variants_are_found_by_their_names() {
 }
 
 #[test]
-fn what_does_not_fit_says_so() {
+fn an_incompatible_value_is_refused_with_the_reason() {
     assert_eq!(converted::<_, u8>(&300_u16).unwrap_err(), "invalid value: integer `300`, expected u8");
     assert_eq!(converted::<_, u8>(&"a".to_owned()).unwrap_err(), "it was written as string and is u8 here");
     assert_eq!(converted::<_, new::Choice>(&old::Choice::None).unwrap_err(), "there is no variant `None` here");
@@ -106,7 +106,7 @@ fn new_fields_take_their_defaults() {
 }
 
 #[test]
-fn what_serde_calls_a_field_does_not_matter() {
+fn a_serde_rename_does_not_affect_compatibility() {
     #[crate::data]
     #[serde(transparent)]
     #[derive(Debug, PartialEq)]
@@ -167,7 +167,7 @@ fn values_of_the_standard_library_are_skipped_by_their_shape() {
 }
 
 #[test]
-fn lengths_that_nothing_follows_end_at_once() {
+fn a_length_without_data_fails_immediately() {
     let endless = postcard::to_stdvec(&u64::MAX).unwrap();
     let read =
         |written: Shape| Conversion::of_whole(&written, &ShapeWriter::parsed::<()>()).unwrap().read::<()>(&endless);

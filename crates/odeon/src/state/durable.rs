@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_keeps_what_it_does_not_know_and_begins_what_it_does_not_find() {
+    fn another_version_carries_unknown_fields_and_initializes_missing_ones() {
         let first = First { votes: 300, by: [("a".into(), 1)].into(), old: "x".into() };
         let mut second = Second { added: vec![9], ..Second::default() };
         let carried = Durable::whole().read(&mut second, &saved(&first, &[])).unwrap();
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_does_not_fit_is_named_and_changes_nothing() {
+    fn an_incompatible_field_is_named_and_leaves_the_state_unchanged() {
         let mut second = Second { count: 5, ..Second::default() };
         let before = second.clone();
         #[crate::data]
@@ -482,7 +482,7 @@ mod tests {
 
     /// Such a state does not compile: see `KeptPart::new`.
     #[test]
-    fn a_right_to_answer_is_seen_wherever_it_is() {
+    fn a_nested_reply_to_is_detected() {
         #[crate::data]
         struct Waiting {
             asked: BTreeMap<String, Option<crate::ReplyTo<u8>>>,
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn one_part_may_be_kept_alone() {
+    fn a_single_field_can_be_persisted() {
         struct Whole {
             kept: u64,
             other: u64,

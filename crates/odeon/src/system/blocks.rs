@@ -9,7 +9,7 @@ const NONE: u64 = u64::MAX;
 
 /// The set of serial blocks that this process owns.
 pub(super) struct OwnBlocks {
-    /// A copy of the beginning of `all`.
+    /// A copy of the first entries of `all`.
     first: [AtomicU64; FIRST],
     all: RwLock<Vec<u64>>,
 }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_blocks_are_found_however_many_and_none_after_they_were_replaced() {
+    fn any_number_of_own_blocks_is_found_until_they_are_replaced() {
         let blocks = OwnBlocks::new(0);
         for last in 1..10 {
             blocks.add(2 * last);

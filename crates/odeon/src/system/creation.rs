@@ -340,7 +340,7 @@ impl SystemInner {
 
     /// Records an anonymous child that is remote or a troupe, so that it stops with its parent. If the parent has already exited, the
     /// child is stopped immediately.
-    pub(crate) fn notice_away(&self, parent: Serial, child: &Address) {
+    pub(crate) fn record_remote_child(&self, parent: Serial, child: &Address) {
         let place = match *child {
             Address::Direct(place) if !self.is_mine(place) => place,
             Address::Troupe(place) => place,

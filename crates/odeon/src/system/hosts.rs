@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_host_that_is_cut_off_comes_back_or_goes() {
+    async fn an_unreachable_host_recovers_or_is_removed() {
         let (system, mut hosts) = watching();
         let seen = &system.inner.hosts;
         let mut hears = |now: Option<HostInfo>| {

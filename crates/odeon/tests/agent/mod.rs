@@ -26,7 +26,7 @@ pub(crate) const NODE: NodeId = NodeId(0xa9);
 pub(crate) const BOOT: Boot = Boot(1);
 const NONE: &[Extension<'_>] = &[];
 
-/// Waits until `condition` holds, and fails after a long time.
+/// Waits until `condition` holds, and fails the test after 20 s.
 pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
     let begun = Instant::now();
     while !condition() {
@@ -50,14 +50,14 @@ struct State {
     epoch: u64,
     said: Vec<(usize, ToAgent)>,
     frames: HashMap<Kind, u64>,
-    /// The epochs of those that sent replies.
+    /// The epochs of the actors that have sent replies.
     reply_epochs: Vec<u64>,
     listens_at: Option<SocketAddr>,
-    /// Creates and sends without a name go to this process.
+    /// The preferred process for new actors.
     place_at: Option<usize>,
-    /// The next processes are for one actor each.
+    /// Whether new processes are dedicated to one actor each.
     dedicates: bool,
-    /// Of the actors without a name.
+    /// The parents of the anonymous actors.
     parents: HashMap<Serial, Direct>,
     store: store::Store,
 }
@@ -79,7 +79,7 @@ struct Name {
     type_name: Arc<str>,
     on_stop: OnStop,
     held: Vec<BytesMut>,
-    /// How many of them, at the front, had been at the last holder.
+    /// The number of messages at the front of `held` that the last holder has returned.
     returned: usize,
 }
 
@@ -96,7 +96,7 @@ impl Agent {
         self.state.lock().unwrap()
     }
 
-    /// A link for another process; its number is that of the call, from 0.
+    /// Returns a link for a new process. Processes are numbered from 0 in the order of these calls.
     pub(crate) fn socket(&self) -> Socket {
         let _runtime = self.handle.enter();
         let (ours, theirs) = odeon_transport::unix::pair().unwrap();
@@ -105,7 +105,7 @@ impl Agent {
         odeon_transport::unix::adopt(theirs).unwrap().into()
     }
 
-    /// The same for a child process, to be inherited.
+    /// Returns a link as a descriptor that a child process can inherit.
     pub(crate) fn descriptor(&self) -> OwnedFd {
         let _runtime = self.handle.enter();
         let (ours, theirs) = odeon_transport::unix::pair().unwrap();
@@ -114,7 +114,7 @@ impl Agent {
         theirs
     }
 
-    /// Where the first listening socket was bound that a process asked for.
+    /// Returns the address of the first listening socket that a process has requested.
     pub(crate) fn listens_at(&self) -> Option<SocketAddr> {
         self.lock().listens_at
     }
@@ -174,22 +174,22 @@ impl Agent {
         self.lock().processes[number].reading = Some(reading);
     }
 
-    /// How many frames of a kind have been routed.
+    /// Returns the number of routed frames of a kind.
     pub(crate) fn frames(&self, kind: Kind) -> u64 {
         self.lock().frames.get(&kind).copied().unwrap_or(0)
     }
 
-    /// Under which epochs replies were sent, in order.
+    /// Returns the epochs under which replies were sent, in order.
     pub(crate) fn reply_epochs(&self) -> Vec<u64> {
         self.lock().reply_epochs.clone()
     }
 
-    /// Where the actors that are created go from now on.
+    /// Places new actors in this process from now on.
     pub(crate) fn place_at(&self, process: usize) {
         self.lock().place_at = Some(process);
     }
 
-    /// What is placed in that process from now on has serials of another block.
+    /// Gives the actors that are placed in this process from now on serials from a new block.
     pub(crate) fn begin_block(&self, process: usize) {
         let mut state = self.lock();
         state.next_block += 1;
@@ -198,12 +198,12 @@ impl Agent {
         (process.placed_block, process.next_placed) = (block, Serial::first_of(block).0);
     }
 
-    /// From now on processes are started for one actor each.
+    /// Dedicates each new process to one actor from now on.
     pub(crate) fn dedicate(&self) {
         self.lock().dedicates = true;
     }
 
-    /// Whether a process said something that fits.
+    /// Returns whether a process has sent a control message that matches the predicate.
     pub(crate) fn was_told(&self, fits: impl Fn(usize, &ToAgent) -> bool) -> bool {
         self.lock().said.iter().any(|(process, message)| fits(*process, message))
     }
@@ -216,7 +216,7 @@ impl Agent {
         self.lock().processes[process].outbox.try_push_bytes(Class::Urgent, bytes).unwrap();
     }
 
-    /// Breaks the link to a process, as if the agent had ended.
+    /// Breaks the link to a process, as if the agent had exited.
     pub(crate) fn cut(&self, process: usize) {
         let reading = {
             let mut state = self.lock();
@@ -312,7 +312,7 @@ impl State {
         }
     }
 
-    /// A message that its holder did not handle: waits before all that has not been there yet.
+    /// Reroutes a message that its holder did not handle. It is buffered ahead of the messages that have not reached a holder yet.
     fn again(&mut self, from: usize, name: &str, back: &Frame) {
         let mut extensions: Vec<_> = back.extensions().flatten().collect();
         extensions.retain(|extension| !matches!(extension, Extension::Reason { .. }));

@@ -4,7 +4,7 @@
 use odeon::prelude::*;
 use std::time::Instant;
 
-/// Waits until a condition holds; fails the test after 20 s.
+/// Waits until a condition holds, and fails the test after 20 s.
 pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let until = Instant::now() + Duration::from_secs(20);
     while !holds().await {
@@ -13,13 +13,13 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Notes what it is told.
+/// Records the notes that it receives.
 #[derive(Debug, Default)]
 pub struct Notebook {
     notes: Vec<String>,
 }
 
-/// Something to note.
+/// A text to record.
 #[message]
 #[derive(Debug)]
 pub struct Note {
@@ -27,7 +27,7 @@ pub struct Note {
     pub text: String,
 }
 
-/// All that was noted.
+/// Asks for all recorded texts.
 #[message(reply = Vec<String>)]
 #[derive(Debug)]
 pub struct Notes;
@@ -43,7 +43,7 @@ impl Notebook {
     }
 }
 
-/// A notebook's helper: notes a text without waiting.
+/// Sends a text to a notebook without waiting.
 pub fn jot(notebook: &ActorRef<Notebook>, text: impl Into<String>) {
     let noted = notebook.try_tell(Note { text: text.into() });
     assert!(noted.is_ok(), "a notebook has room");

@@ -11,14 +11,14 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-/// Gates by name: a handler of a gated actor waits for a permit.
+/// The gates by name. A handler of a gated actor waits for a permit.
 static GATES: LazyLock<Mutex<HashMap<String, Arc<Semaphore>>>> = LazyLock::new(Mutex::default);
 
 pub(super) fn gate(name: &str) -> Arc<Semaphore> {
     GATES.lock().unwrap().entry(name.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(0))).clone()
 }
 
-/// What came back to any teller of a test, by the test's name.
+/// The messages that were returned to the tellers of each test, by the test's name.
 pub(super) static BACK: LazyLock<Mutex<Back>> = LazyLock::new(Mutex::default);
 pub(super) type Back = HashMap<String, Vec<(Reason, Option<u64>)>>;
 
@@ -39,7 +39,7 @@ pub(super) struct Wait;
 #[message(reply = String)]
 pub(super) struct WhoAsks;
 
-/// What [`Holder`] waits for, without giving its thread away.
+/// The flag for which [`Holder`] waits while it blocks its thread.
 pub(super) static RELEASED: (Mutex<bool>, Condvar) = (Mutex::new(false), Condvar::new());
 
 #[message]
@@ -77,7 +77,7 @@ impl Recorder {
     }
 }
 
-/// Has children wherever the agent places them.
+/// Creates children wherever the agent places them.
 #[derive(Default)]
 pub(super) struct Breeder {
     told: u64,
@@ -104,7 +104,7 @@ impl Breeder {
     }
 }
 
-/// A keyed recorder that rests when it stops, and whose handlers pass a gate named as its key.
+/// A named recorder that becomes dormant when it stops. Its handlers wait at the gate that is named after its key.
 pub(super) struct Gated {
     gate: Arc<Semaphore>,
     seen: Vec<u64>,
@@ -158,7 +158,7 @@ pub(super) struct ForwardDouble {
     pub(super) n: u64,
 }
 
-/// Sends on request; accepted counts by test.
+/// Sends messages on request, and counts the accepted ones for each test.
 pub(super) struct Teller {
     test: String,
 }

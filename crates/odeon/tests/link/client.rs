@@ -44,7 +44,7 @@ async fn requests_are_answered_and_refused() {
 }
 
 #[tokio::test]
-async fn an_agent_that_goes_away_ends_every_wait() {
+async fn requests_fail_when_the_agent_disconnects() {
     let agent = Agent::new();
     let admin = Admin::over(agent.socket()).await.unwrap();
     admin.admin("{}").await.unwrap();
@@ -54,14 +54,14 @@ async fn an_agent_that_goes_away_ends_every_wait() {
 }
 
 #[tokio::test]
-async fn no_agent_is_said_with_what_to_do() {
+async fn a_missing_agent_is_reported_with_advice() {
     let failure = Admin::connect(Path::new("/nonexistent/agent.sock")).await.unwrap_err();
     assert_eq!(failure.reason, Reason::Unreachable);
     assert!(failure.text.contains("odeon agent"), "{failure}");
 }
 
 #[tokio::test]
-async fn whoever_is_no_agent_is_refused() {
+async fn a_peer_that_is_not_an_agent_is_refused() {
     let (ours, theirs) = Socket::memory();
     let (_reader, mut writer) = theirs.split().expect("two halves");
     tokio::io::AsyncWriteExt::write_all(&mut writer, b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
@@ -70,7 +70,7 @@ async fn whoever_is_no_agent_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_mailbox_refuses_in_words_that_stand_alone_and_keeps_what_it_took() {
+async fn a_full_mailbox_explains_its_refusal_and_keeps_accepted_messages() {
     let agent = Agent::new();
     let system = odeon::worker![Gated].attach(agent.socket()).await.unwrap();
     let admin = Admin::over(agent.socket()).await.unwrap();
@@ -90,6 +90,6 @@ async fn a_full_mailbox_refuses_in_words_that_stand_alone_and_keeps_what_it_took
         assert_eq!(says, [true; 3], "{}", failure.text);
     }
     gate("behind").add_permits(told);
-    // Not all that were told: a refusal may come later than a millisecond.
+    // Some of the tells may be missing, because a refusal can take longer than a millisecond.
     assert!(gated.ask(Seen).timeout(LONG).await.unwrap().len() >= MAILBOX_DEFAULT);
 }

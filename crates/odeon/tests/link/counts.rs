@@ -20,7 +20,7 @@ struct Fail;
 struct Load {
     bytes: String,
 }
-/// Is written differently each time.
+/// Serializes differently each time.
 #[message]
 struct Restless {
     #[data(opaque = "v1")]
@@ -77,7 +77,7 @@ impl Pair {
         Self { agent, one, two }
     }
 
-    /// An actor of the second worker, referred to from the first.
+    /// Returns the first worker's reference to an actor in the second worker.
     async fn taker(&self) -> ActorRef<Taker> {
         let there = self.two.create::<Taker>(()).await.unwrap();
         self.one.reference(there.address())
@@ -87,7 +87,7 @@ impl Pair {
         until("all has ended", || self.one.stats().flows == 0 && self.two.stats().flows == 0).await;
     }
 
-    /// What a process told its agent last.
+    /// Returns the counts that a process has last reported to its agent.
     fn told(&self, process: usize) -> Counts {
         let last = RefCell::new(Counts::default());
         self.agent.was_told(|from, message| {
@@ -102,18 +102,18 @@ impl Pair {
     }
 }
 
-/// What was sent: accepted, settled, returned, unsettled, outstanding.
+/// Returns the counts of sent messages: accepted, settled, returned, unsettled and outstanding.
 fn sent(stats: &Stats) -> [u64; 5] {
     [stats.accepted, stats.settled, stats.returned, stats.unsettled, stats.outstanding]
 }
 
-/// What was received: taken, handled, given back.
+/// Returns the counts of received messages: taken, handled and given back.
 fn received(stats: &Stats) -> [u64; 3] {
     [stats.taken, stats.handled, stats.given_back]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_sides_count_the_same_ends() {
+async fn both_sides_count_the_same_outcomes() {
     let pair = Pair::new().await;
     let taker = pair.taker().await;
     for _ in 0..1000 {
@@ -136,7 +136,7 @@ async fn both_sides_count_the_same_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_refused_was_not_accepted() {
+async fn a_refused_message_is_not_counted_as_accepted() {
     let pair = Pair::new().await;
     let taker = pair.taker().await;
     taker.tell(Note).await.unwrap();
@@ -162,7 +162,7 @@ async fn a_large_message_that_is_written_differently_each_time_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_ended_actor_gets_is_returned_and_not_taken() {
+async fn messages_to_an_exited_actor_count_as_returned_and_not_as_taken() {
     let pair = Pair::new().await;
     let taker = pair.taker().await;
     taker.stop();
@@ -175,7 +175,7 @@ async fn what_an_ended_actor_gets_is_returned_and_not_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lost_process_had_is_unsettled() {
+async fn messages_in_a_lost_process_count_as_unsettled() {
     let pair = Pair::new().await;
     let taker = pair.taker().await;
     let asking = taker.clone();
@@ -194,7 +194,7 @@ async fn what_a_lost_process_had_is_unsettled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_stops_tells_its_last_counts() {
+async fn a_stopping_process_reports_its_final_counts() {
     let pair = Pair::new().await;
     let taker = pair.taker().await;
     for _ in 0..10 {

@@ -10,7 +10,7 @@ use odeon_protocol::control::{FromAgent, ToAgent};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn creations_and_lookups_go_by_the_agent() {
+async fn creations_and_lookups_go_through_the_agent() {
     let pair = pair().await;
     pair.agent.place_at(1);
     assert!(pair.one.find_name::<Recorder>("r1").await.unwrap().is_none());
@@ -67,7 +67,7 @@ async fn a_retired_worker_lets_its_service_finish_the_requests_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_of_one_actors_own_does_not_serve() {
+async fn a_dedicated_process_does_not_serve() {
     let agent = Agent::new();
     agent.dedicate();
     let worker = odeon::worker![Recorder].serve(|_| async { Err(Error::other("it has no listener")) });
@@ -92,7 +92,7 @@ async fn a_child_in_another_process_ends_with_its_parent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_parent_that_starts_again_is_not_told_of_the_children_of_its_former_life() {
+async fn a_restarted_parent_is_not_notified_of_earlier_children() {
     let pair = pair().await;
     for process in [0, 1] {
         pair.agent.place_at(process);
@@ -103,7 +103,7 @@ async fn a_parent_that_starts_again_is_not_told_of_the_children_of_its_former_li
         until("the child is gone", || pair.one.stats().actors + pair.two.stats().actors == 1).await;
         let another = breeder.ask(Breed).await.unwrap();
         another.stop();
-        // That of the first one came before.
+        // A notification for the first child would have arrived before this one.
         eventually_told(&breeder, 1).await;
         breeder.stop();
         until("all are gone", || pair.one.stats().actors == 0).await;
@@ -111,7 +111,7 @@ async fn a_parent_that_starts_again_is_not_told_of_the_children_of_its_former_li
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn actors_are_reached_whatever_block_their_serials_are_of() {
+async fn actors_are_reached_in_every_block_of_serials() {
     let pair = pair().await;
     pair.agent.place_at(1);
     for name in ["one", "two"] {
@@ -122,7 +122,7 @@ async fn actors_are_reached_whatever_block_their_serials_are_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_placed_without_a_name_starts_again_where_it_is() {
+async fn a_placed_anonymous_actor_restarts_in_its_process() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let placed = pair.one.create::<Breeder>(()).on("test").await.unwrap();

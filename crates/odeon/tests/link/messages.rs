@@ -35,9 +35,9 @@ async fn tells_and_asks_cross_in_order_and_are_settled() {
     assert_eq!(recorder.ask(Double { n: 4 }).await.unwrap(), 8);
 }
 
-/// The thread that reads the link runs the first actors that become ready, and one of these may never let go of it.
+/// The thread that reads the link runs the first actors that become ready, and one of them may block it indefinitely.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_holds_its_thread_keeps_nothing_back() {
+async fn a_handler_that_blocks_its_thread_delays_no_other_actor() {
     let pair = pair().await;
     let recorder = pair.recorder().await;
     const HOLDERS: usize = 16;
@@ -45,7 +45,7 @@ async fn a_handler_that_holds_its_thread_keeps_nothing_back() {
     for n in 0..HOLDERS as u64 {
         let holder = pair.two.create::<Holder>(()).await.unwrap();
         pair.one.reference::<Holder>(holder.address()).tell(Hold).await.unwrap();
-        // All others of its process are answered meanwhile.
+        // The other actors of that process still reply in the meantime.
         assert_eq!(recorder.ask(Double { n }).timeout(LONG).await.unwrap(), 2 * n);
         holders.push(holder);
     }
@@ -70,21 +70,21 @@ async fn a_sequence_of_asks_needs_no_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forwarded_ask_is_answered_by_the_other() {
+async fn a_forwarded_ask_is_answered_by_its_final_receiver() {
     let pair = pair().await;
     let recorder = pair.recorder().await;
-    // The asker is in the second worker, the forwarder in the first, the answer comes from the second.
+    // The asker is in the second worker, the forwarder is in the first, and the reply comes from the second.
     let teller = pair.two.reference::<Teller>(pair.teller("forward").await.address());
     let there = pair.two.reference::<Recorder>(recorder.address());
     assert_eq!(teller.ask(ForwardDouble { to: there, n: 8 }).await.unwrap(), 16);
-    // And from the forwarder's own worker.
+    // The same ask from the forwarder's own worker.
     let teller = pair.teller("forward").await;
     assert_eq!(teller.ask(ForwardDouble { to: recorder, n: 9 }).await.unwrap(), 18);
     pair.settled().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_actor_makes_its_sender_wait_and_nobody_else() {
+async fn a_slow_actor_delays_only_its_own_sender() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let slow = pair.one.named::<Gated>("slow");
@@ -93,7 +93,7 @@ async fn a_slow_actor_makes_its_sender_wait_and_nobody_else() {
     teller.tell(TellGated { to: slow.clone(), count: COUNT }).await.unwrap();
     let accepted = accepted("slow");
     until("the window is used up", || accepted.load(Ordering::SeqCst) == u64::from(FLOW_FIRST_WINDOW)).await;
-    // Others get through.
+    // Other senders are not blocked.
     let recorder = pair.recorder().await;
     for n in 0..50 {
         assert_eq!(recorder.ask(Double { n }).await.unwrap(), 2 * n);
@@ -108,7 +108,7 @@ async fn a_slow_actor_makes_its_sender_wait_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_tell_comes_back_and_a_failed_ask_says_why() {
+async fn a_failed_tell_is_returned_and_a_failed_ask_reports_the_error() {
     let pair = pair().await;
     let (recorder, teller) = (pair.recorder().await, pair.teller("failed").await);
     teller.tell(TellFail { to: recorder.clone() }).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_failed_tell_comes_back_and_a_failed_ask_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_ended_actor_gets_comes_back() {
+async fn messages_to_an_exited_actor_are_returned() {
     let pair = pair().await;
     let (recorder, teller) = (pair.recorder().await, pair.teller("ended").await);
     assert_eq!(recorder.ask(Double { n: 1 }).await.unwrap(), 2);
@@ -136,7 +136,7 @@ async fn what_an_ended_actor_gets_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_program_told_comes_back_to_it() {
+async fn a_failed_tell_of_a_program_is_returned_to_it() {
     let pair = pair().await;
     let client = System::connect_in(pair.agent.socket()).await.unwrap();
     let recorder = client.reference::<Recorder>(pair.recorder().await.address());
@@ -152,7 +152,7 @@ async fn what_a_program_told_comes_back_to_it() {
     assert_eq!(back.to(), &recorder.address());
     assert_eq!(back.take::<Record>().unwrap().n, 9);
     assert_eq!((client.stats().dead_letters, client.stats().unheard), (2, 0));
-    // What an actor told is its own matter, even if it has ended since.
+    // An actor's tell is never returned to the program, even if the actor has exited since.
     let teller = pair.teller("program").await;
     let mut ours = pair.one.returned().unwrap();
     teller.ask(TellMany { to: pair.one.reference(recorder.address()), from: 5, count: 1 }).await.unwrap();
@@ -164,13 +164,13 @@ async fn what_a_program_told_comes_back_to_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_tells_its_agent_of_dead_letters_while_they_are_wanted() {
+async fn a_process_reports_dead_letters_only_while_there_is_a_subscriber() {
     let pair = pair().await;
     let recorder = pair.one.create::<Recorder>(()).await.unwrap();
     let mut letters = pair.one.dead_letters().unwrap();
     let said = |wanted: ToAgent| move |process, message: &ToAgent| process == 0 && *message == wanted;
     until("it says that it listens", || pair.agent.was_told(said(ToAgent::ListenDeadLetters { listen: true }))).await;
-    // The agent has not said that anybody listens.
+    // The agent has not announced a subscriber.
     recorder.tell(Fail).await.unwrap();
     until("it came back", || pair.one.stats().dead_letters == 1).await;
     pair.agent.say(0, &FromAgent::DeadLettersWanted { wanted: true });
@@ -196,7 +196,7 @@ async fn a_process_tells_its_agent_of_dead_letters_while_they_are_wanted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_for_a_resting_actor_survive_its_stop() {
+async fn messages_for_an_actor_that_becomes_dormant_survive_its_stop() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let gated = pair.one.named::<Gated>("rest");
@@ -207,7 +207,7 @@ async fn messages_for_a_resting_actor_survive_its_stop() {
     let started = |process, message: &ToAgent| process == 1 && matches!(message, ToAgent::Started { .. });
     until("it has started", || pair.agent.was_told(started)).await;
     gate("rest").add_permits(10);
-    // It stops after what was queued before; what comes later goes to the next instance, on the other worker.
+    // The actor stops after its queued messages. Later messages go to the next instance, on the other worker.
     gated.stop();
     pair.agent.place_at(0);
     teller.tell(TellGated { to: gated.clone(), count: 100 }).await.unwrap();
@@ -225,7 +225,7 @@ async fn messages_for_a_resting_actor_survive_its_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killing_a_named_actor_gives_the_next_instance_what_it_had_not_begun() {
+async fn unhandled_messages_of_a_killed_actor_go_to_its_next_instance() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let gated = pair.one.named::<Gated>("killed");
@@ -240,13 +240,13 @@ async fn killing_a_named_actor_gives_the_next_instance_what_it_had_not_begun() {
     gate("killed").add_permits(1000);
     let seen = gated.ask(Seen).timeout(LONG).await.unwrap();
     let cut_off = [(Reason::ActorStopped, None)];
-    // Nothing, if it was killed between the tenth message and the next.
+    // No message is returned if the actor was killed between the tenth message and the next.
     let had_none = seen.len() == 40;
     until("what it had in hand comes back", || {
         had_none || BACK.lock().unwrap().get("killed").is_some_and(|back| *back == cut_off)
     })
     .await;
-    // The killed one had its state for itself, and one message in hand, which came back.
+    // The killed instance has lost its state, and the message that it was handling was returned.
     assert!(seen.len() >= 39, "{seen:?}");
     assert!(seen.windows(2).all(|pair| pair[0] + 1 == pair[1]) && seen.last() == Some(&49), "{seen:?}");
     pair.settled().await;
@@ -281,7 +281,7 @@ async fn a_lost_worker_fails_asks_and_frees_its_senders() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_its_agent_a_process_says_so() {
+async fn a_process_reports_the_loss_of_its_agent() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let gated = pair.one.named::<Gated>("alone");
@@ -311,7 +311,7 @@ async fn an_ask_in_flight_reports_why_the_agent_has_refused_its_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_flip_keep_each_senders_order() {
+async fn each_senders_order_is_kept_while_a_name_changes_its_holder() {
     let pair = pair().await;
     let gated = pair.one.named::<Gated>("flip");
     let teller = pair.teller("flip").await;
@@ -340,7 +340,7 @@ async fn names_that_flip_keep_each_senders_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn named_actors_rest_while_their_hosts_lease_is_in_doubt() {
+async fn named_actors_pause_while_their_hosts_lease_is_in_doubt() {
     let pair = pair().await;
     pair.agent.place_at(1);
     let gated = pair.one.named::<Gated>("lease");
@@ -359,7 +359,7 @@ async fn named_actors_rest_while_their_hosts_lease_is_in_doubt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn json_is_spoken_at_the_edge() {
+async fn external_clients_can_send_json() {
     let pair = pair().await;
     let admin = Admin::over(pair.agent.socket()).await.unwrap();
     let recorder = pair.recorder().await;
@@ -379,7 +379,7 @@ async fn json_is_spoken_at_the_edge() {
     assert_eq!(failure.reason, Reason::Failed);
     let nobody: Address = "odeon:a9.1.12345".parse().unwrap();
     assert_eq!(admin.ask_json(&nobody, "Seen", "", LONG).await.unwrap_err().reason, Reason::NoSuchActor);
-    // A forwarded ask stays JSON all the way.
+    // A forwarded ask stays in JSON on every hop.
     let teller = pair.one.create::<Teller>("json".to_owned()).await.unwrap();
     let body = format!(r#"{{"to": "{target}", "n": 11}}"#);
     assert_eq!(admin.ask_json(&teller.address(), "ForwardDouble", &body, LONG).await.unwrap(), "22");
@@ -389,7 +389,7 @@ async fn json_is_spoken_at_the_edge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restless_systems_do_the_same() {
+async fn restless_systems_behave_the_same() {
     let agent = Agent::new();
     let worker = || odeon::worker![Recorder, Gated, Teller].restless(true);
     let one = worker().attach(agent.socket()).await.unwrap();
@@ -406,7 +406,7 @@ async fn restless_systems_do_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_named_actor_here_is_reached_without_the_agent() {
+async fn a_local_named_actor_is_reached_without_the_agent() {
     let pair = pair().await;
     pair.agent.place_at(0);
     let gated = pair.one.named::<Gated>("here");
@@ -419,7 +419,7 @@ async fn a_named_actor_here_is_reached_without_the_agent() {
     }
     assert!(gated.ask(Seen).await.unwrap().into_iter().eq(0..100));
     assert_eq!(pair.agent.frames(Kind::Tell) + pair.agent.frames(Kind::Ask), before);
-    // From the other worker it goes by the agent.
+    // A message from the other worker goes through the agent.
     assert_eq!(pair.two.named::<Gated>("here").ask(Seen).await.unwrap().len(), 100);
 }
 
@@ -428,7 +428,7 @@ async fn garbage_from_the_agent_ends_the_link_and_nothing_else() {
     let pair = pair().await;
     let recorder = pair.recorder().await;
     assert_eq!(recorder.ask(Double { n: 1 }).await.unwrap(), 2);
-    // Frames that are well formed and mean nothing are survived.
+    // Frames that are well-formed but meaningless are ignored.
     let to = recorder.address().to_string().parse::<Address>().unwrap();
     let Address::Direct(place) = to else { panic!("{to}") };
     const NONE: &[Extension<'_>] = &[];
@@ -439,7 +439,7 @@ async fn garbage_from_the_agent_ends_the_link_and_nothing_else() {
         }
     }
     assert_eq!(recorder.ask(Double { n: 2 }).await.unwrap(), 4);
-    // A control message that does not decode is the end of the link.
+    // A control message that cannot be decoded closes the link.
     let header = Header { class: Class::Urgent, ..Header::new(Kind::Control) };
     pair.agent.push_raw(1, Frame::new(header, NONE, &[0xff; 9]).bytes());
     let error = recorder.ask(Double { n: 3 }).timeout(LONG).await.unwrap_err();

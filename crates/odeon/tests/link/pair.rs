@@ -26,7 +26,7 @@ pub(super) async fn pair() -> Pair {
 }
 
 impl Pair {
-    /// A nameless recorder in the second worker, referred to from the first.
+    /// Returns the first worker's reference to a new anonymous recorder in the second worker.
     pub(super) async fn recorder(&self) -> ActorRef<Recorder> {
         let there = self.two.create::<Recorder>(()).await.unwrap();
         self.one.reference(there.address())

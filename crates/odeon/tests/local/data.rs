@@ -56,7 +56,7 @@ struct Page<T> {
     items: Vec<T>,
 }
 
-/// Not a `Schema`, as a type of another crate.
+/// Does not implement `Schema`, like a type from another crate.
 mod foreign {
     #[derive(serde::Serialize, serde::Deserialize)]
     pub(super) struct Moment(pub(super) u64);
@@ -111,7 +111,7 @@ fn messages_survive_both_codecs() {
 }
 
 #[test]
-fn a_change_of_shape_is_another_fingerprint_and_a_change_of_name_is_not() {
+fn a_fingerprint_changes_with_the_shape_but_not_with_the_type_name() {
     mod base {
         #[odeon::data]
         pub(super) struct A {
@@ -200,7 +200,7 @@ fn an_opaque_label_is_the_fingerprint_of_what_it_covers() {
 }
 
 #[test]
-fn what_the_macro_writes_can_be_written_by_hand() {
+fn the_generated_traits_can_be_implemented_by_hand() {
     use odeon::hidden::Fingerprint;
     let by_hand = Fingerprint::new("enum")
         .part("Point", Fingerprint::new("variant").finish())

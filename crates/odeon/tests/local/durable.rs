@@ -20,7 +20,7 @@ pub struct Later;
 
 macro_rules! counters {
     ($($counter:ident: $name:literal [$($option:tt)*];)*) => {$(
-        /// Counts, and knows how often it began.
+        /// A counter that also records how often it has started.
         #[odeon::data]
         #[derive(Default)]
         pub struct $counter {
@@ -70,7 +70,7 @@ counters! {
     Resting: "test.resting" [durable, within = "10ms", idle = "100ms"];
 }
 
-/// Keeps one field.
+/// Persists only one field.
 #[derive(Default)]
 pub struct Partly {
     kept: Vec<u64>,
@@ -121,7 +121,7 @@ async fn stopping_a_dormant_actor_does_not_start_it() {
 }
 
 #[tokio::test]
-async fn a_panic_costs_what_was_not_saved() {
+async fn a_panic_loses_unsaved_changes() {
     let system = System::local();
     let counter = system.named::<Counter>("a");
     counter.ask(Add(2)).await.unwrap();
@@ -138,7 +138,7 @@ async fn a_panic_costs_what_was_not_saved() {
 }
 
 #[tokio::test]
-async fn who_has_an_answer_of_an_actor_that_is_always_saved_never_finds_it_undone() {
+async fn an_acknowledged_change_of_an_always_saved_actor_is_never_undone() {
     let system = System::local();
     let careful = system.named::<Careful>("a");
     for round in 1..50 {
@@ -171,7 +171,7 @@ async fn states_in_a_folder_outlive_their_program() {
 }
 
 #[tokio::test]
-async fn an_idle_actor_rests_and_comes_back() {
+async fn an_idle_actor_is_deactivated_and_reactivated() {
     let system = System::local();
     let (resting, busy, waits) =
         (system.named::<Resting>("a"), system.named::<Resting>("busy"), system.named::<Resting>("waits"));
@@ -191,7 +191,7 @@ async fn an_idle_actor_rests_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_too_large_is_not_saved_and_says_so() {
+async fn saving_a_state_that_is_too_large_fails_with_the_reason() {
     let system = System::local();
     let careful = system.named::<Careful>("a");
     careful.ask(Add(1)).await.unwrap();
@@ -218,7 +218,7 @@ async fn a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_lar
 }
 
 #[tokio::test]
-async fn who_has_no_name_has_no_place_for_a_state() {
+async fn an_anonymous_actor_cannot_save_its_state() {
     let system = System::local();
     let counter = system.create::<Counter>(()).await.unwrap();
     assert_eq!(counter.ask(Add(1)).await.unwrap(), 1);

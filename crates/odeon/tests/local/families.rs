@@ -7,7 +7,7 @@ use odeon::prelude::*;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Semaphore;
 
-/// Creates others, and ends.
+/// Creates children, and exits on request.
 #[derive(Default)]
 pub struct Founder;
 #[message(reply = ActorRef<Heir>)]
@@ -66,7 +66,7 @@ impl Guest {
 }
 
 #[tokio::test]
-async fn who_bears_a_name_starts_again_after_its_parent_has_ended() {
+async fn a_named_actor_restarts_after_its_parent_has_exited() {
     let system = System::local();
     let founder = system.create::<Founder>(()).await.unwrap();
     let heir = founder.ask(Found { name: "heir".into() }).await.unwrap();
@@ -80,11 +80,11 @@ async fn who_bears_a_name_starts_again_after_its_parent_has_ended() {
 }
 
 #[tokio::test]
-async fn who_was_told_to_stop_does_not_start_again_whatever_comes_before() {
+async fn an_actor_that_was_told_to_stop_never_restarts() {
     let system = System::local();
     let founder = system.create::<Founder>(()).await.unwrap();
     let heir = founder.ask(Found { name: "tired".into() }).await.unwrap();
-    // It must not crash before it is told to stop: then it would rightly start again.
+    // The actor must not crash before it is told to stop, because a restart would then be correct.
     heir.tell(Wait).await.unwrap();
     heir.tell(Crash).await.unwrap();
     heir.stop();
@@ -95,7 +95,7 @@ async fn who_was_told_to_stop_does_not_start_again_whatever_comes_before() {
 }
 
 #[tokio::test]
-async fn a_troupe_without_a_name_ends_with_its_parent() {
+async fn an_anonymous_troupe_stops_with_its_parent() {
     let system = System::local();
     let founder = system.create::<Founder>(()).await.unwrap();
     let guests = founder.ask(Invite).await.unwrap();
@@ -121,7 +121,7 @@ impl Broken {
 }
 
 #[tokio::test]
-async fn what_a_troupes_member_had_that_does_not_start_comes_back() {
+async fn messages_of_a_troupe_member_that_fails_to_start_are_returned() {
     let system = System::local();
     let broken = system.create::<Broken>(()).await.unwrap();
     for _ in 0..3 {
@@ -133,7 +133,7 @@ async fn what_a_troupes_member_had_that_does_not_start_comes_back() {
     system.stop().await;
 }
 
-/// Sets a timer when it starts: a short one in its first life, a long one later.
+/// Sets a timer when it starts. The first instance sets a short one, and later instances set a long one.
 pub struct Sleeper {
     life: u64,
 }
@@ -160,7 +160,7 @@ impl Sleeper {
         panic!("on purpose");
     }
 
-    /// Answers its life once a later timer than that of its first one has rung.
+    /// Replies with the number of this instance, after waiting for longer than the first instance's timer.
     async fn woken(&mut self, _: Woken) -> u64 {
         tokio::time::sleep(Duration::from_millis(100)).await;
         self.life
@@ -168,18 +168,18 @@ impl Sleeper {
 }
 
 #[tokio::test]
-async fn timers_of_an_earlier_life_ring_in_no_later_one() {
+async fn timers_of_an_earlier_instance_do_not_fire_after_a_restart() {
     let system = System::local();
     let sleeper = system.create::<Sleeper>(()).await.unwrap();
     sleeper.ask(Crash).await.unwrap_err();
     assert_eq!(sleeper.ask(Woken).await.unwrap(), 1);
-    // Whatever rang meanwhile is before this in its mailbox.
+    // A timer that fired in the meantime is ahead of this ask in the mailbox.
     assert_eq!(sleeper.ask(Woken).await.unwrap(), 1);
     assert_eq!(WOKEN.load(Ordering::SeqCst), 0);
     system.stop().await;
 }
 
-/// Stops the system in which it lives.
+/// Stops its own system.
 #[derive(Default)]
 pub struct Closer;
 #[message]
@@ -205,14 +205,14 @@ async fn an_actor_can_stop_the_system() {
         let system = System::local();
         let mut returned = system.returned().unwrap();
         system.create::<Closer>(()).await.unwrap().tell(Close { by_task }).await.unwrap();
-        // Ends with the system.
+        // This ends when the system stops.
         assert!(returned.next().await.is_none());
         assert_eq!(system.stats().actors, 0);
     }
 }
 
 #[tokio::test]
-async fn a_function_for_dead_letters_that_panics_stops_nobody() {
+async fn a_panic_in_a_dead_letter_callback_stops_no_actor() {
     let system = System::local();
     system.on_dead_letter(|_| panic!("on purpose"));
     let founder = system.create::<Founder>(()).await.unwrap();
@@ -227,7 +227,7 @@ async fn a_function_for_dead_letters_that_panics_stops_nobody() {
     system.stop().await;
 }
 
-/// Fails after a child of it has ended.
+/// Fails after one of its children has exited.
 #[derive(Default)]
 pub struct Guardian {
     told: u64,
@@ -243,7 +243,7 @@ impl Guardian {
         let child = ctx.create::<Heir>(()).await?;
         child.stop();
         while child.ask(Epoch).await.is_ok() {}
-        // Itself and nobody else.
+        // Wait until this is the only actor.
         while ctx.system().stats().actors > 1 {
             tokio::task::yield_now().await;
         }
@@ -260,7 +260,7 @@ impl Guardian {
 }
 
 #[tokio::test]
-async fn a_new_life_is_not_told_of_a_child_of_the_one_before() {
+async fn a_new_instance_is_not_notified_of_a_child_of_the_previous_one() {
     let system = System::local();
     let guardian = system.create::<Guardian>(()).await.unwrap();
     guardian.ask(FailLater).await.unwrap_err();

@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-/// Does what it is told, and notes its life.
+/// Follows the test's commands, and records its lifecycle events.
 pub struct Worker {
     notebook: ActorRef<Notebook>,
     life: u64,
@@ -74,7 +74,7 @@ async fn notes(notebook: &ActorRef<Notebook>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_stopped_actor_handles_what_is_queued_then_stops() {
+async fn a_stopped_actor_first_handles_its_queued_messages() {
     let system = System::local();
     let notebook = system.create::<Notebook>(()).await.unwrap();
     let worker = system.create::<Worker>(notebook.clone()).await.unwrap();
@@ -184,7 +184,7 @@ impl Parent {
 }
 
 #[tokio::test]
-async fn a_parent_learns_of_its_childs_end_once_with_the_cause() {
+async fn a_parent_is_notified_once_of_its_childs_exit_and_its_cause() {
     let system = System::local();
     let notebook = system.create::<Notebook>(()).await.unwrap();
     let parent = system.create::<Parent>(notebook.clone()).await.unwrap();
@@ -203,7 +203,7 @@ async fn a_parent_learns_of_its_childs_end_once_with_the_cause() {
 }
 
 #[tokio::test]
-async fn nameless_children_end_with_their_parent() {
+async fn anonymous_children_stop_with_their_parent() {
     let system = System::local();
     let notebook = system.create::<Notebook>(()).await.unwrap();
     let parent = system.create::<Parent>(notebook.clone()).await.unwrap();
@@ -215,7 +215,7 @@ async fn nameless_children_end_with_their_parent() {
 }
 
 #[tokio::test]
-async fn what_is_not_handled_comes_back_to_its_sender() {
+async fn unhandled_messages_are_returned_to_their_sender() {
     let system = System::local();
     let notebook = system.create::<Notebook>(()).await.unwrap();
     let parent = system.create::<Parent>(notebook.clone()).await.unwrap();
@@ -282,7 +282,7 @@ impl Clock {
 }
 
 #[tokio::test]
-async fn timers_ring_once_or_again_and_again() {
+async fn timers_fire_once_or_periodically() {
     let system = System::local();
     let notebook = system.create::<Notebook>(()).await.unwrap();
     let clock = system.create::<Clock>(notebook.clone()).await.unwrap();
@@ -368,7 +368,7 @@ async fn a_name_is_started_by_its_first_message_and_again_under_a_later_epoch() 
 }
 
 #[tokio::test]
-async fn a_start_that_fails_leaves_no_name_and_says_why() {
+async fn a_failed_start_frees_the_name_and_reports_the_cause() {
     let system = System::local();
     let missing = system.named::<Memory>("missing");
     assert_eq!(missing.ask(Kept).await.unwrap_err().kind(), "not_found");
@@ -383,7 +383,7 @@ async fn a_start_that_fails_leaves_no_name_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dormancy_under_fire_loses_nothing_and_keeps_order() {
+async fn dormancy_under_load_loses_nothing_and_keeps_order() {
     let system = System::local();
     let memory = system.named::<Memory>("under-fire");
     let stops = Arc::new(AtomicU64::new(0));
@@ -393,7 +393,7 @@ async fn dormancy_under_fire_loses_nothing_and_keeps_order() {
         tokio::spawn(async move {
             for number in 0..1_000 {
                 memory.tell(Keep { number: sender * 10_000 + number }).await.unwrap();
-                // Slow enough that the name is stopped some twenty times meanwhile.
+                // This is slow enough for the actor to be stopped about twenty times in the meantime.
                 while stops.load(Ordering::SeqCst) < number / 50 {
                     tokio::task::yield_now().await;
                 }
@@ -417,13 +417,13 @@ async fn dormancy_under_fire_loses_nothing_and_keeps_order() {
     system.stop().await;
 }
 
-/// Starts only where it is told to do something sensible.
+/// Starts only if its arguments are valid.
 pub struct Fussy {
     does: String,
 }
 #[message(reply = String)]
 pub struct Does;
-/// Who is told nonsense fails to start once a permit is here.
+/// An actor with invalid arguments fails to start once this has a permit.
 static MAY_FAIL: Semaphore = Semaphore::const_new(0);
 #[actor("test.fussy", on_stop = dormant)]
 impl Fussy {
@@ -441,14 +441,14 @@ impl Fussy {
 }
 
 #[tokio::test]
-async fn who_sleeps_is_replaced_only_by_one_that_starts_and_can_be_forgotten() {
+async fn a_dormant_actor_is_replaced_only_by_a_successful_start_and_can_be_forgotten() {
     let system = System::local();
     let create = |does: &str| system.create::<Fussy>(does.to_owned()).global_name("it").into_future();
     let fussy = create("this").await.unwrap();
     fussy.stop();
     eventually("it to sleep", async || system.stats().actors == 0).await;
     create("nonsense").await.unwrap();
-    // Asked before that start has failed: after it, who slept before would wake up and answer.
+    // Ask before that start has failed. Afterwards, the previous dormant actor would be reactivated and would reply.
     let (asked, ()) = tokio::join!(biased; fussy.ask(Does), async { MAY_FAIL.add_permits(1) });
     assert!(asked.unwrap_err().to_string().contains("that is nonsense"));
 
@@ -472,7 +472,7 @@ impl Plain {
 }
 
 #[tokio::test]
-async fn a_name_has_one_bearer_and_is_free_after_it() {
+async fn a_name_has_one_holder_and_is_freed_when_it_exits() {
     let system = System::local();
     let one = system.create::<Plain>(()).global_name("the one").await.unwrap();
     let same = system.create::<Plain>(()).global_name("the one").await.unwrap();

@@ -1,4 +1,4 @@
-//! `#[actor]`: every form of handler and hook, on a system in this process.
+//! Tests every form of handler and hook that `#[actor]` accepts, in a standalone system.
 
 use odeon::{Actor, ChildExited, Deferred, FromKey, OnStop, ReplyTo, Restart, Troupe, prelude::*};
 
@@ -30,7 +30,7 @@ struct Counter {
 
 #[actor("macros.counter")]
 impl Counter {
-    /// Adds at once.
+    /// Adds immediately.
     fn add(&mut self, add: Add) -> u64 {
         self.value += add.by;
         self.value
@@ -64,7 +64,7 @@ impl Counter {
     }
 }
 
-/// Passes on what it is asked.
+/// Forwards the asks that it receives.
 struct Front {
     counter: ActorRef<Counter>,
 }
@@ -88,7 +88,7 @@ impl Front {
 }
 
 #[tokio::test]
-async fn a_handler_may_answer_in_every_way() -> odeon::Result {
+async fn a_handler_can_use_every_return_type() -> odeon::Result {
     let system = System::local();
     let counter = system.create::<Counter>(()).await?;
     assert_eq!(counter.add(Add { by: 2 }).await?, 2);
@@ -103,7 +103,7 @@ async fn a_handler_may_answer_in_every_way() -> odeon::Result {
 }
 
 #[tokio::test]
-async fn a_reply_may_come_later_or_from_somebody_else() -> odeon::Result {
+async fn a_reply_can_be_deferred_or_come_from_another_actor() -> odeon::Result {
     let system = System::local();
     let counter = system.create::<Counter>(()).await?;
     let front = system.create::<Front>(counter.clone()).await?;
@@ -113,7 +113,7 @@ async fn a_reply_may_come_later_or_from_somebody_else() -> odeon::Result {
     assert!(error.to_string().contains("nothing to add"), "{error}");
     let asked = counter.clone();
     let later = tokio::spawn(async move { asked.later(Later).await });
-    // The ask may not have arrived yet; a release without anybody waiting does nothing.
+    // The ask may not have arrived yet. A release does nothing if no ask is waiting.
     while !later.is_finished() {
         counter.release(Release).await?;
         tokio::task::yield_now().await;
@@ -130,7 +130,7 @@ struct Hire;
 #[message]
 struct Fire;
 
-/// Writes its life down.
+/// Records its lifecycle events.
 struct Diarist {
     diary: Vec<String>,
     child: Option<ActorRef<Child>>,
@@ -230,7 +230,7 @@ struct Declared;
 impl Declared {}
 
 #[test]
-fn the_attribute_is_the_types_options() {
+fn the_attribute_sets_the_options_of_the_type() {
     let options = Declared::options();
     assert_eq!(Declared::TYPE, "macros.declared");
     assert_eq!(options.on_stop, OnStop::Dormant);

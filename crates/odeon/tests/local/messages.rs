@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-// ---- order and back-pressure ----
+// ---- order and backpressure ----
 
 #[derive(Default)]
 pub struct Sink {
@@ -107,7 +107,7 @@ async fn each_senders_messages_arrive_in_order_through_a_small_mailbox() {
 }
 
 #[tokio::test]
-async fn a_full_mailbox_says_so_and_gives_the_message_back() {
+async fn a_full_mailbox_refuses_and_returns_the_message() {
     let system = System::local();
     let sink = system.create::<Sink>(()).await.unwrap();
     sink.tell(Block { millis: 600_000 }).await.unwrap();
@@ -258,7 +258,7 @@ async fn an_ask_is_answered_at_once_later_or_by_another() {
 }
 
 #[tokio::test]
-async fn tells_that_are_forwarded_come_back_where_tens_of_thousands_wait() {
+async fn forwarded_tells_are_returned_if_tens_of_thousands_are_queued() {
     let system = System::local();
     let (busy, forwarder) =
         (system.create::<Calculator>(()).await.unwrap(), system.create::<Calculator>(()).await.unwrap());
@@ -267,7 +267,7 @@ async fn tells_that_are_forwarded_come_back_where_tens_of_thousands_wait() {
     for _ in 0..FORWARDED_MAX + 8 {
         forwarder.tell(Passed { by: busy.clone() }).await.unwrap();
     }
-    // What came back waits for the forwarder for a moment.
+    // Returned messages wait briefly in the forwarder's mailbox.
     eventually("the last ones to come back", async || {
         let stats = system.stats();
         stats.dead_letters >= 8 && stats.waiting == FORWARDED_MAX as u64
@@ -296,7 +296,7 @@ async fn an_error_of_a_handler_reaches_the_asker() {
 async fn an_ask_ends_with_its_deadline_and_a_late_message_is_not_handled() {
     let system = System::local();
     let calculator = system.create::<Calculator>(()).await.unwrap();
-    // Told, so it is in the mailbox before what follows.
+    // This is a tell, so it is in the mailbox before the following messages.
     calculator.tell(Slow).await.unwrap();
     let slow = tokio::spawn(calculator.ask(Slow).timeout(Duration::from_millis(60)));
     let error = calculator.ask(Add { one: 1, two: 1 }).timeout(Duration::from_millis(20)).await.unwrap_err();
@@ -308,14 +308,14 @@ async fn an_ask_ends_with_its_deadline_and_a_late_message_is_not_handled() {
 }
 
 #[tokio::test]
-async fn messages_whose_asker_waits_no_more_are_dropped_and_counted() {
+async fn expired_asks_are_dropped_and_counted() {
     let system = System::local();
     let calculator = system.create::<Calculator>(()).await.unwrap();
     let sink = system.create::<Sink>(()).await.unwrap();
     sink.tell(Hold { gate: 1 }).await.unwrap();
     let error = sink.ask(Seen).timeout(Duration::from_millis(10)).await.unwrap_err();
     assert_eq!(error.kind(), "deadline");
-    // The clock by which an actor sees that a message is late ticks every few milliseconds.
+    // The clock that detects late messages ticks only every few milliseconds.
     tokio::time::sleep(Duration::from_millis(50)).await;
     GATES[1].add_permits(1);
     eventually("the late one is dropped", async || system.stats().late == 1).await;
@@ -325,7 +325,7 @@ async fn messages_whose_asker_waits_no_more_are_dropped_and_counted() {
 }
 
 #[tokio::test]
-async fn an_ask_that_is_dropped_harms_nobody() {
+async fn dropping_an_ask_is_harmless() {
     let system = System::local();
     let calculator = system.create::<Calculator>(()).await.unwrap();
     for _ in 0..200 {
@@ -340,7 +340,7 @@ async fn an_ask_that_is_dropped_harms_nobody() {
     system.stop().await;
 }
 
-// ---- circles ----
+// ---- ask cycles ----
 
 #[derive(Default)]
 pub struct Peer {
@@ -366,14 +366,14 @@ impl Peer {
     fn beside(&mut self, _: Beside, ctx: &mut Context<Self>) -> Deferred {
         let (reply, deferred) = ctx.defer();
         let me = ctx.me();
-        // A task of the actor may ask it: the actor goes on meanwhile.
+        // A task of the actor may ask the actor, because the actor keeps handling messages in the meantime.
         ctx.spawn(async move { reply.send(me.ask(Around { rest: vec![] }).await.unwrap_or(99)) });
         deferred
     }
 }
 
 #[tokio::test]
-async fn a_circle_of_asks_is_an_error_that_names_its_actors() {
+async fn an_ask_cycle_is_an_error_that_names_its_actors() {
     let system = System::local();
     let mut peers = Vec::new();
     for name in ["ann", "bob", "cid"] {
@@ -419,7 +419,7 @@ impl Sleeper {
 }
 
 #[tokio::test]
-async fn a_circle_through_a_start_is_found_at_once() {
+async fn an_ask_cycle_through_a_start_is_detected_immediately() {
     let system = System::local();
     let begun = std::time::Instant::now();
     let error = system.named::<Rouser>("one").ask(Rouse).await.unwrap_err();
@@ -477,7 +477,7 @@ async fn large_messages_and_large_futures_are_boxed() {
     system.stop().await;
 }
 
-// ---- what comes back to a program ----
+// ---- messages that are returned to a program ----
 
 #[derive(Default)]
 pub struct Refuser;
@@ -494,7 +494,7 @@ impl Refuser {
 }
 
 #[tokio::test]
-async fn what_a_program_told_comes_back_to_it() {
+async fn a_failed_tell_of_a_program_is_returned_to_it() {
     let system = System::local();
     let (refuser, sink) = (system.create::<Refuser>(()).await.unwrap(), system.create::<Sink>(()).await.unwrap());
     let mut returned = system.returned().unwrap();
@@ -521,7 +521,7 @@ async fn what_a_program_told_comes_back_to_it() {
 }
 
 #[tokio::test]
-async fn what_comes_back_to_nobody_is_counted() {
+async fn returned_messages_without_a_recipient_are_counted() {
     let system = System::local();
     let heard = Arc::new(AtomicU64::new(0));
     let counted = heard.clone();
@@ -550,7 +550,7 @@ async fn what_comes_back_to_nobody_is_counted() {
 }
 
 #[tokio::test]
-async fn dead_letters_are_heard_of_while_somebody_listens() {
+async fn dead_letters_are_published_while_there_is_a_subscriber() {
     let system = System::local();
     let (refuser, sink) = (system.create::<Refuser>(()).await.unwrap(), system.create::<Sink>(()).await.unwrap());
     refuser.tell(Refuse { number: 0 }).await.unwrap();
@@ -563,7 +563,7 @@ async fn dead_letters_are_heard_of_while_somebody_listens() {
     assert!(letter.message.ends_with(".Refuse") && letter.text.contains("1 is refused"), "{letter:?}");
     assert_eq!((letter.codec, letter.body_bytes), (odeon::Codec::Raw, 0));
     drop(two);
-    // What its receiver had begun, then what it had not: with its body, an ask that waited as well.
+    // First the message whose handler had begun, then the unhandled ones with their bodies, including a queued ask.
     sink.tell(Block { millis: 10_000 }).await.unwrap();
     eventually("the handler runs", async || system.stats().waiting == 0).await;
     sink.tell(Item { sender: 1, number: 7 }).await.unwrap();
@@ -589,7 +589,7 @@ async fn a_listener_that_is_behind_learns_how_many_it_missed() {
     let refuser = system.create::<Refuser>(()).await.unwrap();
     let mut letters = system.dead_letters().unwrap();
     let mut told = 0;
-    // More than wait for a listener, and more than are told of in a second.
+    // More dead letters than are queued for a subscriber, and more than are published in a second.
     let letter = loop {
         while system.stats().dead_letters < told {
             tokio::task::yield_now().await;

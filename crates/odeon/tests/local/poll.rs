@@ -36,7 +36,7 @@ impl Tally {
     }
 }
 
-/// Keeps what questions know while they are dormant, in this process.
+/// Holds the data of dormant questions in this process.
 mod archive {
     use super::{Question, Tally};
     use odeon::prelude::*;
@@ -121,7 +121,7 @@ fn analytics(question: &str) -> Analytics {
     Analytics { question: question.into() }
 }
 
-/// Polls until the question has counted so many.
+/// Polls until the question has reached the given count.
 async fn counted(entry: &ActorRef<Translator>, question: &str, respondents: u64) -> odeon::Result<Tally> {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     loop {
@@ -146,7 +146,7 @@ async fn the_poll_counts_forgets_and_remembers() -> odeon::Result {
     let tally = counted(&entry, "pizza", 3).await?;
     assert_eq!(tally.answers, BTreeMap::from([("no".to_owned(), 1), ("yes".to_owned(), 2)]));
 
-    // Its heat was 3; after 33 beats it is below 0.1, the cast stops it, and the next response wakes it up.
+    // The question's heat was 3, and is below 0.1 after 33 beats. The cast then stops it, and the next response reactivates it.
     let cast = system.named::<Cast>("cast");
     for _ in 0..40 {
         cast.heartbeat(Heartbeat).await?;

@@ -10,7 +10,7 @@ struct Keep {
     key: String,
 }
 
-/// Notes what it keeps, and when it stops.
+/// Records the values that it stores, and when it stops.
 struct Store {
     notebook: String,
 }
@@ -57,7 +57,7 @@ impl Record {
 }
 
 #[tokio::test]
-async fn who_stops_last_serves_the_others_until_then() {
+async fn an_actor_that_stops_last_serves_the_others_during_shutdown() {
     let system = System::local();
     let store = system.create::<Store>("stop".to_owned()).await.unwrap();
     for key in 0..100 {

@@ -61,7 +61,7 @@ pub(super) fn snapshot(head: &Head) -> Snapshot {
         CellPhase::Deactivated => (ActorStatus::Dormant, ""),
         CellPhase::Fresh | CellPhase::Starting | CellPhase::Reloading => (ActorStatus::Starting, "start"),
         CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Ended => (ActorStatus::Stopping, "stopping"),
-        CellPhase::Resting => (ActorStatus::Restarting, ""),
+        CellPhase::BackingOff => (ActorStatus::Restarting, ""),
         CellPhase::Live if state == CellState::Idle => (ActorStatus::Idle, ""),
         CellPhase::Live if state == CellState::Suspended && !is_parked => (ActorStatus::Saving, ""),
         CellPhase::Live => (ActorStatus::Running, "a hook"),

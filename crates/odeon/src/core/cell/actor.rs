@@ -33,7 +33,7 @@ use std::{
     task::{self, Poll, Wake, Waker},
 };
 
-/// The actor itself.
+/// The actor, or its arguments before it has started.
 enum Slot<A: Actor> {
     Args(A::Args),
     Live(A),
@@ -48,8 +48,8 @@ pub(crate) struct Cell<A: Actor> {
     ctx: UnsafeCell<Context<A>>,
 }
 
-// SAFETY: `actor` and `ctx` are touched only by the runner that set `Running` (C-1) and by the future that it polls;
-// actors, arguments and contexts may change threads.
+// SAFETY: `actor` and `ctx` are accessed only by the runner that set `Running` (C-1) and by the future that it polls.
+// Actors, arguments and contexts are `Send`.
 unsafe impl<A: Actor> Sync for Cell<A> {}
 // SAFETY: as above.
 unsafe impl<A: Actor> Send for Cell<A> {}
@@ -69,14 +69,14 @@ impl<A: Actor> Cell<A> {
     }
 
     /// # Safety
-    /// `cell` is as [`Envelope::start`](crate::core::Envelope::start) says.
+    /// `cell` must meet the requirements of [`Envelope::start`](crate::core::Envelope::start).
     pub(crate) unsafe fn expect_reply(cell: *const (), handle: ReplyHandle) {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { (*cell.cast::<Self>()).head.current() }.reply = handle;
     }
 
     /// # Safety
-    /// `cell` and the rights to it are as [`Envelope::start`](crate::core::Envelope::start) says.
+    /// `cell` and the caller must meet the requirements of [`Envelope::start`](crate::core::Envelope::start).
     #[inline]
     pub(crate) unsafe fn start_handler<M: Message>(
         cell: *const (),
@@ -87,14 +87,14 @@ impl<A: Actor> Cell<A> {
     where
         A: Handler<M>,
     {
-        // SAFETY: as the caller says; the cell outlives the future, as it owns it.
+        // SAFETY: guaranteed by the caller. The cell owns the future, so it outlives it.
         let cell = unsafe { &*cell.cast::<Self>() };
-        // SAFETY: C-1: nobody else refers to the actor and its context until the future has ended or is dropped.
+        // SAFETY: by C-1, nothing else refers to the actor or its context until the future has finished or is dropped.
         let (actor, ctx) = unsafe { (&mut *cell.actor.get(), &mut *cell.ctx.get()) };
         let Slot::Live(actor) = actor else {
             return PollStep::Done(StepEnd::Failed(Box::new(("the actor is not running".to_owned(),))));
         };
-        // SAFETY: as above; the handler's future is `Send` by its trait.
+        // SAFETY: as above. `Handler` requires the future to be `Send`.
         unsafe { scratch.run(|| Handling { head: &cell.head, future: actor.handle(message, ctx) }, cx) }
     }
 
@@ -109,7 +109,7 @@ impl<A: Actor> Cell<A> {
     where
         F: Future<Output = crate::error::Result> + Send + 'a,
     {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let (actor, ctx) = unsafe { (&mut *self.actor.get(), &mut *self.ctx.get()) };
         let Slot::Live(actor) = actor else { return PollStep::Done(StepEnd::Ok) };
         let run = || async move {
@@ -118,7 +118,7 @@ impl<A: Actor> Cell<A> {
                 Err(error) => StepEnd::Failed(Box::new((error.to_string(),))),
             }
         };
-        // SAFETY: the cell outlives the future, as it owns it; the hook's future is `Send` by its trait.
+        // SAFETY: the cell owns the future, so it outlives it. `Actor` requires the hook's future to be `Send`.
         unsafe { scratch.run(run, cx) }
     }
 }
@@ -156,7 +156,7 @@ impl<A: Actor> Cell<A> {
         }
         let stopped = actor.stopping(ctx).await;
         if self.head.identity.is_some() {
-            // Boxed: most actors have no name, and their future stays small.
+            // The future is boxed so that it stays small for anonymous actors, which are the majority.
             Box::pin(self.leave_name(actor, ctx)).await;
         }
         stopped
@@ -201,10 +201,10 @@ impl Head {
 
 /// A context's pointer to the cell that contains it.
 ///
-/// - **P-1.** Users have contexts by reference only, while the cell's runner holds the cell; so the pointer is good.
+/// - **P-1.** Users only borrow a context, and only while the runner holds the cell. The pointer is therefore valid whenever it is used.
 pub(crate) struct CellPtr<A: Actor>(*const Cell<A>);
 
-// SAFETY: it stands for a reference to a cell, which is `Sync`.
+// SAFETY: the pointer is equivalent to a reference to a cell, which is `Sync`.
 unsafe impl<A: Actor> Send for CellPtr<A> {}
 // SAFETY: as above.
 unsafe impl<A: Actor> Sync for CellPtr<A> {}
@@ -217,7 +217,7 @@ impl<A: Actor> CellPtr<A> {
 
     /// Returns an owned reference to the cell.
     pub(crate) fn shared_any(&self) -> Arc<dyn AnyCell> {
-        // SAFETY: P-1: the pointer came from an `Arc`, of which the runner holds a count.
+        // SAFETY: by P-1, the pointer came from an `Arc` that the runner still holds.
         unsafe {
             Arc::increment_strong_count(self.0);
             Arc::from_raw(self.0)
@@ -235,14 +235,14 @@ impl<A: Actor> Wake for Cell<A> {
     }
 }
 
-// SAFETY: `head` is its first field, and the order of the fields is fixed.
+// SAFETY: `head` is the first field, and `repr(C)` fixes the order of the fields.
 unsafe impl<A: Actor> AnyCell for Cell<A> {
     fn waker(self: Arc<Self>) -> Waker {
         Waker::from(self)
     }
 
     unsafe fn begin(&self, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let (actor, ctx) = unsafe { (&mut *self.actor.get(), &mut *self.ctx.get()) };
         let Slot::Args(args) = std::mem::replace(actor, Slot::Empty) else {
             let error = Error::StartFailed("the actor's arguments are no longer available".to_owned());
@@ -264,27 +264,27 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
                 Err(error) => StepEnd::NotStarted(Box::new(error)),
             }
         };
-        // SAFETY: the cell outlives the future, as it owns it; the hooks' futures are `Send` by their trait.
+        // SAFETY: the cell owns the future, so it outlives it. `Actor` requires the futures of the hooks to be `Send`.
         unsafe { scratch.run(run, cx) }
     }
 
     unsafe fn stopping(&self, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { self.hook(|actor, ctx| self.stop(actor, ctx), scratch, cx) }
     }
 
     unsafe fn returned(&self, back: Returned, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { self.hook(|actor, ctx| actor.returned(back, ctx), scratch, cx) }
     }
 
     unsafe fn child_exited(&self, exit: ChildExited, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { self.hook(|actor, ctx| actor.child_exited(exit, ctx), scratch, cx) }
     }
 
     unsafe fn state(&self) -> Result<Vec<u8>, Error> {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let Slot::Live(actor) = (unsafe { &*self.actor.get() }) else {
             return Err(Error::other("the actor is not running"));
         };
@@ -296,7 +296,7 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
             Some((codec, bytes)) => Slot::Args(read_args::<A>(self.head.kind, codec, bytes)?),
             None => Slot::Empty,
         };
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         *unsafe { &mut *self.actor.get() } = next;
         Ok(())
     }
@@ -318,7 +318,7 @@ impl<R: Send + 'static, F: Future<Output = Outcome<R>>> Future for Handling<'_, 
         // SAFETY: as above.
         let future = unsafe { Pin::new_unchecked(&mut this.future) };
         future.poll(cx).map(|outcome| {
-            // SAFETY: this is polled by the runner of the cell only; the reference ends with the expression.
+            // SAFETY: only the cell's runner polls this future, and no other use of the current message overlaps with this reference.
             let reply = unsafe { &mut this.head.current().reply };
             if reply.slot().is_none() {
                 return match outcome {

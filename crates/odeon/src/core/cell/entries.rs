@@ -120,11 +120,11 @@ impl Entries {
 
     /// Removes the first entry.
     pub(crate) fn pop_front(&mut self) -> Option<MailboxEntry> {
-        // SAFETY: it is ours, and read once.
+        // SAFETY: `take_in_place` has transferred ownership of the entry, and it is read only once.
         self.take_in_place().map(|entry| unsafe { ptr::read(entry.as_ptr()) })
     }
 
-    /// Takes all entries, the oldest first.
+    /// Takes all entries, oldest first.
     pub(crate) fn drain(mut self, mut take: impl FnMut(MailboxEntry)) {
         while let Some(entry) = self.pop_front() {
             take(entry);
@@ -133,14 +133,14 @@ impl Entries {
     }
 }
 
-/// Slots with room for one more.
+/// A buffer with capacity for one more entry.
 pub(crate) struct VacantEntry<'a>(&'a mut Vec<ManuallyDrop<MailboxEntry>>);
 
 impl VacantEntry<'_> {
     #[inline(always)]
     pub(crate) fn fill(self, entry: MailboxEntry) {
         let len = self.0.len();
-        // SAFETY: there is room for one more, and it is written before it counts.
+        // SAFETY: `vacant` has reserved the slot, and it is initialized before the length includes it.
         unsafe {
             self.0.as_mut_ptr().add(len).write(ManuallyDrop::new(entry));
             self.0.set_len(len + 1);
@@ -202,7 +202,7 @@ mod tests {
             queue.vacant().fill(numbered(round + 3));
             batch.refill_from(&mut queue);
             assert_eq!((queue.len(), batch.len()), (0, 6));
-            // SAFETY: it is ours.
+            // SAFETY: `take_in_place` has transferred ownership of the entry.
             unsafe { batch.take_in_place().unwrap().drop_in_place() };
             assert!(batch.extract(is_stop).next().is_some());
             assert_eq!(batch.iter_mut().map(|entry| is_stop(entry)).collect::<Vec<_>>(), [false, false, true, false]);

@@ -23,12 +23,12 @@ use std::{
     task::Waker,
 };
 
-/// The mailbox.
+/// The queue of an actor, with its scheduling state.
 pub(crate) struct Mailbox {
     pub(crate) queue: Entries,
     pub(crate) state: CellState,
     pub(crate) intake: Intake,
-    /// Senders that wait for room.
+    /// The senders that wait for capacity.
     pub(crate) waiters: Option<Box<Waiters>>,
 }
 
@@ -66,7 +66,7 @@ impl Mailbox {
     }
 }
 
-/// Senders that wait for room, in order.
+/// The senders that wait for capacity, oldest first.
 ///
 /// Keys are unique in the process, because a sender may retry at another cell with the key that it got from the last one.
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl Waiters {
         key
     }
 
-    /// Takes the first `count`.
+    /// Removes and returns the first `count` senders.
     pub(crate) fn take(&mut self, count: usize) -> Vec<(u64, Waker)> {
         let count = count.min(self.list.len());
         self.list.drain(..count).collect()
@@ -101,11 +101,11 @@ impl Waiters {
     }
 }
 
-/// Why a message was not taken.
+/// Why a message was not accepted.
 pub(crate) enum NotTaken {
-    /// There is no room now.
+    /// The mailbox is full.
     Full(MailboxEntry),
-    /// The actor takes no more messages.
+    /// The actor accepts no more messages.
     Closed(MailboxEntry),
     /// This actor can never handle the message.
     Refused(Box<(MailboxEntry, Error)>),
@@ -222,7 +222,7 @@ pub(crate) fn forget_waiter(cell: &Arc<dyn AnyCell>, key: u64) {
 /// Stops an actor, either after its queued messages or immediately.
 pub(crate) fn end(cell: &Arc<dyn AnyCell>, kill: bool) {
     if !kill {
-        // A closed mailbox belongs to an actor that stops anyway.
+        // If the mailbox is closed, the actor is already stopping.
         let _ = push(cell, MailboxEntry::Stop, true);
         return;
     }

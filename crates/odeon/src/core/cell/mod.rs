@@ -47,11 +47,11 @@ use std::{
 /// The scheduling state of a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CellState {
-    /// Nothing to do.
+    /// The cell has no work.
     Idle,
-    /// In a run queue.
+    /// The cell is in a run queue.
     Queued,
-    /// On a runner.
+    /// A runner is running the cell.
     Running,
     /// On a runner, and woken in the meantime.
     Notified,
@@ -66,11 +66,11 @@ pub(crate) enum CellState {
 pub(crate) enum CellPhase {
     /// `start` has not begun.
     Fresh,
-    /// `start` runs.
+    /// `start` is running.
     Starting,
-    /// Takes messages.
+    /// The actor handles messages.
     Live,
-    /// `stopping` runs.
+    /// `stopping` is running.
     Stopping,
     /// `stopping` runs because the actor is idle. The mailbox stays open.
     Deactivating,
@@ -79,7 +79,7 @@ pub(crate) enum CellPhase {
     /// Waits for the state with which it is reactivated.
     Reloading,
     /// Waits for the backoff before a restart.
-    Resting,
+    BackingOff,
     /// The actor has exited.
     Ended,
 }
@@ -87,26 +87,26 @@ pub(crate) enum CellPhase {
 /// Bit of [`Head::signals`]: stop at once.
 pub(crate) const KILLED: u8 = 1;
 /// Bit of [`Head::signals`]: the restart backoff has elapsed, or the state for a reactivation has arrived.
-pub(crate) const RESTED: u8 = 2;
+pub(crate) const RESUME: u8 = 2;
 
 /// The data that only the runner accesses.
 pub(crate) struct CellBody {
-    /// Taken from the mailbox, not yet handled.
+    /// The entries that were taken from the mailbox but are not handled yet.
     pub(crate) batch: Entries,
     pub(crate) parked: Option<Parked>,
     /// The message whose handler is running, or `None` while a hook runs.
     pub(crate) doing: Option<&'static MessageTable>,
     pub(crate) phase: CellPhase,
-    /// How many messages it may handle before others have a turn.
+    /// The number of messages that the actor may handle before it yields to others.
     pub(crate) quantum: u16,
-    /// Whether the next turn is to be measured.
+    /// Whether the duration of the next turn is measured.
     pub(crate) timed: bool,
     /// Whether the parked handler is being timed.
     pub(crate) is_sampled: bool,
     /// Whether the actor was told to stop. It has either begun to stop, or would have done so next.
     pub(crate) told_to_stop: bool,
     /// Flags about saves and moves that are checked between two messages.
-    pub(crate) looks: u8,
+    pub(crate) checks: u8,
 }
 
 /// A global name and the epoch of its grant.
@@ -119,12 +119,12 @@ pub(crate) struct HeldName {
 #[derive(Default)]
 pub(crate) struct Extra {
     pub(crate) timers: ActorTimers,
-    /// Actors of this process that it created and that hold no global name.
+    /// The anonymous children in this process.
     pub(crate) children: HashSet<Serial, CountingHash>,
     /// Children in other processes, troupes, and all other children that have a record at the agent.
     pub(crate) away: HashSet<Direct, RandomState>,
     pub(crate) tasks: Vec<tokio::task::AbortHandle>,
-    /// The arguments as bytes, for a restart.
+    /// The serialized arguments, for a restart.
     pub(crate) args: Option<Arc<[u8]>>,
     pub(crate) restarts: Restarts,
     /// The policy given at its creation.
@@ -167,7 +167,7 @@ pub(crate) struct Head {
     pub(crate) system: Arc<SystemInner>,
     pub(crate) kind: &'static ActorType,
     pub(crate) serial: Serial,
-    /// The parent's serial; zero without one in this process.
+    /// The parent's serial, or zero if the actor has no parent in this process.
     pub(crate) parent: Serial,
     pub(crate) identity: Option<Box<HeldName>>,
     /// Whether [`Backend`](crate::backend::Backend) is notified of its exit.
@@ -181,10 +181,10 @@ pub(crate) struct Head {
     pub(crate) current: UnsafeCell<CurrentMessage>,
 }
 
-// SAFETY: `body` and `current` are touched only by the runner that set `Running` (C-1), and by code that this runner
-// calls; everything else is `Sync` by itself.
+// SAFETY: `body` and `current` are accessed only by the runner that set `Running` (C-1) and by code that this runner
+// calls. All other fields are `Sync`.
 unsafe impl Sync for Head {}
-// SAFETY: all parts may change threads.
+// SAFETY: every field can be moved to another thread.
 unsafe impl Send for Head {}
 
 impl Head {
@@ -217,7 +217,7 @@ impl Head {
                 timed: false,
                 is_sampled: false,
                 told_to_stop: false,
-                looks: if durable.is_some_and(|policy| policy.always) { WAITS_FOR_SAVES } else { 0 },
+                checks: if durable.is_some_and(|policy| policy.always) { WAITS_FOR_SAVES } else { 0 },
             }),
             current: UnsafeCell::new(CurrentMessage::default()),
         }
@@ -290,7 +290,7 @@ impl Head {
         (inbox.queue.len(), !matches!(inbox.state, CellState::Idle | CellState::Dead))
     }
 
-    /// Whether a runner has it.
+    /// Returns whether a runner is running the cell.
     pub(crate) fn is_running(&self) -> bool {
         matches!(self.inbox.lock().state, CellState::Running | CellState::Notified)
     }
@@ -310,9 +310,9 @@ impl Head {
     /// While the actor starts, returns the actors that wait for it with an ask in its mailbox.
     ///
     /// # Safety
-    /// As [`Head::current`].
+    /// See [`Head::current`].
     pub(crate) unsafe fn awaits_start(&self) -> Option<Arc<Chain>> {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         if unsafe { (*self.body.get()).phase } != CellPhase::Starting {
             return None;
         }
@@ -330,7 +330,7 @@ impl Head {
     /// may use the current message.
     #[expect(clippy::mut_from_ref, reason = "only one thread may call it, see Safety")]
     pub(crate) unsafe fn current(&self) -> &mut CurrentMessage {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { &mut *self.current.get() }
     }
 }
@@ -348,13 +348,13 @@ pub(crate) struct Birth {
 /// A cell whose actor type is erased.
 ///
 /// # Safety
-/// The cell begins with its [`Head`].
+/// The implementing type must begin with its [`Head`].
 pub(crate) unsafe trait AnyCell: Send + Sync {
     fn waker(self: Arc<Self>) -> Waker;
     /// Runs `start` and `started`.
     ///
     /// # Safety
-    /// For this and the next five: the caller is the runner of C-1, nothing is parked.
+    /// The caller must be the cell's runner (C-1), and no future may be parked. The same applies to the next five methods.
     unsafe fn begin(&self, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep;
     /// Runs `stopping`.
     ///
@@ -371,7 +371,7 @@ pub(crate) unsafe trait AnyCell: Send + Sync {
     /// # Safety
     /// See [`AnyCell::begin`].
     unsafe fn child_exited(&self, exit: ChildExited, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep;
-    /// Writes the state of a durable actor.
+    /// Serializes the state of a durable actor.
     ///
     /// # Safety
     /// See [`AnyCell::begin`].
@@ -387,7 +387,7 @@ impl dyn AnyCell {
     /// Avoids a virtual call, because the head is needed several times for each message.
     #[inline]
     pub(crate) fn head(&self) -> &Head {
-        // SAFETY: as the trait says.
+        // SAFETY: the contract of `AnyCell` guarantees that the cell begins with its head.
         unsafe { &*std::ptr::from_ref(self).cast() }
     }
 }

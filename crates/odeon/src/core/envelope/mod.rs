@@ -47,7 +47,7 @@ pub(crate) enum MailboxEntry {
     Message(Envelope),
     /// A message whose time in the mailbox is measured, with the time at which it was queued.
     Timed(Box<(Envelope, u64)>),
-    /// Stop when this is reached.
+    /// A request to stop after the earlier entries.
     Stop,
     /// A returned message.
     Returned(Box<Returned>),
@@ -210,7 +210,7 @@ pub(crate) struct Envelope {
     payload: Payload,
 }
 
-// SAFETY: `pack` takes only messages and reply handles, which are `Send`; the table is a static of functions.
+// SAFETY: `pack` takes only messages and reply handles, which are `Send`. The table is static and immutable.
 unsafe impl Send for Envelope {}
 
 /// An ask's payload.
@@ -232,7 +232,7 @@ impl Envelope {
 
     /// Returns whether the message is accepted by a full mailbox. An ask that must not wait always is. A tell is accepted while fewer than
     /// [`FORWARDED_MAX`] messages are queued.
-    pub(crate) fn goes_on(&self, must_not_wait: bool, waiting: impl FnOnce() -> usize) -> bool {
+    pub(crate) fn may_exceed_capacity(&self, must_not_wait: bool, waiting: impl FnOnce() -> usize) -> bool {
         must_not_wait && (self.table().is_ask || waiting() < FORWARDED_MAX)
     }
 
@@ -246,7 +246,7 @@ impl Envelope {
         std::ptr::eq(self.table, &raw const FENCE)
     }
 
-    /// `table` must be one of a payload of type `T`.
+    /// `table` must be a table for payloads of type `T`.
     #[inline(always)]
     fn pack<T>(table: &'static MessageTable, origin: MessageOrigin, value: T) -> Self {
         let mut payload: Payload = [MaybeUninit::uninit(); INLINE_WORDS];
@@ -261,12 +261,12 @@ impl Envelope {
         Self { table, origin, payload }
     }
 
-    /// What is known of the message's type.
+    /// Returns the metadata of the message's type.
     pub(crate) fn table(&self) -> &'static MessageTable {
         self.table
     }
 
-    /// Whether the message is of that type.
+    /// Returns whether the message has type `M`.
     pub(crate) fn is<M: Message>(&self) -> bool {
         self.table.message == TypeId::of::<M>()
     }
@@ -283,22 +283,22 @@ impl Envelope {
             return Err(self);
         }
         let mut envelope = ManuallyDrop::new(self);
-        // SAFETY: dropped once here, as the envelope itself is forgotten.
+        // SAFETY: the origin is dropped only here, because the envelope is forgotten.
         unsafe { std::ptr::drop_in_place(&raw mut envelope.origin) };
         let payload = &raw mut envelope.payload;
-        // SAFETY: V-1: the tables of this message type hold an `M` or an `AskPayload<M>`, and nobody takes it again.
+        // SAFETY: by V-1, the payload holds an `M` or an `AskPayload<M>`, and it is not taken again.
         unsafe {
             if envelope.table.is_ask { Ok(take::<AskPayload<M>>(payload).message) } else { Ok(take::<M>(payload)) }
         }
     }
 
-    /// The handle of an ask, to be kept or answered.
+    /// Returns the reply handle if the message is an ask.
     pub(crate) fn handle(&mut self) -> Option<&mut ReplyHandle> {
-        // SAFETY: V-1; the pointer is into the payload, borrowed as long as `self`.
+        // SAFETY: V-1. The pointer points into the payload, which is borrowed for as long as `self`.
         unsafe { (self.table.handle)(&raw mut self.payload).map(|handle| &mut *handle) }
     }
 
-    /// The slot of an ask.
+    /// Returns the reply slot if the message is an ask.
     pub(crate) fn slot(&mut self) -> Option<Arc<dyn AnySlot>> {
         self.handle().and_then(|handle| handle.slot().cloned())
     }
@@ -312,17 +312,17 @@ impl Envelope {
 
     /// Returns the message as a serializable value.
     pub(crate) fn value(&self) -> &dyn Writable {
-        // SAFETY: V-1; the pointer is into the payload, borrowed as long as `self`.
+        // SAFETY: V-1. The pointer points into the payload, which is borrowed for as long as `self`.
         unsafe { &*(self.table.value)(&raw const self.payload) }
     }
 
-    /// Binds the message to an actor type whose tables are given, if it is of their message type.
+    /// Binds the message to the actor type of these tables. Returns `false` if they are for another message type.
     pub(crate) fn readdress(&mut self, tell: &'static MessageTable, ask: &'static MessageTable) -> bool {
         let table = if self.table.is_ask { ask } else { tell };
         if table.message != self.table.message || table.dynamic != self.table.dynamic {
             return false;
         }
-        // The payload's type depends on message type and kind alone, so V-1 holds.
+        // The payload's type depends only on the message type and on whether it is an ask, so V-1 still holds.
         self.table = table;
         true
     }
@@ -338,7 +338,7 @@ impl Envelope {
         scratch: &mut Scratch,
         cx: &mut Context<'_>,
     ) -> PollStep {
-        // SAFETY: V-1: `start` takes the value; envelope and cell are as the caller says.
+        // SAFETY: by V-1, `start` may take the value. The caller guarantees that the envelope and the cell are valid.
         unsafe { ((*envelope).table.start)(&raw mut (*envelope).payload, cell, scratch, cx) }
     }
 }
@@ -366,10 +366,10 @@ const fn fits<T>() -> bool {
 /// The payload holds a `T` that was packed and not yet taken.
 unsafe fn take<T>(payload: *mut Payload) -> T {
     if fits::<T>() {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { payload.cast::<T>().read() }
     } else {
-        // SAFETY: as the caller says; `pack` made the box.
+        // SAFETY: guaranteed by the caller. `pack` has allocated the box.
         *unsafe { Box::from_raw(payload.cast::<*mut T>().read()) }
     }
 }
@@ -377,9 +377,9 @@ unsafe fn take<T>(payload: *mut Payload) -> T {
 /// Returns a pointer to the value of a payload.
 ///
 /// # Safety
-/// As for [`take`]; the pointer lives as long as the payload does.
+/// See [`take`]. The pointer is valid for as long as the payload is.
 unsafe fn place<T>(payload: *mut Payload) -> *mut T {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     if fits::<T>() { payload.cast::<T>() } else { unsafe { payload.cast::<*mut T>().read() } }
 }
 
@@ -487,7 +487,7 @@ static FENCE: MessageTable = MessageTable {
     handle: |_| None,
 };
 
-/// The tables of `M` for `A`, tell first.
+/// Returns the tell table and the ask table of `M` for `A`.
 pub(crate) fn tables<A: Handler<M>, M: Message>() -> (&'static MessageTable, &'static MessageTable) {
     (&Tables::<A, M>::TELL, &Tables::<A, M>::ASK)
 }

@@ -28,7 +28,7 @@ impl MessageOrigin {
         }
     }
 
-    /// The actor of this process that sends.
+    /// Returns the sender if it is an actor of this process.
     pub(crate) const fn local(&self) -> Option<Serial> {
         match self {
             Self::Local(sender) => Some(sender.serial()),
@@ -51,7 +51,7 @@ impl MessageOrigin {
 pub(crate) struct Local(u64);
 
 impl Local {
-    /// Serials are far below it: a process would have to start actors for thousands of years.
+    /// No serial reaches this bit, because a process would have to start actors for thousands of years.
     const STARTS: u64 = 1 << 63;
 
     const fn new(serial: Serial, starts: bool) -> Self {
@@ -91,7 +91,7 @@ enum Niche {
     Here = 1,
 }
 
-/// What the messages of one sender to one receiver have in common.
+/// The data that all messages from one sender to one receiver share.
 pub(crate) struct RemoteFlow {
     /// The sender's public address.
     pub(crate) from: Address,
@@ -109,7 +109,7 @@ pub(crate) trait Settle: Send + Sync {
 }
 
 impl RemoteOrigin {
-    /// The origin of a message with that number.
+    /// Creates the origin of the message with this ticket.
     pub(crate) const fn new(flow: Arc<RemoteFlow>, ticket: u32) -> Self {
         Self { flow, ticket, _niche: Niche::Here }
     }

@@ -10,7 +10,7 @@
 
 use super::{CellTurn, NextStep, RunningCell};
 use crate::core::{
-    cell::{self, AnyCell, CellPhase, CellState, Head, RESTED},
+    cell::{self, AnyCell, CellPhase, CellState, Head, RESUME},
     envelope::MailboxEntry,
     handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     saves::{ActorSaves, WAITS_FOR_SAVES},
@@ -64,7 +64,7 @@ fn with_reactivation<T>(head: &Head, read: impl FnOnce(&mut Reactivation) -> T) 
 /// Passes the agent's answer to a cell that waits for its state.
 pub(crate) fn reloaded(cell: &Arc<dyn AnyCell>, state: Option<StateBytes>) {
     with_reactivation(cell.head(), |own| own.reload = state.map_or(Reload::NotFound, Reload::Found));
-    cell::signal(cell, RESTED);
+    cell::signal(cell, RESUME);
 }
 
 /// Takes the state that was read for a reactivation.
@@ -88,7 +88,7 @@ impl RunningCell<'_> {
         }
         self.body().phase = CellPhase::Deactivating;
         self.before_hook(saves, self.head.kind.async_hooks.stopping);
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };
         self.after(step)
     }
@@ -104,12 +104,12 @@ impl RunningCell<'_> {
         let Some(last_save) = self.head.saves.as_ref().and_then(|saves| saves.unload()) else {
             return self.give_up_grant(ExitCause::Stopped);
         };
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| unsafe { self.task.discard(None) })) {
             self.head.note_panic("the drop of the actor", &panic_text(&*panic));
             return self.give_up_grant(ExitCause::Stopped);
         }
-        self.end_belongings(false);
+        self.release_resources(false);
         self.forget_exits();
         with_reactivation(self.head, |own| own.last_save = last_save);
         self.body().phase = CellPhase::Deactivated;
@@ -119,14 +119,14 @@ impl RunningCell<'_> {
 
     /// Waits for a message or for an order to stop. The `stopping` hook has already run.
     pub(super) fn step_while_deactivated(&mut self) -> NextStep {
-        let looks = self.body().looks;
-        self.body().looks &= WAITS_FOR_SAVES;
-        if looks & (HANDS_OFF | HANDS_OFF_IF_FREE) != 0 {
+        let checks = self.body().checks;
+        self.body().checks &= WAITS_FOR_SAVES;
+        if checks & (HANDS_OFF | HANDS_OFF_IF_FREE) != 0 {
             return self.finish(ExitCause::Stopped, None);
         }
         let mut inbox = self.head.inbox.lock();
         let is_empty = inbox.queue.is_empty() && inbox.waiters.is_none();
-        if is_empty && looks & RELEASE != 0 || matches!(inbox.queue.iter_mut().next(), Some(MailboxEntry::Stop)) {
+        if is_empty && checks & RELEASE != 0 || matches!(inbox.queue.iter_mut().next(), Some(MailboxEntry::Stop)) {
             drop(inbox);
             return self.give_up_grant(ExitCause::Stopped);
         }
@@ -162,7 +162,7 @@ impl RunningCell<'_> {
         let (Some((codec, args)), Some(saves)) = (found, &self.head.saves) else {
             return self.give_up_grant(ExitCause::Stopped);
         };
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         let prepared = catch_unwind(AssertUnwindSafe(|| unsafe { self.task.discard(Some((codec, &args))) }));
         if !matches!(prepared, Ok(Ok(()))) {
             return self.give_up_grant(ExitCause::Stopped);

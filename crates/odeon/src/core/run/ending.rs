@@ -3,7 +3,7 @@
 use super::{CellTurn, NextStep, RunningCell};
 use crate::{
     core::{
-        cell::{self, CellPhase, CellState, Entries, Head, RESTED, push},
+        cell::{self, CellPhase, CellState, Entries, Head, RESUME, push},
         clock,
         envelope::{Envelope, MailboxEntry},
         handoff::{self, HANDS_OFF, HANDS_OFF_IF_FREE},
@@ -48,17 +48,17 @@ impl RunningCell<'_> {
 
     /// Runs between two messages. Stops the actor if it has to hand its name over to the next instance and is ready to.
     #[cold]
-    pub(super) fn make_way(&mut self) -> Option<NextStep> {
-        if self.body().looks & HANDS_OFF_IF_FREE != 0 {
-            self.body().looks &= !HANDS_OFF_IF_FREE;
+    pub(super) fn hand_off_if_ready(&mut self) -> Option<NextStep> {
+        if self.body().checks & HANDS_OFF_IF_FREE != 0 {
+            self.body().checks &= !HANDS_OFF_IF_FREE;
             if self.head.is_free() {
                 handoff::order(self.task);
-                self.body().looks |= HANDS_OFF;
+                self.body().checks |= HANDS_OFF;
             } else {
                 self.head.system.backend().move_declined(self.head.serial);
             }
         }
-        if self.body().looks & HANDS_OFF == 0 || handoff::waits(self.task) {
+        if self.body().checks & HANDS_OFF == 0 || handoff::waits(self.task) {
             return None;
         }
         let is_own = |entry: &MailboxEntry| matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_));
@@ -70,12 +70,12 @@ impl RunningCell<'_> {
         let has_stop = |entries: &mut Entries| entries.iter_mut().any(|entry| matches!(entry, MailboxEntry::Stop));
         if has_stop(&mut self.body().batch) || has_stop(&mut self.head.inbox.lock().queue) {
             // The actor will have no next instance. It stops after its queued messages, as it was told to.
-            self.body().looks &= !HANDS_OFF;
+            self.body().checks &= !HANDS_OFF;
             return None;
         }
         if let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.has_unsent_changes()) {
             // An actor that cannot be saved has to find that out while its mailbox is open, so that it can keep running.
-            // SAFETY: C-1; nothing is parked.
+            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
             if handoff::waits(self.task) {
                 return None;
@@ -91,20 +91,20 @@ impl RunningCell<'_> {
 
     fn run_stopping(&mut self) -> NextStep {
         let head = self.head;
-        self.shut(|| Error::ActorStopped { text: head.label(), may_have_run: false });
+        self.close_mailbox(|| Error::ActorStopped { text: head.label(), may_have_run: false });
         self.body().phase = CellPhase::Stopping;
         if let Some(saves) = &head.saves {
             // An actor that moves also waits for its tasks before the last save.
             self.before_hook(saves, head.kind.async_hooks.stopping || head.departs());
             self.stop_workflow(saves);
         }
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };
         self.after(step)
     }
 
     /// Closes the mailbox. The remaining messages go to the backend or are returned (L-2). The error is only built if it is needed.
-    fn shut(&self, why: impl FnOnce() -> Error) {
+    fn close_mailbox(&self, why: impl FnOnce() -> Error) {
         if self.head.inbox.lock().is_closed() {
             return;
         }
@@ -140,9 +140,9 @@ impl RunningCell<'_> {
     /// Handles a panic or a hook's error by restarting or stopping the actor.
     pub(super) fn fault(&mut self, cause: ExitCause) -> NextStep {
         if self.head.identity.is_none()
-            && let Some(rest) = self.may_restart()
+            && let Some(backoff) = self.may_restart()
         {
-            return self.restart(rest);
+            return self.restart(backoff);
         }
         self.finish(cause, None)
     }
@@ -156,11 +156,11 @@ impl RunningCell<'_> {
         extra.restarts.allow(policy, clock::fine())
     }
 
-    fn restart(&mut self, rest: u64) -> NextStep {
+    fn restart(&mut self, backoff: u64) -> NextStep {
         let args = self.head.with_extra(|extra| extra.args.clone());
-        self.end_belongings(false);
+        self.release_resources(false);
         self.forget_exits();
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         let again = catch_unwind(AssertUnwindSafe(|| unsafe {
             self.task.discard(args.as_deref().map(|args| (WireCodec::Postcard, args)))
         }));
@@ -171,16 +171,16 @@ impl RunningCell<'_> {
             return self.finish(ExitCause::Failed("the actor could not be restarted".to_owned()), None);
         }
         self.head.system.counters.restarts.fetch_add(1, Ordering::Relaxed);
-        tracing::info!(actor = %self.head.label(), rest_ms = rest / 1_000_000, "restarting an actor");
-        self.body().phase = CellPhase::Resting;
+        tracing::info!(actor = %self.head.label(), rest_ms = backoff / 1_000_000, "restarting an actor");
+        self.body().phase = CellPhase::BackingOff;
         let task = Arc::downgrade(self.task);
-        let rested = Later::new(move || {
+        let resume = Later::new(move || {
             if let Some(task) = task.upgrade() {
-                task.head().signals.fetch_or(RESTED, Ordering::SeqCst);
+                task.head().signals.fetch_or(RESUME, Ordering::SeqCst);
                 scheduler::wake_any(&task);
             }
         });
-        self.head.system.timers.arm(clock::fine() + rest, rested);
+        self.head.system.timers.arm(clock::fine() + backoff, resume);
         NextStep::Go
     }
 
@@ -214,13 +214,13 @@ impl RunningCell<'_> {
         }
         let head = self.head;
         let stopped = |may_have_run| Error::ActorStopped { text: format!("{}: {cause}", head.label()), may_have_run };
-        self.shut(|| failure.clone().unwrap_or_else(|| stopped(false)));
+        self.close_mailbox(|| failure.clone().unwrap_or_else(|| stopped(false)));
         let mut current = mem::take(self.current());
         if current.reply.slot().is_some() {
             mem::take(&mut current.reply).fail(stopped(true));
         }
         drop(current);
-        // SAFETY: C-1; nothing is parked any more.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked any more.
         let discarded = catch_unwind(AssertUnwindSafe(|| unsafe { self.task.discard(None) }));
         if let Err(panic) = discarded {
             self.head.note_panic("the drop of the actor", &panic_text(&*panic));
@@ -232,7 +232,7 @@ impl RunningCell<'_> {
         if let Some(saves) = &self.head.saves {
             saves.end(self.head);
         }
-        self.end_belongings(cause == ExitCause::Killed);
+        self.release_resources(cause == ExitCause::Killed);
         let told_to_stop = self.body().told_to_stop;
         let ended = || system.backend().ended(self.task, &cause, failure.as_ref(), told_to_stop);
         let is_final = !self.head.recorded || ended();
@@ -242,7 +242,7 @@ impl RunningCell<'_> {
     }
 
     /// Stops the tasks, timers, watches, subscriptions and anonymous children of this instance. The actor gets no more notifications about them.
-    pub(super) fn end_belongings(&self, kill: bool) {
+    pub(super) fn release_resources(&self, kill: bool) {
         let system = &self.head.system;
         let (tasks, children, away, interests) = {
             let Some(extra) = &mut *self.head.extra.lock() else { return };

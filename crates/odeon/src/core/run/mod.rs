@@ -15,7 +15,7 @@ pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
 use super::{
     activity::HandlerCounters,
-    cell::{CellBody, CellPhase, CellState, Head, KILLED, RESTED},
+    cell::{CellBody, CellPhase, CellState, Head, KILLED, RESUME},
     clock, current,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
     handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
@@ -37,15 +37,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A turn that takes longer makes the next one shorter, and the other way round.
+/// After a turn above the first limit, the next turn has fewer messages. After a turn below the second limit, it has more.
 const TURN_LONG: Duration = Duration::from_micros(100);
 const TURN_SHORT: Duration = Duration::from_micros(25);
-/// Messages in one turn, at most.
+/// The maximum number of messages in one turn.
 const QUANTUM_MAX: u16 = 256;
-/// Senders woken when a batch is taken: one in so many of its messages.
+/// When a batch is taken, one waiting sender is woken for this many messages.
 const WAKE_ONE_IN: usize = 16;
 
-/// Runs a cell of a `blocking` type on the pool for that.
+/// Runs a cell of a `blocking` type on the blocking thread pool.
 pub(crate) fn run_blocking(task: Task) {
     let tokio = task.head().system.tokio.clone();
     drop(tokio.spawn_blocking(move || {
@@ -53,17 +53,17 @@ pub(crate) fn run_blocking(task: Task) {
     }));
 }
 
-/// What is to become of a cell when its turn is over.
+/// What happens to a cell after its turn.
 enum CellTurn {
-    /// It has nothing to do, or waits: its state says which.
+    /// The cell is idle or suspended, as its state records.
     Rest,
-    /// Others first, then it again.
+    /// The cell is queued again behind the others.
     Again,
 }
 
-/// Gives a cell its turn; whether it would have gone on.
+/// Runs one turn of a cell. Returns whether the cell has more work.
 pub(crate) fn run(task: Task, seat: Option<&RunnerSeat>) -> bool {
-    // SAFETY: the waker is never dropped, so `task` keeps its count; it is used only while `task` lives.
+    // SAFETY: the waker is never dropped, so the reference count of `task` is unchanged. It is used only while `task` lives.
     let waker = ManuallyDrop::new(unsafe { ptr::read(&raw const task) }.waker());
     let turn = scheduler::with_scratch(|scratch| {
         let head = task.head();
@@ -100,7 +100,7 @@ struct RunningCell<'a> {
     counters: &'a HandlerCounters,
 }
 
-/// Whether a cell's turn goes on after one piece of work.
+/// Whether a cell's turn continues after a step.
 enum NextStep {
     Go,
     Stop(CellTurn),
@@ -109,7 +109,7 @@ enum NextStep {
 impl RunningCell<'_> {
     #[expect(clippy::mut_from_ref, reason = "only the runner of the cell calls it, and lets go before it calls others")]
     fn body(&self) -> &mut CellBody {
-        // SAFETY: C-1: the state is `Running` and this thread set it; no reference is kept across calls.
+        // SAFETY: this thread has set the state to `Running` (C-1), and no reference is kept across calls.
         unsafe { &mut *self.head.body.get() }
     }
 
@@ -127,7 +127,7 @@ impl RunningCell<'_> {
             }
             inbox.state = CellState::Running;
             let body = self.body();
-            // The first batch under the same lock, unless something else comes first.
+            // Take the first batch under the same lock, unless other work has priority.
             if inbox.waiters.is_none()
                 && body.batch.is_empty()
                 && body.parked.is_none()
@@ -136,7 +136,7 @@ impl RunningCell<'_> {
                 body.batch.refill_from(&mut inbox.queue);
             }
         }
-        // The clock is read only for actors whose last turn was a full one.
+        // The clock is read only for actors that used up their last turn.
         let timed = mem::take(&mut self.body().timed) && self.seat.is_some();
         let began = timed.then(Instant::now);
         let mut left = self.body().quantum;
@@ -151,7 +151,7 @@ impl RunningCell<'_> {
         }
     }
 
-    /// Ends a full turn; fits the next one's length to the time that this one took.
+    /// Ends a turn that was used up, and adapts the length of the next turn to the duration of this one.
     #[inline(never)]
     fn turn_over(&self, began: Option<Instant>, hurried: bool) -> CellTurn {
         let body = self.body();
@@ -166,11 +166,11 @@ impl RunningCell<'_> {
         CellTurn::Again
     }
 
-    /// One piece of work: a parked future, a phase of life, or an entry of the mailbox.
+    /// Polls a parked future, advances the lifecycle, or handles one entry of the mailbox.
     #[inline(always)]
     fn step(&mut self) -> NextStep {
         if self.head.signals.load(Ordering::Relaxed) != 0
-            && let Some(next) = self.heed_signals()
+            && let Some(next) = self.check_signals()
         {
             return next;
         }
@@ -183,8 +183,8 @@ impl RunningCell<'_> {
         if self.body().phase != CellPhase::Live {
             return self.step_while_not_live();
         }
-        if self.body().looks != 0
-            && let Some(next) = self.make_way().or_else(|| self.reconcile_saves()).or_else(|| self.shed())
+        if self.body().checks != 0
+            && let Some(next) = self.hand_off_if_ready().or_else(|| self.reconcile_saves()).or_else(|| self.shed())
         {
             return next;
         }
@@ -195,8 +195,8 @@ impl RunningCell<'_> {
                 Err(turn) => return NextStep::Stop(turn),
             },
         };
-        // SAFETY: the entry is ours, and its place stays as it is: the batch is refilled by the next step at the earliest, and given
-        // away only by the actor's end, which comes after the entry was read.
+        // SAFETY: this step owns the entry, and its memory stays valid. The batch is not refilled before the next step, and it is
+        // released only when the actor exits, which happens after the entry was read.
         unsafe {
             match &mut *entry.as_ptr() {
                 MailboxEntry::Message(envelope) if !envelope.table().is_builtin => self.handle(envelope),
@@ -205,7 +205,7 @@ impl RunningCell<'_> {
         }
     }
 
-    /// Polls the future that waits.
+    /// Polls the parked future.
     #[inline(never)]
     fn resume(&mut self) -> NextStep {
         let Some(parked) = self.body().parked.take() else { return NextStep::Go };
@@ -237,12 +237,12 @@ impl RunningCell<'_> {
         match self.body().phase {
             CellPhase::Fresh => {
                 self.body().phase = CellPhase::Starting;
-                // SAFETY: C-1; nothing is parked.
+                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let step = unsafe { self.task.begin(self.scratch, &mut Context::from_waker(self.waker)) };
                 self.after(step)
             }
             CellPhase::Live => NextStep::Go,
-            CellPhase::Resting => self.suspend(),
+            CellPhase::BackingOff => self.suspend(),
             CellPhase::Deactivated => self.step_while_deactivated(),
             CellPhase::Reloading => self.step_while_reloading(),
             CellPhase::Starting | CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Ended => {
@@ -252,19 +252,19 @@ impl RunningCell<'_> {
     }
 
     #[cold]
-    fn heed_signals(&mut self) -> Option<NextStep> {
+    fn check_signals(&mut self) -> Option<NextStep> {
         let signals = self.head.signals.fetch_and(KILLED, Ordering::SeqCst);
-        self.body().looks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF | HANDS_OFF_IF_FREE | RELEASE);
+        self.body().checks |= signals & (SAVE_DUE | IDLE_DUE | HANDS_OFF | HANDS_OFF_IF_FREE | RELEASE);
         if signals & KILLED != 0 {
             return Some(self.finish(ExitCause::Killed, None));
         }
-        if signals & RESTED != 0 && self.body().phase == CellPhase::Resting {
+        if signals & RESUME != 0 && self.body().phase == CellPhase::BackingOff {
             self.body().phase = CellPhase::Fresh;
         }
         None
     }
 
-    /// Waits: for a wake of the parked future, the end of a rest, or the gate.
+    /// Suspends the cell until its parked future is woken, its backoff ends or the gate opens.
     fn suspend(&self) -> NextStep {
         let mut inbox = self.head.inbox.lock();
         if inbox.state == CellState::Notified || self.head.killed() {
@@ -304,7 +304,7 @@ impl RunningCell<'_> {
             let mut inbox = self.head.inbox.lock();
             let taken = inbox.queue.len();
             if taken == 0 && inbox.waiters.is_none() {
-                // Signals are set before the lock is taken, so one that came since they were last heeded shows here.
+                // Signals are set before the lock is taken, so a signal that arrived since the last check is visible here.
                 if self.head.signals.load(Ordering::Relaxed) != 0 {
                     inbox.state = CellState::Queued;
                     return Err(CellTurn::Again);
@@ -318,7 +318,7 @@ impl RunningCell<'_> {
                 return Err(CellTurn::Rest);
             }
             self.body().batch.refill_from(&mut inbox.queue);
-            // Some senders go on; all of them before the mailbox may become idle, so that none waits for ever.
+            // Wake some of the senders. Wake all of them before the mailbox becomes idle, so that none waits forever.
             let count = if taken == 0 { usize::MAX } else { (taken / WAKE_ONE_IN).max(1) };
             let woken = inbox.waiters.as_mut().map(|waiters| waiters.take(count));
             if inbox.waiters.as_ref().is_some_and(|waiters| waiters.len() == 0) {
@@ -332,7 +332,7 @@ impl RunningCell<'_> {
         }
     }
 
-    /// Takes an entry that does not start a handler from where it lies.
+    /// Handles an entry that cannot be handled in place in the batch.
     #[inline(never)]
     fn take(&mut self, entry: MailboxEntry) -> NextStep {
         self.publish_handler(None);
@@ -346,7 +346,7 @@ impl RunningCell<'_> {
         }
         let step = match entry {
             MailboxEntry::Message(fence) if fence.is_fence() => {
-                // What came before it has ended, unless that waits for a save.
+                // All earlier messages are finished, except those that wait for a save.
                 if let Some(saves) = &self.head.saves {
                     saves.end_fence(fence);
                 }
@@ -362,9 +362,9 @@ impl RunningCell<'_> {
                 return timers::ring(self.task, id).map_or(NextStep::Go, |made| self.handle_made(made));
             }
             MailboxEntry::Stop => return self.stop(),
-            // SAFETY: C-1; nothing is parked.
+            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             MailboxEntry::Returned(back) => unsafe { self.task.returned(*back, self.scratch, &mut cx) },
-            // SAFETY: C-1; nothing is parked.
+            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             MailboxEntry::ChildExited(exit) => unsafe { self.task.child_exited(*exit, self.scratch, &mut cx) },
         };
         self.after(step)
@@ -373,7 +373,7 @@ impl RunningCell<'_> {
     #[inline(never)]
     fn handle_made(&mut self, envelope: Envelope) -> NextStep {
         let mut envelope = ManuallyDrop::new(envelope);
-        // SAFETY: it is not dropped here.
+        // SAFETY: `ManuallyDrop` keeps the envelope from being dropped here.
         unsafe { self.handle(&raw mut *envelope) }
     }
 
@@ -381,11 +381,11 @@ impl RunningCell<'_> {
     /// The envelope must stay valid until this returns, nothing else may access it, and its owner must not drop it.
     #[inline(always)]
     unsafe fn handle(&mut self, place: *mut Envelope) -> NextStep {
-        // SAFETY: as the caller says; the reference is not used once the handler has begun.
+        // SAFETY: guaranteed by the caller. The reference is not used after the handler has begun.
         let envelope = unsafe { &mut *place };
         let table = envelope.table();
         if table.is_ask && self.is_late(envelope) {
-            // SAFETY: as the caller says, and nothing was taken out.
+            // SAFETY: guaranteed by the caller, and nothing was moved out of the envelope.
             self.drop_unhandled(unsafe { place.read() });
             return NextStep::Go;
         }
@@ -393,19 +393,19 @@ impl RunningCell<'_> {
         if let Some(saves) = &self.head.saves
             && let Some(refusal) = self.before_handler(saves, envelope)
         {
-            // SAFETY: as the caller says, and nothing was taken out.
+            // SAFETY: guaranteed by the caller, and nothing was moved out of the envelope.
             return self.refuse(unsafe { place.read() }, *refusal);
         }
-        // Nobody has a reference to `current` while the handler runs: it makes its own.
+        // No reference to `current` may be kept while the handler runs, because the handler creates its own.
         self.current().origin = mem::take(&mut envelope.origin);
         if let Some(seat) = self.seat {
             seat.message.store(ptr::from_ref(table).cast_mut(), Ordering::Relaxed);
         }
         if !self.counters.count(&table.key) {
-            // SAFETY: as the caller says.
+            // SAFETY: guaranteed by the caller.
             return unsafe { self.handle_sampled(place, table) };
         }
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         match unsafe { self.start_handler(place) } {
             PollStep::Done(StepEnd::Ok) => self.handled(),
             step => self.after(step),
@@ -416,11 +416,11 @@ impl RunningCell<'_> {
     /// As for [`Self::handle`]. The origin must have been taken out of the envelope.
     #[inline(always)]
     unsafe fn start_handler(&mut self, place: *mut Envelope) -> PollStep {
-        // SAFETY: C-1, nothing is parked; `push` bound the envelope to this cell's type, and its owner has forgotten it.
+        // SAFETY: C-1, and nothing is parked. `push` has bound the envelope to this cell's type, and its owner has forgotten it.
         unsafe { Envelope::start(place, self.cell, self.scratch, &mut Context::from_waker(self.waker)) }
     }
 
-    /// Fails an ask whose time ran out before its handler began.
+    /// Fails an ask whose deadline has passed before its handler began. Returns whether it did.
     #[inline]
     fn is_late(&self, envelope: &mut Envelope) -> bool {
         let name = envelope.table().name;
@@ -450,7 +450,7 @@ impl RunningCell<'_> {
         true
     }
 
-    /// What follows from the end, or not, of a future.
+    /// Continues after a future has finished, has panicked or is pending.
     #[inline(never)]
     fn after(&mut self, step: PollStep) -> NextStep {
         let end = match step {
@@ -483,7 +483,7 @@ impl RunningCell<'_> {
                     self.head.system.backend().started(self.task);
                 }
                 if let Some(saves) = &self.head.saves {
-                    // Nothing of it is kept yet, or `started` has changed it.
+                    // Either the state has never been saved, or `started` may have changed it.
                     saves.may_change_unasked();
                     self.start_workflow(saves);
                     saves.look_for_idleness(self.task);
@@ -500,7 +500,7 @@ impl RunningCell<'_> {
         }
     }
 
-    /// A handler or a hook of a live actor has ended well.
+    /// Continues after a handler or a hook of a live actor has succeeded.
     #[inline(always)]
     fn handled(&self) -> NextStep {
         let handler = self.body().doing.take();
@@ -513,7 +513,7 @@ impl RunningCell<'_> {
         NextStep::Go
     }
 
-    /// A handler has ended.
+    /// Counts a finished handler and releases its message.
     #[inline(always)]
     fn settle(&self, table: &'static MessageTable) {
         let handled = &self.head.handled;
@@ -522,12 +522,12 @@ impl RunningCell<'_> {
         if matches!(current.origin, MessageOrigin::Remote(_)) || current.reply.slot().is_some() {
             self.release_message(table);
         } else {
-            // Nothing to drop.
+            // The origin owns nothing, so its destructor is skipped.
             mem::forget(mem::take(&mut current.origin));
         }
     }
 
-    /// Reports a message of another process, and fails an ask that was not answered.
+    /// Settles a message from another process, and fails an ask that got no reply.
     #[inline(never)]
     fn release_message(&self, table: &'static MessageTable) {
         let origin = mem::take(&mut self.current().origin);
@@ -554,7 +554,7 @@ impl RunningCell<'_> {
         }));
     }
 
-    /// Tells the sender of a message that its handler did not come to a good end.
+    /// Notifies the sender of a message that its handler has failed or was interrupted.
     fn give_consumed_back(&self, table: &'static MessageTable, reason: Reason, text: &str) {
         let (origin, returned) = self.take_consumed(table, reason, text);
         self.head.system.give_back_to(origin, returned);

@@ -23,7 +23,7 @@ impl RunningCell<'_> {
         if let (Some(sample), None) = (sample, self.seat) {
             log.keep_unfinished(head.serial, sample);
         }
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let step = unsafe { self.start_handler(place) };
         match (sample, &step) {
             (None, _) => {}

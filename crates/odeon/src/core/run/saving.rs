@@ -59,7 +59,7 @@ impl RunningCell<'_> {
             }
         }
         if saves.expects_stop(&self.head.system) {
-            self.body().looks |= WAITS_FOR_SAVES;
+            self.body().checks |= WAITS_FOR_SAVES;
         }
         self.capture_if_slow(saves, envelope.table().awaits);
         match envelope.table() {
@@ -78,7 +78,7 @@ impl RunningCell<'_> {
     /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
     pub(super) fn capture_if_slow(&self, saves: &ActorSaves, awaits: bool) {
         if awaits || self.head.kind.options.blocking {
-            // SAFETY: C-1; nothing is parked.
+            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             saves.capture(self.task, || unsafe { self.task.state() });
         }
     }
@@ -100,17 +100,17 @@ impl RunningCell<'_> {
     /// Begins a save that is due, even if the actor has not changed since the last check.
     #[inline]
     pub(super) fn advance_saves(&self, saves: &ActorSaves) {
-        // SAFETY: C-1; nothing is parked.
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
         saves.save_if_due(self.task, || unsafe { self.task.state() });
     }
 
     /// Between two messages: saves the actor, deactivates it if it is idle, or lets it wait for its saves.
     #[cold]
     pub(super) fn reconcile_saves(&mut self) -> Option<NextStep> {
-        let looks = self.body().looks;
-        self.body().looks &= WAITS_FOR_SAVES | HANDS_OFF | SHEDS;
+        let checks = self.body().checks;
+        self.body().checks &= WAITS_FOR_SAVES | HANDS_OFF | SHEDS;
         let saves = self.head.saves.as_ref()?;
-        if looks & SAVE_DUE != 0 {
+        if checks & SAVE_DUE != 0 {
             if saves.workflow.is_present()
                 && let Some(next) = self.poll_workflow(saves)
             {
@@ -118,7 +118,7 @@ impl RunningCell<'_> {
             }
             self.advance_saves(saves);
         }
-        if looks & IDLE_DUE != 0 {
+        if checks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
             let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
             if is_quiet && !has_messages && self.head.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing()) {

@@ -9,7 +9,7 @@ use odeon_cluster::overload::{Front, Shedder};
 use odeon_protocol::{Reason, Time};
 use std::{mem, sync::atomic::Ordering, time::Duration};
 
-/// Bit of [`CellBody::looks`](crate::core::cell::CellBody::looks): the actor has a [`Shedder`].
+/// Bit of [`CellBody::checks`](crate::core::cell::CellBody::checks): the actor has a [`Shedder`].
 pub(super) const SHEDS: u8 = 1;
 /// This many entries at the end of the mailbox show the callers' timeout.
 const NEWEST: usize = 8;
@@ -25,19 +25,19 @@ impl RunningCell<'_> {
 
     /// Begins to measure the actor, because an ask has expired in its mailbox.
     pub(super) fn note_expired(&self) {
-        self.body().looks |= SHEDS;
+        self.body().checks |= SHEDS;
         self.shedder(|shedder| shedder.expired(Time::from_nanos(clock::fine())));
     }
 
     /// Runs between two messages. Returns `None` if the next one may be taken.
     #[cold]
     pub(super) fn shed(&self) -> Option<NextStep> {
-        if self.body().looks & SHEDS == 0 {
+        if self.body().checks & SHEDS == 0 {
             return None;
         }
         let now = Time::from_nanos(clock::fine());
         if !self.shedder(|shedder| shedder.ready(now)) {
-            self.body().looks &= !SHEDS;
+            self.body().checks &= !SHEDS;
             self.head.with_extra(|extra| extra.shedder = None);
             return None;
         }

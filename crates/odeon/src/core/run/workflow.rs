@@ -17,7 +17,7 @@ impl RunningCell<'_> {
     pub(super) fn start_workflow(&self, saves: &ActorSaves) {
         if saves.workflow.is_present() || saves.policy.expire.is_some() {
             Workflow::open(self.task, saves).start();
-            self.body().looks |= SAVE_DUE | WAITS_FOR_SAVES;
+            self.body().checks |= SAVE_DUE | WAITS_FOR_SAVES;
         }
         saves.workflow.note_started();
     }
@@ -33,7 +33,7 @@ impl RunningCell<'_> {
     pub(super) fn end_workflow_step(&self, failure: Option<&str>) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return };
         let needs_poll = Workflow::open(self.task, saves).end_step(failure);
-        self.body().looks |= if needs_poll { SAVE_DUE | WAITS_FOR_SAVES } else { WAITS_FOR_SAVES };
+        self.body().checks |= if needs_poll { SAVE_DUE | WAITS_FOR_SAVES } else { WAITS_FOR_SAVES };
     }
 
     /// Sends and answers what is ready. Returns the next step if the actor stops because it is deleted.
@@ -93,7 +93,7 @@ impl RunningCell<'_> {
         };
         let admitted = Workflow::open(self.task, saves).take(request);
         let Some((envelope, job)) = admitted else {
-            self.body().looks |= SAVE_DUE | WAITS_FOR_SAVES;
+            self.body().checks |= SAVE_DUE | WAITS_FOR_SAVES;
             return NextStep::Go;
         };
         self.capture_if_slow(saves, envelope.table().awaits);
@@ -105,24 +105,24 @@ impl RunningCell<'_> {
     /// Runs one reminder or the `returned` hook for one delivery, or lets the actor expire.
     pub(super) fn take_due_work(&mut self) -> NextStep {
         let Some(saves) = &self.head.saves else { return NextStep::Go };
-        self.body().looks |= SAVE_DUE;
+        self.body().checks |= SAVE_DUE;
         let work = Workflow::open(self.task, saves).take_tick();
         match work {
             None => NextStep::Go,
             Some(DueWork::Returned { may_be_retry }) => {
                 let (version, _) = saves.versions();
                 // Only a retry pays for the copy of the state with which the hook's error is saved.
-                // SAFETY: C-1; nothing is parked.
+                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let before = if may_be_retry { unsafe { self.task.state() }.ok() } else { None };
                 self.before_hook(saves, self.head.kind.async_hooks.returned);
                 let returned = Workflow::open(self.task, saves).begin_returned(version, before);
                 let Some(returned) = returned else { return NextStep::Go };
-                // SAFETY: C-1; nothing is parked.
+                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let step = unsafe { self.task.returned(returned, self.scratch, &mut Context::from_waker(self.waker)) };
                 self.after(step)
             }
             Some(DueWork::Reminder) => {
-                // SAFETY: C-1; nothing is parked.
+                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
                 // It runs again after a return to the last save (SV-9). That must not loop if the reminder itself is the cause.

@@ -75,7 +75,7 @@ use store::Snapshot;
 pub(crate) const SAVE_DUE: u8 = 4;
 /// Bit of [`Head::signals`]: the actor may be idle.
 pub(crate) const IDLE_DUE: u8 = 8;
-/// Bit of [`CellBody::looks`](super::cell::CellBody::looks): the actor may have to wait for its saves before each message.
+/// Bit of [`CellBody::checks`](super::cell::CellBody::looks): the actor may have to wait for its saves before each message.
 pub(crate) const WAITS_FOR_SAVES: u8 = 16;
 
 /// The actor takes no more messages while this many replies and reports wait for a save.

@@ -21,13 +21,13 @@ use std::{
 const FEW: usize = 4;
 /// A guest whose actors take longer than this, in nanoseconds, leaves them to the runners. The limit is higher than the actors' own run
 /// time, because sending to a waiting receiver may deschedule the guest for a while.
-const BRISK: u64 = 200_000;
+const QUICK: u64 = 200_000;
 /// The maximum number of turns of those cells, because two actors may exchange messages back and forth.
 const TURNS: usize = 16;
 
 /// A thread's seat among the runners. Another thread may use it between two calls.
 pub(crate) struct Guest {
-    /// Its own queue is empty while it waits.
+    /// The runner's queue is empty while the guest waits for work.
     runner: Box<Runner>,
 }
 
@@ -38,7 +38,7 @@ impl Scheduler {
             return None;
         }
         let runner = Box::new(Runner::new(self.clone(), self.take_seat()?)?);
-        runner.set_pace(if after_slow { u64::MAX } else { 0 }, BRISK);
+        runner.set_pace(if after_slow { u64::MAX } else { 0 }, QUICK);
         Some(Guest { runner })
     }
 }
@@ -60,7 +60,7 @@ impl Guest {
         let (scheduler, seat) = (&*self.runner.scheduler, self.seat());
         // The monitor of a scheduler that has stopped would not replace this thread (GU-2).
         let is_watched = seat.awake.load(Ordering::Relaxed) && !scheduler.stopped.load(Ordering::Relaxed);
-        is_watched && seat.brisk.load(Ordering::Relaxed) && (1..=FEW).contains(&scheduler.injector.len())
+        is_watched && seat.quick.load(Ordering::Relaxed) && (1..=FEW).contains(&scheduler.injector.len())
     }
 
     /// Leaves the ready cells to the runners.
@@ -69,8 +69,8 @@ impl Guest {
             return;
         }
         if !self.runner.scheduler.injector.is_empty() {
-            // Slow ones are tried again after a while.
-            self.runner.forget_pace(BRISK);
+            // Decay the measurement, so that slow cells are eventually tried on this thread again.
+            self.runner.forget_pace(QUICK);
         }
         self.rest();
     }
@@ -86,7 +86,7 @@ impl Guest {
         self.seat().brings.store(true, Ordering::SeqCst);
         let began = clock::fine();
         self.run_some(began);
-        self.runner.measure(began, BRISK);
+        self.runner.measure(began, QUICK);
         let stays = self.seat().brings.swap(false, Ordering::SeqCst);
         self.rest();
         stays
@@ -97,11 +97,11 @@ impl Guest {
         for _ in 0..TURNS {
             let Some(task) = self.runner.next() else { break };
             self.runner.activate(task);
-            if clock::fine().saturating_sub(began) > BRISK {
+            if clock::fine().saturating_sub(began) > QUICK {
                 break;
             }
         }
-        self.runner.send_off();
+        self.runner.flush();
         RUNNER.set(ptr::null());
         self.hand_over();
     }

@@ -68,7 +68,7 @@ impl HostedRunner {
     /// Runs the ready actors for about a millisecond. If work remains, the event loop is woken again.
     pub fn run(&self) {
         let (runner, scheduler) = (&*self.0, &*self.0.scheduler);
-        if !runner.anything() || scheduler.stopped.load(Ordering::Relaxed) {
+        if !runner.has_work() || scheduler.stopped.load(Ordering::Relaxed) {
             return;
         }
         let _tokio = scheduler.tokio.get().map(tokio::runtime::Handle::enter);
@@ -82,12 +82,12 @@ impl HostedRunner {
                 break;
             }
         }
-        runner.send_off();
+        runner.flush();
         drop(seated);
         seat.awake.store(false, Ordering::SeqCst);
         //
         fence(Ordering::SeqCst);
-        if runner.anything() {
+        if runner.has_work() {
             scheduler.wake_one();
         }
     }

@@ -61,10 +61,10 @@ const UNSENT_TURNS: (u32, u32) = (16, 128);
 const UNSENT_NANOS: u64 = 100_000;
 /// The monitor's interval while something is running.
 const TICK: Duration = Duration::from_millis(1);
-/// Ticks without work after which the monitor sleeps until it is woken.
+/// The number of ticks without work after which the monitor sleeps until it is woken.
 const QUIET_TICKS: u32 = 20;
 /// How long a spare runner sleeps before it exits.
-const SPARE_LINGERS: Duration = Duration::from_secs(2);
+const SPARE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The scheduler of a system.
 pub(crate) struct Scheduler {
@@ -87,13 +87,13 @@ pub(crate) struct Scheduler {
     outgoing: OnceLock<OutgoingQueue>,
     /// Makes another thread fetch work in place of a guest (GU-2). Returns whether that succeeded.
     replace_guest: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
-    /// Handlers that were found to block their thread.
+    /// The number of handlers that were found to block their thread.
     pub(crate) blocking_seen: AtomicU64,
     /// The counters for threads without a seat. A simulation counts here, whereas blocking actors never find a countdown in it.
     pub(crate) unseated: Box<HandlerCounters>,
 }
 
-/// A queue out of the process.
+/// A queue of frames that leave the process.
 struct OutgoingQueue {
     /// Identifies the queue. It is only compared.
     id: usize,
@@ -112,21 +112,21 @@ struct Runner {
     seat: usize,
     queue: Worker<Task>,
     turns: Cell<u32>,
-    /// The last cell used up its turn, so others have waited for a while.
+    /// Whether the last cell used up its turn, which means that others have waited for a while.
     turn_over: Cell<bool>,
-    /// Cells run since something was left to be sent.
+    /// The number of cells that have run since an unflushed message was queued.
     unsent_turns: Cell<u32>,
-    /// How long its turns take.
+    /// The moving average of a turn's duration, in nanoseconds.
     pace: Cell<u64>,
     /// The waiting work, and since when it has waited.
     waiting: Cell<RunnerBacklog>,
     random: Cell<u64>,
 }
 
-/// What a runner has seen waiting.
+/// The waiting work that a runner has observed.
 #[derive(Clone, Copy, Default)]
 struct RunnerBacklog {
-    /// Cells of the own queue up to the one that is watched; 0 if none is.
+    /// The position of the observed cell in the runner's queue, or 0 if no cell is observed.
     ahead: usize,
     since: u64,
     /// Since when the injector has been non-empty, or 0 if it was empty.
@@ -134,14 +134,14 @@ struct RunnerBacklog {
 }
 
 thread_local! {
-    /// The scheduler whose runners are to be woken later, and how many cells became ready meanwhile.
+    /// The scheduler whose wakeups are deferred, and the number of cells that have become ready in the meantime.
     static GATHERING: Cell<(*const Scheduler, usize)> = const { Cell::new((ptr::null(), 0)) };
     static RUNNER: Cell<*const Runner> = const { Cell::new(ptr::null()) };
     static SCRATCH: RefCell<Scratch> = RefCell::new(Scratch::new());
 }
 
 impl Scheduler {
-    /// Makes the scheduler; [`Scheduler::start`] starts its threads.
+    /// Creates the scheduler. [`Scheduler::start`] starts its threads.
     pub(crate) fn new(runners: usize, event_loop: Option<Waker>) -> Arc<Self> {
         let runners = runners.max(1);
         let seats = (0..runners + SPARE_RUNNERS_MAX).map(|_| RunnerSeat::new()).collect();
@@ -216,7 +216,7 @@ impl Scheduler {
         let name = if spare { "odeon-spare" } else { "odeon-run" };
         let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             let _tokio = scheduler.tokio.get().map(tokio::runtime::Handle::enter);
-            scheduler.clone().sit(seat, spare);
+            scheduler.clone().run_seat(seat, spare);
         });
         if let Err(error) = spawned {
             self.seats[seat].taken.store(false, Ordering::SeqCst);
@@ -232,7 +232,7 @@ impl Scheduler {
     }
 
     /// The main function of a runner's thread.
-    fn sit(self: Arc<Self>, seat: usize, spare: bool) {
+    fn run_seat(self: Arc<Self>, seat: usize, spare: bool) {
         let Some(mut runner) = Runner::new(self.clone(), seat) else { return };
         *self.seats[seat].thread.lock() = Some(std::thread::current());
         self.seats[seat].awake.store(true, Ordering::SeqCst);
@@ -245,14 +245,14 @@ impl Scheduler {
                     runner.activate(task);
                 }
                 None => {
-                    runner.send_off();
-                    if !busy_poll.wait(|| runner.anything()) && !runner.sleep(spare) {
+                    runner.flush();
+                    if !busy_poll.wait(|| runner.has_work()) && !runner.sleep(spare) {
                         break;
                     }
                 }
             }
         }
-        runner.send_off();
+        runner.flush();
         RUNNER.set(ptr::null());
         *self.seats[seat].thread.lock() = None;
         runner.leave();
@@ -273,7 +273,7 @@ impl Scheduler {
         &self.seats[seat]
     }
 
-    /// The seats that were ever taken.
+    /// Returns the seats that have ever been taken.
     fn used(&self) -> &[RunnerSeat] {
         &self.seats[..self.used.load(Ordering::SeqCst)]
     }
@@ -316,7 +316,7 @@ impl Scheduler {
     /// Wakes a runner for injected work, unless an active runner will check the injector soon.
     fn wake_for_injected(&self) {
         fence(Ordering::SeqCst);
-        if !self.used().iter().any(RunnerSeat::looks_soon) {
+        if !self.used().iter().any(RunnerSeat::checks_injector_soon) {
             self.wake_one();
         }
     }
@@ -348,7 +348,7 @@ impl Scheduler {
         let _ = self.replace_guest.set(Box::new(replace));
     }
 
-    fn send_off(&self, seat: &RunnerSeat) {
+    fn flush(&self, seat: &RunnerSeat) {
         if seat.unsent.load(Ordering::Relaxed)
             && seat.unsent.swap(false, Ordering::AcqRel)
             && let Some(outgoing) = self.outgoing.get()
@@ -373,15 +373,15 @@ impl Drop for Gathering<'_> {
     }
 }
 
-/// Whether this thread is a runner of the system that sends through queue `id`.
+/// Returns whether this thread is a runner of the system that sends through queue `id`.
 pub(crate) fn gathers_for(id: usize) -> bool {
-    // SAFETY: `sit` sets the pointer to a runner on its own stack and clears it before that ends.
+    // SAFETY: `run_seat` points this at a runner on its own stack, and clears it before that runner is dropped.
     let runner = unsafe { RUNNER.get().as_ref() };
     runner.and_then(|runner| runner.scheduler.outgoing.get()).is_some_and(|outgoing| outgoing.id == id)
 }
 
 /// Schedules a flush of the messages that were just queued. Call it after queueing, if [`gathers_for`] returns `true`.
-pub(crate) fn send_off_later() {
+pub(crate) fn flush_later() {
     // SAFETY: as above.
     if let Some(runner) = unsafe { RUNNER.get().as_ref() } {
         runner.scheduler.here(runner.seat).unsent.store(true, Ordering::Release);
@@ -390,7 +390,7 @@ pub(crate) fn send_off_later() {
 
 /// Calls the function with this thread's runner, if the runner belongs to that scheduler.
 fn with_runner(scheduler: *const Scheduler, call: impl FnOnce(&Runner)) {
-    // SAFETY: `sit` sets the pointer to a runner on its own stack and clears it before that ends.
+    // SAFETY: `run_seat` points this at a runner on its own stack, and clears it before that runner is dropped.
     if let Some(runner) = unsafe { RUNNER.get().as_ref() }
         && ptr::eq(Arc::as_ptr(&runner.scheduler), scheduler)
     {
@@ -403,7 +403,7 @@ pub(crate) fn schedule(task: Task) {
     queue(task, Runner::schedule_next);
 }
 
-/// Puts a cell that has used up its turn behind all others.
+/// Queues a cell that has used up its turn behind all others.
 pub(crate) fn schedule_last(task: Task) {
     queue(task, Runner::schedule_last);
 }
@@ -429,12 +429,12 @@ fn queue(task: Task, here: impl FnOnce(&Runner, Task)) {
 
 #[inline(never)]
 fn inject(task: Task) {
-    // The cell may have ended, and its system with it, before the push returns.
+    // The cell may exit, and its system may be dropped, before the push returns.
     let scheduler = task.head().system.scheduler.clone();
     scheduler.inject(task);
 }
 
-/// Wakes a cell whose future waits.
+/// Wakes a cell whose future is pending.
 pub(crate) fn wake<C: AnyCell + 'static>(cell: Arc<C>) {
     if woken(&*cell) {
         schedule(cell);
@@ -455,7 +455,7 @@ pub(crate) fn wake_any(cell: &Task) {
     }
 }
 
-/// Whether the cell has become `Queued`.
+/// Records a wakeup, and returns whether the cell has become `Queued`.
 #[inline]
 fn woken(cell: &(dyn AnyCell + 'static)) -> bool {
     let mut inbox = cell.head().inbox.lock();

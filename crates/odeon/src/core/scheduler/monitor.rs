@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-/// What the monitor remembers of a runner.
+/// The monitor's last observation of a runner.
 #[derive(Clone, Copy)]
 struct SeenRunner {
     activations: u64,
@@ -19,7 +19,7 @@ struct SeenRunner {
 }
 
 impl Scheduler {
-    /// The monitor's thread.
+    /// The main function of the monitor's thread.
     pub(super) fn watch(self: Arc<Self>) {
         let now = Instant::now();
         let mut seen = vec![SeenRunner { activations: 0, progress: (0, 0), since: now }; self.seats.len()];
@@ -75,7 +75,7 @@ impl Scheduler {
             if seen.activations == activations {
                 // The runner has been running the same actor since the last tick.
                 seat.hurry.store(true, Ordering::Relaxed);
-                self.send_off(seat);
+                self.flush(seat);
                 self.relieve_guest(seat);
                 waiting |= seat.next.lock().is_some() || !seat.stealer.is_empty();
             }

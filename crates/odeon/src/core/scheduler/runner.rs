@@ -1,7 +1,7 @@
 //! The main loop of a runner thread: how it finds the next cell to run, and when it sleeps.
 
 use super::{
-    INJECTOR_EVERY, Runner, RunnerBacklog, SLOT_TURNS, SPARE_LINGERS, Scheduler, Task, UNSENT_NANOS, UNSENT_TURNS,
+    INJECTOR_EVERY, Runner, RunnerBacklog, SLOT_TURNS, SPARE_IDLE_TIMEOUT, Scheduler, Task, UNSENT_NANOS, UNSENT_TURNS,
 };
 use crate::core::{clock, run};
 use crossbeam_deque::{Steal, Worker};
@@ -40,7 +40,7 @@ impl Runner {
         })
     }
 
-    /// Leaves the seat to others.
+    /// Releases the seat for another thread.
     pub(super) fn leave(&mut self) {
         let here = self.scheduler.here(self.seat);
         here.awake.store(false, Ordering::SeqCst);
@@ -60,7 +60,7 @@ impl Runner {
     #[inline(never)]
     pub(super) fn schedule_last(&self, task: Task) {
         self.queue.push(task);
-        if !self.scheduler.here(self.seat).brisk.load(Ordering::Relaxed) {
+        if !self.scheduler.here(self.seat).quick.load(Ordering::Relaxed) {
             self.scheduler.wake_one();
         }
     }
@@ -79,7 +79,7 @@ impl Runner {
             return;
         }
         let now = clock::fine();
-        // The one that was watched has had its turn, here or elsewhere.
+        // The observed cell has had its turn, on this runner or on another.
         if waiting.ahead == 0 || queued == 0 {
             (waiting.ahead, waiting.since) = (queued, now);
             here.late.store(false, Ordering::Relaxed);
@@ -101,24 +101,24 @@ impl Runner {
         self.waiting.set(waiting);
     }
 
-    /// Notes how long a turn took; those that take less than `brisk` are short ones.
-    pub(super) fn measure(&self, began: u64, brisk: u64) {
+    /// Records the duration of a turn. Turns count as short while their average is below `quick`.
+    pub(super) fn measure(&self, began: u64, quick: u64) {
         let taken = clock::fine().saturating_sub(began).min(TURN_COUNTS);
-        self.set_pace((self.pace.get() * 3 + taken) / 4, brisk);
+        self.set_pace((self.pace.get() * 3 + taken) / 4, quick);
     }
 
     /// Sets the assumed duration of a turn until some turns have been measured.
-    pub(super) fn set_pace(&self, nanos: u64, brisk: u64) {
+    pub(super) fn set_pace(&self, nanos: u64, quick: u64) {
         self.pace.set(nanos.min(TURN_COUNTS));
-        self.scheduler.here(self.seat).brisk.store(nanos < brisk, Ordering::Relaxed);
+        self.scheduler.here(self.seat).quick.store(nanos < quick, Ordering::Relaxed);
     }
 
     /// Decays the measurement a little.
-    pub(super) fn forget_pace(&self, brisk: u64) {
-        self.set_pace(self.pace.get() - self.pace.get() / 64, brisk);
+    pub(super) fn forget_pace(&self, quick: u64) {
+        self.set_pace(self.pace.get() - self.pace.get() / 64, quick);
     }
 
-    /// The next cell of the own queue.
+    /// Takes the next cell from this runner's queue.
     fn own(&self) -> Option<Task> {
         let task = self.queue.pop();
         let waiting = self.waiting.get();
@@ -153,15 +153,15 @@ impl Runner {
             self.unsent_turns.set(turns);
             let has_waited = turns >= most || turns >= least && u64::from(turns) * self.pace.get() >= UNSENT_NANOS;
             if self.turn_over.get() || has_waited {
-                self.send_off();
+                self.flush();
             }
         }
     }
 
     /// Flushes the messages that this runner's cells have sent.
-    pub(super) fn send_off(&self) {
+    pub(super) fn flush(&self) {
         self.unsent_turns.set(0);
-        self.scheduler.send_off(self.scheduler.here(self.seat));
+        self.scheduler.flush(self.scheduler.here(self.seat));
     }
 
     /// Returns the next cell to run. The order is: the cell that the last one scheduled, this runner's queue, the injector, other queues.
@@ -201,7 +201,7 @@ impl Runner {
         let seats = self.scheduler.used();
         let from = self.random() as usize % seats.len();
         let others = || (0..seats.len()).map(|step| (from + step) % seats.len()).filter(|seat| *seat != self.seat);
-        for seat in others().map(|seat| &seats[seat]).filter(|seat| seat.gives()) {
+        for seat in others().map(|seat| &seats[seat]).filter(|seat| seat.allows_stealing()) {
             loop {
                 match seat.stealer.steal_batch_with_limit_and_pop(&self.queue, 16) {
                     Steal::Success(task) => return Some(task),
@@ -222,17 +222,17 @@ impl Runner {
         state
     }
 
-    /// Whether there is a cell that it could take.
-    pub(super) fn anything(&self) -> bool {
+    /// Returns whether there is a cell that this runner could take.
+    pub(super) fn has_work(&self) -> bool {
         let scheduler = &*self.scheduler;
         !scheduler.injector.is_empty()
             || !self.queue.is_empty()
             // Flushing may have woken a cell that waited for room.
             || scheduler.here(self.seat).next.lock().is_some()
-            || scheduler.used().iter().any(|seat| seat.gives() && !seat.stealer.is_empty())
+            || scheduler.used().iter().any(|seat| seat.allows_stealing() && !seat.stealer.is_empty())
     }
 
-    /// Sleeps until there may be work; `false` if this runner is not needed any more.
+    /// Sleeps until there may be work. Returns `false` if this runner is no longer needed.
     pub(super) fn sleep(&self, spare: bool) -> bool {
         let scheduler = &*self.scheduler;
         scheduler.here(self.seat).awake.store(false, Ordering::SeqCst);
@@ -245,10 +245,10 @@ impl Runner {
         }
         fence(Ordering::SeqCst);
         let mut needed = true;
-        if !self.anything() && !scheduler.stopped.load(Ordering::SeqCst) {
+        if !self.has_work() && !scheduler.stopped.load(Ordering::SeqCst) {
             if spare {
-                std::thread::park_timeout(SPARE_LINGERS);
-                needed = scheduler.blocked.load(Ordering::SeqCst) > 0 || self.anything();
+                std::thread::park_timeout(SPARE_IDLE_TIMEOUT);
+                needed = scheduler.blocked.load(Ordering::SeqCst) > 0 || self.has_work();
             } else {
                 std::thread::park();
             }

@@ -10,35 +10,35 @@ use std::{
     thread::Thread,
 };
 
-/// What others see of a runner. On cache lines of its own: its runner writes to it for each message.
+/// The shared state of a runner. It has its own cache lines, because the runner writes to it for each message.
 #[repr(align(128))]
 pub(crate) struct RunnerSeat {
     pub(super) stealer: Stealer<Task>,
-    /// Where the queue's own end waits while no thread sits here.
+    /// Holds the owner's end of the queue while no thread has this seat.
     pub(super) queue: Mutex<Option<Worker<Task>>>,
     /// The cell that runs next, on the same core.
     pub(super) next: SpinLock<Option<Task>>,
-    /// Counts activations; stands still while one lasts.
+    /// The number of activations. It does not change during an activation.
     pub(super) activations: AtomicU64,
     /// Counts the messages that [`HandlerCounters::count`] has not counted.
     pub(crate) beats: AtomicU64,
-    /// The message that is handled now.
+    /// The message that is being handled.
     pub(crate) message: AtomicPtr<MessageTable>,
-    /// The serial of the actor that is running; zero for none.
+    /// The serial of the running actor, or zero if none is running.
     pub(crate) serial: AtomicU64,
-    /// The monitor has seen this activation last too long: it should let others run.
+    /// Set by the monitor when an activation has lasted too long and should yield.
     pub(crate) hurry: AtomicBool,
-    /// A spare was added for the handler that runs here.
+    /// Whether a spare runner was added because of the handler that runs here.
     pub(super) blocked: AtomicBool,
-    /// Its turns are short: it gets to what waits before another runner would have woken up.
-    pub(super) brisk: AtomicBool,
-    /// Something has waited in its queue for long.
+    /// Whether turns are so short that this runner reaches its queued cells before another runner could wake up.
+    pub(super) quick: AtomicBool,
+    /// Whether a cell has waited long in this runner's queue.
     pub(super) late: AtomicBool,
-    /// Its runner does not sleep.
+    /// Whether the runner is awake.
     pub(super) awake: AtomicBool,
     /// A guest sits there who goes back to wait for work from outside (GU-2).
     pub(super) brings: AtomicBool,
-    /// Its cells sent something that is still to be sent off.
+    /// Whether the runner's cells have queued messages that are not flushed yet.
     pub(super) unsent: AtomicBool,
     pub(super) taken: AtomicBool,
     pub(super) thread: Mutex<Option<Thread>>,
@@ -46,7 +46,7 @@ pub(crate) struct RunnerSeat {
 }
 
 impl RunnerSeat {
-    /// Whether its runner has been at one actor for a while.
+    /// Returns whether the runner has been running one actor for a while.
     pub(super) fn is_stuck(&self) -> bool {
         self.hurry.load(Ordering::Relaxed) || self.blocked.load(Ordering::Relaxed)
     }
@@ -62,15 +62,15 @@ impl RunnerSeat {
         (self.beats.load(Ordering::Relaxed), self.table().map_or(0, |table| self.counters.progress(&table.key)))
     }
 
-    /// Whether others may take from its queue.
-    pub(super) fn gives(&self) -> bool {
+    /// Returns whether other runners may steal from this queue.
+    pub(super) fn allows_stealing(&self) -> bool {
         self.taken.load(Ordering::Relaxed)
-            && (self.late.load(Ordering::Relaxed) || !self.brisk.load(Ordering::Relaxed) || self.is_stuck())
+            && (self.late.load(Ordering::Relaxed) || !self.quick.load(Ordering::Relaxed) || self.is_stuck())
     }
 
-    /// Whether its runner will soon look for what was injected.
-    pub(super) fn looks_soon(&self) -> bool {
-        self.awake.load(Ordering::Relaxed) && self.brisk.load(Ordering::Relaxed) && !self.is_stuck()
+    /// Returns whether the runner will check the injector soon.
+    pub(super) fn checks_injector_soon(&self) -> bool {
+        self.awake.load(Ordering::Relaxed) && self.quick.load(Ordering::Relaxed) && !self.is_stuck()
     }
 
     pub(super) fn new() -> Self {
@@ -85,7 +85,7 @@ impl RunnerSeat {
             serial: AtomicU64::new(0),
             hurry: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
-            brisk: AtomicBool::new(false),
+            quick: AtomicBool::new(false),
             late: AtomicBool::new(false),
             awake: AtomicBool::new(false),
             brings: AtomicBool::new(false),

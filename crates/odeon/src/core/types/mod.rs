@@ -95,7 +95,7 @@ impl ActorType {
             (Box::new(durable) as Box<dyn AnyDurable>, policy)
         });
         if durable.is_some() {
-            // Its state waits for the next instance.
+            // The state is kept for the next instance.
             options.on_stop = OnStop::Dormant;
         }
         Self {
@@ -117,7 +117,7 @@ impl ActorType {
         self.dynamic.as_ref().map_or_else(self.args_shape, |class| class.args.shape())
     }
 
-    /// The handler of a message.
+    /// Returns the handler of a message.
     #[inline]
     pub(crate) fn find(&self, type_id: u64) -> Option<&HandlerEntry> {
         self.handlers.get(&type_id).or_else(|| self.find_renamed(type_id))
@@ -131,7 +131,7 @@ impl ActorType {
         self.handlers().find(|entry| entry.other_type_ids().any(|other| other == type_id))
     }
 
-    /// All its handlers, in no order.
+    /// Returns all handlers, in arbitrary order.
     pub(crate) fn handlers(&self) -> impl Iterator<Item = &HandlerEntry> {
         self.handlers.values()
     }
@@ -158,7 +158,7 @@ impl ActorType {
         (&**durable as &dyn Any).downcast_ref()
     }
 
-    /// The policy that the type declares.
+    /// Returns the policy that the type declares.
     pub(crate) fn policy(&self) -> Policy {
         Policy {
             on_stop: self.options.on_stop,
@@ -184,7 +184,7 @@ impl ActorType {
         )))
     }
 
-    /// The type as a worker announces it.
+    /// Returns the description of the type that a worker announces.
     pub(crate) fn info(&self) -> TypeInfo {
         let mut messages: Vec<_> = self.handlers.values().map(HandlerEntry::info).collect();
         messages.sort_by(|one, two| one.name.cmp(&two.name));
@@ -317,7 +317,7 @@ impl HandlerEntry {
         (self.read)(self, written, bytes, origin, handle)
     }
 
-    /// The handle of an ask whose asker is in another process.
+    /// Creates the reply handle of an ask from another process.
     pub(crate) fn remote_reply(
         &self,
         facts: AskFacts,

@@ -55,7 +55,7 @@ pub(crate) enum EndReport {
         /// Whether nothing is pending or unreported, so that the flow can be removed.
         idle: bool,
     },
-    /// Within a few milliseconds.
+    /// Report within a few milliseconds.
     Soon,
     /// Immediately.
     Now,

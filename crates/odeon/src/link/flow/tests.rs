@@ -79,7 +79,7 @@ fn counted<K>(lost: Option<(K, Vec<u32>)>) -> Option<(K, u32)> {
 }
 
 #[test]
-fn the_window_is_credit() {
+fn settling_a_message_frees_its_place_in_the_window() {
     let mut sending = Sending::new(1, 1);
     for sequence in 0..FLOW_FIRST_WINDOW {
         let numbers = go(sending.send(&"k", AGENT));
@@ -98,7 +98,7 @@ fn the_window_is_credit() {
 }
 
 #[test]
-fn a_flow_takes_more_once_its_receiver_says_so() {
+fn a_window_grows_when_the_receiver_allows_it() {
     let mut sending = Sending::new(1, 1);
     (0..FLOW_FIRST_WINDOW).for_each(|_| _ = go(sending.send(&1, AGENT)));
     let count = Arc::new(Count::default());
@@ -130,7 +130,7 @@ fn a_full_table_opens_flows_again_after_one_has_settled() {
 }
 
 #[test]
-fn a_flow_with_a_message_that_is_not_small_keeps_to_the_first_window() {
+fn a_flow_with_a_larger_message_keeps_its_initial_window() {
     let mut sending = Sending::new(1, 1);
     go(sending.send(&1, AGENT));
     sending.widen(1);
@@ -144,7 +144,7 @@ fn a_flow_with_a_message_that_is_not_small_keeps_to_the_first_window() {
 
 /// Each flow is within its own window, but together they would fill the agents' queues.
 #[test]
-fn the_more_receivers_are_behind_the_less_goes_to_each() {
+fn windows_shrink_as_more_receivers_fall_behind() {
     for bytes in [64, 1_000, 100_000] {
         let (mut sending, mut sent) = (Sending::new(1, 1), 0);
         for round in 0..FLOW_FIRST_WINDOW {
@@ -168,7 +168,7 @@ fn the_more_receivers_are_behind_the_less_goes_to_each() {
 
 /// Such messages may be passed on to a process of an older build, which cannot distinguish more sequence numbers.
 #[test]
-fn a_flow_to_a_name_or_a_troupe_keeps_to_the_first_window() {
+fn a_flow_to_a_name_or_a_troupe_keeps_its_initial_window() {
     for to in [FlowTarget::Name("test/a".into()), FlowTarget::Troupe(at_place(1))] {
         let (mut sending, key) = (Sending::new(1, 1), FlowKey { from: Serial(1), to, lane: 0 });
         (0..FLOW_FIRST_WINDOW).for_each(|_| _ = go(sending.send(&key, AGENT)));
@@ -182,7 +182,7 @@ fn a_flow_to_a_name_or_a_troupe_keeps_to_the_first_window() {
 
 /// Otherwise two senders whose messages are too large for the window would wake each other endlessly.
 #[test]
-fn a_number_that_is_given_back_wakes_nobody() {
+fn an_undone_send_wakes_no_sender() {
     let mut sending = Sending::new(1, 1);
     go(sending.send(&1, AGENT));
     sending.widen(1);
@@ -195,7 +195,7 @@ fn a_number_that_is_given_back_wakes_nobody() {
 }
 
 #[test]
-fn flows_beside_one_another_have_one_order_as_long_as_any_of_them_is_open() {
+fn parallel_flows_share_an_ordering_id_while_any_is_open() {
     const ORDER: u32 = (1 << FLOW_ORDER_BITS) - 1;
     let mut sending = Sending::new(3, 16);
     let mut open = |key| go(sending.send(&key, AGENT)).flow;
@@ -267,7 +267,7 @@ fn a_route_changes_only_with_nothing_outstanding() {
 }
 
 #[test]
-fn the_first_place_an_agent_names_is_taken_at_once_a_later_one_is_not() {
+fn only_the_first_resolved_location_is_used_immediately() {
     let mut sending = Sending::new(1, 1);
     let unresolved = CurrentRoute { version: 4, ..AGENT };
     assert_eq!(go(sending.send(&1, unresolved)).route, FlowRoute::Agent);
@@ -278,7 +278,7 @@ fn the_first_place_an_agent_names_is_taken_at_once_a_later_one_is_not() {
 }
 
 #[test]
-fn a_sender_that_waits_until_all_has_ended_waits_only_for_its_own_messages() {
+fn a_draining_sender_waits_only_for_its_own_messages() {
     let mut sending = Sending::new(1, 1);
     let key = |from, to: &str, lane| FlowKey { from: Serial(from), to: FlowTarget::Name(to.into()), lane };
     let [first, beside, _] =
@@ -303,7 +303,7 @@ fn fence_all(sending: &mut Sending<i32>, ways: &[Via]) -> Vec<FlowFence<i32>> {
 const GONE: Via = Via::Place(Direct { node: NodeId(1), boot: Boot(1), serial: Serial(7) });
 
 #[test]
-fn what_is_outstanding_behind_a_fence_is_lost() {
+fn messages_still_outstanding_after_a_fence_are_lost() {
     let mut sending = Sending::new(1, 1);
     (0..4).for_each(|_| _ = go(sending.send(&1, at(7, 0, 0, 0))));
     let fences = fence_all(&mut sending, &[GONE]);
@@ -317,7 +317,7 @@ fn what_is_outstanding_behind_a_fence_is_lost() {
 }
 
 #[test]
-fn fences_go_one_way_after_the_other() {
+fn fences_take_one_route_at_a_time() {
     let mut sending = Sending::new(1, 1);
     (0..2).for_each(|_| _ = go(sending.send(&1, AGENT)));
     assert_eq!(fence_all(&mut sending, &[Via::Agent, GONE])[0].numbers.route, FlowRoute::Place(at_place(7), 0));
@@ -385,7 +385,7 @@ fn a_sender_beyond_its_window_is_noticed() {
 }
 
 #[test]
-fn reports_are_ranges_and_say_each_number_once() {
+fn reports_list_each_number_once_in_ranges() {
     let mut ledger = FlowLedger::default();
     (0..10).for_each(|sequence| ledger.receive(sequence, NO_WISH).unwrap());
     for sequence in [1, 2, 5] {
@@ -401,7 +401,7 @@ fn reports_are_ranges_and_say_each_number_once() {
 }
 
 #[test]
-fn a_message_counts_once_under_its_first_end() {
+fn a_message_is_counted_once_under_its_first_outcome() {
     let mut sending = Sending::new(1, 1);
     (0..9).for_each(|_| _ = go(sending.send(&1, AGENT)));
     assert_eq!(sending.settled(1, 0, 3).ended, 3);
@@ -425,7 +425,7 @@ fn a_message_counts_once_under_its_first_end() {
 }
 
 #[test]
-fn fences_are_counted_nowhere() {
+fn fences_are_not_counted() {
     let (mut sending, mut ledger) = (Sending::new(1, 1), FlowLedger::default());
     (0..4).for_each(|sequence| {
         let _ = go(sending.send(&1, at(7, 0, 0, 0)));
@@ -455,7 +455,7 @@ fn fences_are_counted_nowhere() {
 }
 
 #[test]
-fn what_ends_twice_at_its_receiver_counts_once() {
+fn a_message_that_its_receiver_settles_twice_is_counted_once() {
     let mut ledger = FlowLedger::default();
     ledger.receive(0, NO_WISH).unwrap();
     ledger.end(0, MessageEnd::Handled);

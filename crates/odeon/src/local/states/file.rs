@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_has_a_file_of_its_own() {
+    fn each_name_has_its_own_file() {
         let path = |name: &str| path_of(Path::new(""), name).into_os_string().into_string().unwrap();
         assert_eq!(path("poll.question/pizza"), "poll.question%2fpizza.state");
         assert_eq!(path("../etc"), "%2e.%2fetc.state");
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_no_state() {
+    fn a_damaged_file_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let file = StateFile { name: "a/b".into(), id: SaveId { epoch: 3, number: 4 }, state: vec![1, 2, 3].into() };
         let path = path_of(folder.path(), "a/b");
