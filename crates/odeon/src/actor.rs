@@ -78,10 +78,7 @@ pub trait Actor: Sized + Send + 'static {
     /// Runs when a message that this actor sent with `tell` is returned. The default implementation logs it at debug level.
     fn returned(&mut self, back: Returned, ctx: &mut Context<Self>) -> impl Future<Output = Result> + Send {
         let _ = ctx;
-        tracing::debug!(
-            actor = Self::TYPE, to = %back.to(), reason = %back.reason(), text = back.text(),
-            "a message was returned"
-        );
+        log_returned(Self::TYPE, &back);
         ready(Ok(()))
     }
 
@@ -101,6 +98,10 @@ pub trait Actor: Sized + Send + 'static {
 
     /// Registers the actor's handlers by calling `table.add::<M>()` for each message type `M`.
     fn handlers(table: &mut HandlerTable<Self>);
+}
+
+fn log_returned(actor: &str, back: &Returned) {
+    tracing::debug!(actor, to = %back.to(), reason = %back.reason(), text = back.text(), "a message was returned");
 }
 
 /// An actor that handles messages of type `M`.

@@ -297,11 +297,7 @@ impl<A: Actor> Context<A> {
     /// Returns `Error::Other` if the actor type is not durable or is `transactional`, or if the actor has no global name. If the state cannot be persisted,
     /// returns the cause, for example `Error::NoQuorum`.
     pub fn save(&self, actor: &A) -> impl Future<Output = Result> + Send + use<A> {
-        self.save_at(actor, SavePoint::MidHandler)
-    }
-
-    pub(crate) fn save_at(&self, actor: &A, point: SavePoint) -> impl Future<Output = Result> + Send + use<A> {
-        untyped::save(&self.cell.shared_any(), actor, point)
+        untyped::save(&self.cell.shared_any(), actor, SavePoint::MidHandler)
     }
 
     /// Yields to the scheduler, so that other actors can run before this handler continues.

@@ -1,7 +1,6 @@
 //! The operations of a [`Context`](super::Context) that dynamic actors share.
 
 use crate::{
-    actor::Actor,
     core::{
         AnyCell, MessageOrigin,
         cell::Head,
@@ -15,7 +14,7 @@ use crate::{
     reference::{RawRef, SendRefusal},
 };
 use odeon_protocol::{Address, workflow::SentMessage};
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 pub(crate) fn parent(head: &Head) -> Option<Address> {
@@ -46,11 +45,11 @@ pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, (tell, a
     }
 }
 
-pub(crate) fn save<A: Actor>(
+pub(crate) fn save(
     cell: &Arc<dyn AnyCell>,
-    actor: &A,
+    actor: &dyn Any,
     point: SavePoint,
-) -> impl Future<Output = Result> + Send + use<A> {
+) -> impl Future<Output = Result> + Send + use<> {
     let head = cell.head();
     let (waiter, saved) = oneshot::channel();
     match &head.saves {

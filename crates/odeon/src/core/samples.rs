@@ -33,7 +33,7 @@ impl ActorType {
 
     fn value_details(&self) -> Vec<ValueDetails> {
         let mut all = vec![self.args_shape().into_details(ValueRole::Args)];
-        all.extend(self.durable.iter().flat_map(|(durable, _)| durable.details()));
+        all.extend(self.durable.iter().flat_map(|durable| durable.details()));
         for entry in self.handlers() {
             let type_ids = [entry.tell.type_id].into_iter().chain(entry.other_type_ids());
             all.extend(type_ids.map(|id| entry.shape().into_details(ValueRole::Message(id))));
@@ -78,7 +78,7 @@ impl ActorType {
             name: self.name.to_owned(),
             aliases: self.aliases.iter().map(|alias| (*alias).to_owned()).collect(),
             args: self.args_shape().into_described(),
-            state: self.durable.as_ref().map(|(durable, _)| durable.describe()),
+            state: self.durable.as_ref().map(|durable| durable.describe()),
             messages,
         }
     }
@@ -86,7 +86,7 @@ impl ActorType {
     /// Returns everything that the type writes, for agents and workers of earlier releases.
     fn samples(&self) -> Vec<ShapeSample> {
         let mut written = vec![(SampleKind::Args, self.args_shape().into_bytes())];
-        written.extend(self.durable.as_ref().map(|(durable, _)| (SampleKind::State, durable.sample())));
+        written.extend(self.durable.as_ref().map(|durable| (SampleKind::State, durable.sample())));
         for entry in self.handlers() {
             written.push((SampleKind::Message(entry.tell.type_id), entry.shape().into_bytes()));
             written.push((SampleKind::Reply(entry.tell.type_id), entry.reply_shape().into_bytes()));
@@ -103,7 +103,7 @@ impl ActorType {
             (SampleKind::State, None) => {
                 return Some(format!("the state of {}: the type is not durable in that version", self.name));
             }
-            (SampleKind::State, Some((durable, _))) => {
+            (SampleKind::State, Some(durable)) => {
                 return durable.check(&sample.bytes.0).err().map(|why| format!("the state of {}: {why}", self.name));
             }
             (SampleKind::Args, _) => ("the arguments".to_owned(), self.args_shape()),

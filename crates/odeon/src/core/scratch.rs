@@ -124,7 +124,7 @@ impl Scratch {
         cx: &mut Context<'_>,
     ) -> PollStep {
         let layout = Layout::new::<F>();
-        let small = is_small(layout);
+        let small = const { is_small(Layout::new::<F>()) };
         let place = if small { self.place } else { allocate(layout) }.cast::<F>();
         let mut made = false;
         let polled = catch_unwind(AssertUnwindSafe(|| {
@@ -146,16 +146,11 @@ impl Scratch {
                 if small {
                     self.place = Buffer::take();
                 }
-                self.parked = Some(Parked::new(place));
+                self.parked = Some(Parked(erase(place)));
                 return PollStep::Parked;
             }
-            Err(panic) => {
-                if made {
-                    // SAFETY: the future was written above, has not been dropped, and is not used again.
-                    let _ = catch_unwind(AssertUnwindSafe(|| unsafe { place.drop_in_place() }));
-                }
-                PollStep::Panicked(Box::new((panic_text(&*panic),)))
-            }
+            // SAFETY: if `made` is set, the future was written above, has not been dropped, and is not used again.
+            Err(panic) => unsafe { panicked(panic, if made { Some(erase(place)) } else { None }) },
         };
         if !small {
             // SAFETY: the memory was allocated above with this layout, and the future in it has been dropped.
@@ -163,6 +158,92 @@ impl Scratch {
         }
         step
     }
+
+    /// Does the same as [`Self::run`] through a vtable, so that little code is compiled for each hook. `make` must not panic.
+    ///
+    /// # Safety
+    /// See [`Self::run`].
+    pub(crate) unsafe fn run_hook<F: Future<Output = StepEnd> + Send>(
+        &mut self,
+        make: impl FnOnce() -> F,
+        cx: &mut Context<'_>,
+    ) -> PollStep {
+        let place = self.place_for(Layout::new::<F>()).cast::<F>();
+        // SAFETY: the memory is large enough, aligned, exclusively owned and holds no value. The caller guarantees the rest.
+        unsafe {
+            place.write(make());
+            self.poll_first(erase(place), cx)
+        }
+    }
+
+    /// Returns the memory for a new future. It is a new allocation unless the future fits into the buffer.
+    #[inline]
+    fn place_for(&self, layout: Layout) -> NonNull<u8> {
+        if is_small(layout) { self.place } else { allocate(layout) }
+    }
+
+    /// Takes ownership of a new future and polls it once.
+    ///
+    /// # Safety
+    /// See [`Self::run`]. The future must have been written to the memory that [`Self::place_for`] returned last.
+    unsafe fn poll_first(&mut self, mut future: NonNull<WorkFuture>, cx: &mut Context<'_>) -> PollStep {
+        // SAFETY: the future is initialized.
+        let layout = unsafe { Layout::for_value(future.as_ref()) };
+        // SAFETY: the future is not moved before it is dropped in place.
+        let polled = catch_unwind(AssertUnwindSafe(|| unsafe { Pin::new_unchecked(future.as_mut()) }.poll(cx)));
+        let step = match polled {
+            Ok(Poll::Ready(end)) => {
+                // SAFETY: the future is not used again.
+                unsafe { drop_guarded(future) };
+                PollStep::Done(end)
+            }
+            Ok(Poll::Pending) => {
+                if is_small(layout) {
+                    self.place = Buffer::take();
+                }
+                self.parked = Some(Parked(future));
+                return PollStep::Parked;
+            }
+            // SAFETY: the future is not used again.
+            Err(panic) => unsafe { panicked(panic, Some(future)) },
+        };
+        if !is_small(layout) {
+            // SAFETY: `place_for` has allocated the memory with this layout, and the future in it has been dropped.
+            unsafe { dealloc(future.as_ptr().cast(), layout) };
+        }
+        step
+    }
+}
+
+/// Erases the type and the lifetime of a future. The caller of [`Scratch::run`] keeps the borrowed data alive.
+#[inline]
+fn erase<F: Future<Output = StepEnd>>(place: NonNull<F>) -> NonNull<WorkFuture> {
+    let work: NonNull<dyn Future<Output = StepEnd> + '_> = place;
+    // SAFETY: only the lifetime of a raw pointer changes.
+    unsafe { std::mem::transmute::<NonNull<dyn Future<Output = StepEnd> + '_>, NonNull<WorkFuture>>(work) }
+}
+
+/// Drops a future in place. A panic in a destructor aborts the drop, but does not stop the runner.
+///
+/// # Safety
+/// The future must be initialized, and must not be used again.
+#[inline]
+unsafe fn drop_guarded(future: NonNull<WorkFuture>) {
+    // SAFETY: guaranteed by the caller.
+    let _ = catch_unwind(AssertUnwindSafe(|| unsafe { future.drop_in_place() }));
+}
+
+/// Drops what is left of a future after a panic.
+///
+/// # Safety
+/// See [`drop_guarded`].
+#[cold]
+unsafe fn panicked(panic: Box<dyn Any + Send>, future: Option<NonNull<WorkFuture>>) -> PollStep {
+    if let Some(future) = future {
+        // SAFETY: guaranteed by the caller.
+        unsafe { drop_guarded(future) };
+    }
+    PollStep::Panicked(Box::new((panic_text(&*panic),)))
 }
 
 impl Drop for Scratch {
@@ -178,12 +259,6 @@ pub(crate) struct Parked(NonNull<WorkFuture>);
 unsafe impl Send for Parked {}
 
 impl Parked {
-    fn new<F: Future<Output = StepEnd>>(place: NonNull<F>) -> Self {
-        let work: NonNull<dyn Future<Output = StepEnd> + '_> = place;
-        // SAFETY: only the lifetime changes. The caller of `Scratch::run` keeps the borrowed data alive.
-        Self(unsafe { std::mem::transmute::<NonNull<dyn Future<Output = StepEnd> + '_>, NonNull<WorkFuture>>(work) })
-    }
-
     /// Polls the future again, and returns it if it is still pending.
     #[inline]
     pub(crate) fn poll(mut self, cx: &mut Context<'_>) -> Result<PollStep, Self> {
@@ -201,8 +276,8 @@ impl Drop for Parked {
     fn drop(&mut self) {
         // SAFETY: F-1. The future is still alive when its layout is read.
         let layout = unsafe { Layout::for_value(self.0.as_ref()) };
-        // SAFETY: F-1. The future is dropped only here. A panic in a destructor aborts the drop, but does not stop the runner.
-        let _ = catch_unwind(AssertUnwindSafe(|| unsafe { self.0.drop_in_place() }));
+        // SAFETY: F-1. The future is dropped only here.
+        unsafe { drop_guarded(self.0) };
         if is_small(layout) {
             Buffer::give(self.0.cast());
         } else {

@@ -23,10 +23,14 @@ const PASSES_MAX: usize = 64;
 /// Returns whether a type, or a type inside it, needs a self-describing format. A type that rejects the sample values is not inspected
 /// further.
 pub(crate) fn needs_self_description<'de, T: Deserialize<'de>>() -> bool {
+    inspect(|reader| drop(T::deserialize(reader)))
+}
+
+fn inspect(deserialize: fn(TypeReader<'_>)) -> bool {
     let seen = SeenTypes::default();
     for turn in 0..PASSES_MAX {
         seen.values.set(0);
-        drop(T::deserialize(TypeReader { seen: &seen, depth: 0, turn }));
+        deserialize(TypeReader { seen: &seen, depth: 0, turn });
         if seen.needs_description.get() || turn + 1 >= seen.variants.get() {
             break;
         }

@@ -10,7 +10,9 @@ use postcard::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
+    any::{Any, type_name},
     cell::RefCell,
+    fmt::Display,
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -63,9 +65,7 @@ pub(crate) fn write<T: Serialize + ?Sized>(codec: Codec, value: &T) -> Result<Ve
             postcard(value, Vec::with_capacity(SMALL)).map_err(|error| cannot::<T>("be serialized", &error))
         }
         Codec::Json => serde_json::to_vec(value).map_err(|error| cannot::<T>("be serialized as JSON", &error)),
-        Codec::Raw | Codec::Cbor => {
-            Err(cannot::<T>("be serialized", &format!("codec {codec:?} only supports raw bytes")))
-        }
+        Codec::Raw | Codec::Cbor => Err(cannot_write(type_name::<T>(), codec)),
     }
 }
 
@@ -180,9 +180,9 @@ pub(crate) fn read<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T>
 /// Deserializes JSON, and fails if it has a field that the type does not know.
 #[cold]
 pub(crate) fn read_strict_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    caught(|| match crate::json::decode_noting_unknown(bytes) {
+    caught_cold(&mut || match crate::json::decode_noting_unknown(bytes) {
         Ok((value, None)) => Ok(value),
-        Ok((_, Some(field))) => Err(cannot::<T>("be deserialized from JSON", &format!("unknown field `{field}`"))),
+        Ok((_, Some(field))) => Err(unknown_field(type_name::<T>(), &field)),
         Err(error) => Err(cannot::<T>("be deserialized from JSON", &error)),
     })
 }
@@ -190,8 +190,20 @@ pub(crate) fn read_strict_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 /// Runs a value's own code, and converts a panic into an error.
 #[inline]
 pub(crate) fn caught<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
-    let panicked = |why: String| cannot::<T>("be deserialized", &format!("its code panicked: {why}"));
-    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| Err(panicked(panic_text(&*panic))))
+    match catch_unwind(AssertUnwindSafe(read)) {
+        Ok(result) => result,
+        Err(panic) => Err(panicked(type_name::<T>(), panic)),
+    }
+}
+
+/// Does the same as [`caught`] through indirect calls, so that less code is compiled for each caller.
+pub(crate) fn caught_cold<T>(read: &mut dyn FnMut() -> Result<T>) -> Result<T> {
+    fn run(type_name: &str, read: &mut dyn FnMut()) -> Result {
+        catch_unwind(AssertUnwindSafe(read)).map_err(|panic| panicked(type_name, panic))
+    }
+    let mut result = None;
+    run(type_name::<T>(), &mut || result = Some(read()))?;
+    result.expect("the closure has returned")
 }
 
 #[inline]
@@ -199,19 +211,52 @@ fn read_unguarded<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T> 
     match codec {
         Codec::Postcard => match postcard::take_from_bytes(bytes) {
             Ok((value, [])) => Ok(value),
-            Ok((_, rest)) => {
-                Err(cannot::<T>("be deserialized", &format!("unexpected trailing bytes ({})", rest.len())))
-            }
+            Ok((_, rest)) => Err(trailing_bytes(type_name::<T>(), rest.len())),
             Err(error) => Err(cannot::<T>("be deserialized", &error)),
         },
-        Codec::Json => crate::json::decode(bytes).map_err(|error| cannot::<T>("be deserialized from JSON", &error)),
-        Codec::Raw | Codec::Cbor => Err(cannot::<T>("be deserialized", &format!("codec {codec:?} is not supported"))),
+        Codec::Json => match crate::json::decode(bytes) {
+            Ok(value) => Ok(value),
+            Err(error) => Err(cannot::<T>("be deserialized from JSON", &error)),
+        },
+        Codec::Raw | Codec::Cbor => Err(cannot_read(type_name::<T>(), codec)),
     }
 }
 
 #[cold]
-fn cannot<T: ?Sized>(what: &str, why: &dyn std::fmt::Display) -> Error {
-    Error::new(Reason::Decode, format!("{} cannot {what}: {why}", std::any::type_name::<T>()))
+fn cannot<T: ?Sized>(what: &str, why: &dyn Display) -> Error {
+    codec_error(type_name::<T>(), what, why)
+}
+
+// These errors take the name of the type, so that they are not compiled for each message.
+
+#[cold]
+fn codec_error(type_name: &str, what: &str, why: &dyn Display) -> Error {
+    Error::new(Reason::Decode, format!("{type_name} cannot {what}: {why}"))
+}
+
+#[cold]
+fn cannot_write(type_name: &str, codec: Codec) -> Error {
+    codec_error(type_name, "be serialized", &format_args!("codec {codec:?} only supports raw bytes"))
+}
+
+#[cold]
+fn cannot_read(type_name: &str, codec: Codec) -> Error {
+    codec_error(type_name, "be deserialized", &format_args!("codec {codec:?} is not supported"))
+}
+
+#[cold]
+fn trailing_bytes(type_name: &str, count: usize) -> Error {
+    codec_error(type_name, "be deserialized", &format_args!("unexpected trailing bytes ({count})"))
+}
+
+#[cold]
+fn unknown_field(type_name: &str, field: &str) -> Error {
+    codec_error(type_name, "be deserialized from JSON", &format_args!("unknown field `{field}`"))
+}
+
+#[cold]
+fn panicked(type_name: &str, panic: Box<dyn Any + Send>) -> Error {
+    codec_error(type_name, "be deserialized", &format_args!("its code panicked: {}", panic_text(&*panic)))
 }
 
 #[cfg(test)]

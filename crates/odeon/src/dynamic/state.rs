@@ -1,15 +1,15 @@
 //! Saves and loads a dynamic actor, in the same format as a Rust one.
 
-use super::{ActorContext, DynamicActor, ValueType};
+use super::{ActorContext, DynamicActor, Instance, ValueType};
 use crate::{
     error::Result,
     shape::ShapeWriter,
-    state::{Durable, LoadError, Loading, SavedField, StateAccess, StateLayout, unreadable},
+    state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, actor_ref, unreadable},
 };
 use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
-use std::{collections::BTreeMap, time::Duration};
+use std::{any::Any, collections::BTreeMap, time::Duration};
 
-/// The equivalent of a [`Durable`].
+/// The equivalent of a [`Durable`](crate::Durable).
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the fields are options of `#[actor]`")]
 pub struct StateDefinition {
@@ -26,20 +26,21 @@ pub struct StateDefinition {
 }
 
 impl StateDefinition {
-    pub(crate) fn into_durable(self) -> Durable<DynamicActor> {
+    pub(crate) fn into_durable(self) -> ErasedDurable {
         let fields = |ty: &ValueType| StateSchema::fields_of(ty.parsed_shape());
         let access = DynamicState { ty: self.state, layout: StateLayout::new(fields(self.state)) };
-        let mut durable = Durable::with_access(Box::new(access), fields(self.state), self.has_unsaved_fields);
+        let mut durable = ErasedDurable::new(Box::new(access), fields(self.state), self.has_unsaved_fields);
         let policy = &mut durable.policy;
         (policy.always, policy.idle, policy.expire) = (self.always, self.idle, self.expire);
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {
-            let apply = move |actor: &mut DynamicActor, loading: &Loading<'_>| {
-                actor.instance.load_state(&loading.read_seed(&old.ty, &[])?, Some(index)).map_err(LoadError::Instance)
+            let apply = move |actor: &mut dyn Any, loading: &Loading<'_>| {
+                instance(actor).load_state(&loading.read_seed(&old.ty, &[])?, Some(index)).map_err(LoadError::Instance)
             };
-            durable = durable.with_upgrade(|| old.shape(), fields(old), Box::new(apply));
+            durable.add_upgrade(Box::new(|| old.shape()), fields(old), Box::new(apply));
         }
-        self.purge.iter().fold(durable, |durable, field| durable.purge(field))
+        self.purge.iter().for_each(|field| durable.purge(field));
+        durable
     }
 }
 
@@ -57,17 +58,21 @@ struct DynamicState {
     layout: StateLayout,
 }
 
-impl StateAccess<DynamicActor> for DynamicState {
-    fn write(&self, actor: &DynamicActor, carried: &[SavedField]) -> Result<Vec<u8>> {
-        let values = actor.instance.write_state().map_err(|why| unreadable(self.ty.name, "be serialized", &why))?;
+fn instance(actor: &dyn Any) -> &dyn Instance {
+    &*actor_ref::<DynamicActor>(actor).instance
+}
+
+impl StateAccess for DynamicState {
+    fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
+        let values = instance(actor).write_state().map_err(|why| unreadable(self.ty.name, "be serialized", &why))?;
         Ok(self.layout.write(&values, carried))
     }
 
-    fn read(&self, actor: &mut DynamicActor, loading: &Loading<'_>) -> Result<(), LoadError> {
+    fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError> {
         // A transaction also undoes a handler that has left a value of the wrong type, and it has every field.
-        let missing = if loading.has_every_field() { Ok(Vec::new()) } else { actor.instance.write_state() };
+        let missing = if loading.has_every_field() { Ok(Vec::new()) } else { instance(actor).write_state() };
         let missing = missing.map_err(LoadError::Instance)?;
-        actor.instance.load_state(&loading.read_seed(&self.ty.ty, &missing)?, None).map_err(LoadError::Instance)
+        instance(actor).load_state(&loading.read_seed(&self.ty.ty, &missing)?, None).map_err(LoadError::Instance)
     }
 
     fn layout(&self) -> &StateLayout {

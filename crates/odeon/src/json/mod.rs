@@ -122,9 +122,26 @@ pub(crate) fn decode_seed<'de, S: DeserializeSeed<'de> + Copy>(
     seed: S,
     body: &'de [u8],
 ) -> Result<(S::Value, Option<String>), serde_json::Error> {
-    let parse = |body: &'de [u8]| parse(seed, body);
+    let mut value = None;
+    let unknown = decode_with(body, &mut |json, mut note| {
+        value = Some(seed.deserialize(serde_ignored::Deserializer::new(json, &mut note))?);
+        Ok(())
+    })?;
+    Ok((value.expect("a successful read has stored the value"), unknown))
+}
+
+/// Deserializes a value and stores it. The second argument receives the unknown fields.
+///
+/// Both closures are trait objects. Otherwise each message would get its own copy of the deserializers of its fields.
+type ReadValue<'a, 'de> =
+    dyn FnMut(&mut JsonInput<'de>, &mut dyn FnMut(serde_ignored::Path<'_>)) -> serde_json::Result<()> + 'a;
+type JsonInput<'de> = serde_json::Deserializer<serde_json::de::SliceRead<'de>>;
+
+/// Reads the body, or one of its equivalents for a type without fields. Returns the path of the first unknown field.
+fn decode_with<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_json::Result<Option<String>> {
+    let mut parse = |body: &'de [u8]| parse(body, read);
     let error = match parse(body) {
-        Ok(value) => return Ok(value),
+        Ok(unknown) => return Ok(unknown),
         Err(error) => error,
     };
     if !matches!(body.trim_ascii(), b"" | b"null" | b"{}") {
@@ -133,22 +150,19 @@ pub(crate) fn decode_seed<'de, S: DeserializeSeed<'de> + Copy>(
     let error = if body.trim_ascii().is_empty() { None } else { Some(error) };
     // A unit is serialized as `null` and an empty struct as `{}`. For a struct with fields, the second error names the missing field.
     match (parse(b"null"), error) {
-        (Ok(value), _) => Ok(value),
+        (Ok(unknown), _) => Ok(unknown),
         (Err(_), None) => parse(b"{}"),
         (Err(_), Some(error)) => parse(b"{}").map_err(|_| error),
     }
 }
 
-fn parse<'de, S: DeserializeSeed<'de>>(
-    seed: S,
-    body: &'de [u8],
-) -> Result<(S::Value, Option<String>), serde_json::Error> {
+fn parse<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_json::Result<Option<String>> {
     let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
     let mut note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
     newest_names::take_unknown();
-    let value = seed.deserialize(serde_ignored::Deserializer::new(&mut json, &mut note))?;
+    read(&mut json, &mut note)?;
     json.end()?;
-    Ok((value, unknown.or_else(newest_names::take_unknown)))
+    Ok(unknown.or_else(newest_names::take_unknown))
 }
 
 /// Logs at most one warning in ten seconds for each thread, because a client usually repeats its mistake in every request.

@@ -113,10 +113,12 @@ impl ShapeWriter {
     }
 
     pub(crate) fn written<T: Schema>() -> Self {
-        Self::written_by(T::FINGERPRINT, T::shape)
+        // All function pointers share one vtable, whereas each function item would get its own.
+        let write: fn(&mut Self) = T::shape;
+        Self::written_by(T::FINGERPRINT, &write)
     }
 
-    pub(crate) fn written_by(fingerprint: u64, write: impl FnOnce(&mut Self)) -> Self {
+    pub(crate) fn written_by(fingerprint: u64, write: &dyn Fn(&mut Self)) -> Self {
         let mut shape = Self::default();
         write(&mut shape);
         if shape.is_full() {
@@ -235,13 +237,21 @@ impl ShapeWriter {
 
     /// Adds a named field or variant to `parts`. The `shape` closure writes its type.
     pub fn named(&mut self, parts: ShapeParts, name: &str, shape: impl FnOnce(&mut Self)) {
-        // An oversized shape is discarded anyway. Stop early, because repeatedly nested types would take too long to write.
-        if !self.is_full() {
-            self.count(parts);
-            self.bytes.extend((name.len() as u16).to_le_bytes());
-            self.bytes.extend(name.as_bytes());
+        if self.begin_named(parts, name) {
             shape(self);
         }
+    }
+
+    /// Writes the name of a field or variant, and returns whether its type has to follow.
+    fn begin_named(&mut self, parts: ShapeParts, name: &str) -> bool {
+        // An oversized shape is discarded anyway. Stop early, because repeatedly nested types would take too long to write.
+        if self.is_full() {
+            return false;
+        }
+        self.count(parts);
+        self.bytes.extend((name.len() as u16).to_le_bytes());
+        self.bytes.extend(name.as_bytes());
+        true
     }
 
     /// Lists the other names of a field or variant, after the last one of the type. The first name is the one that was given to

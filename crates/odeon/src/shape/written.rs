@@ -86,7 +86,7 @@ impl WrittenShape {
 
     #[cold]
     pub(crate) fn read<T: Schema + 'static>(&self, bytes: &[u8]) -> Result<T> {
-        wire::caught(|| {
+        wire::caught_cold(&mut || {
             let conversion =
                 self.conversion(Reader::Rust(TypeId::of::<T>()), type_name::<T>(), &ShapeWriter::parsed::<T>)?;
             conversion.read(bytes).map_err(|why| unsupported(type_name::<T>(), &why))

@@ -9,7 +9,7 @@ use crate::{
     core::wire::caught,
     error::{Error, Result},
     schema::Schema,
-    shape::{ShapeField, ShapeWriter},
+    shape::{Conversion, ShapeField, ShapeWriter},
 };
 use odeon_protocol::{
     Reason,
@@ -48,8 +48,16 @@ impl<T: Schema> Keepable for T {}
 ///
 /// The `#[actor]` attribute generates this value, for example from `#[actor("type.name", durable, state = tally, idle = "10m")]`.
 pub struct Durable<A> {
-    access: Box<dyn StateAccess<A>>,
-    upgrades: Vec<StateUpgrade<A>>,
+    pub(crate) erased: ErasedDurable,
+    actor: PhantomData<fn(A) -> A>,
+}
+
+/// A [`Durable`] without its type parameter, so that the code that saves and loads states is not compiled for each actor type.
+///
+/// Its methods must be given an actor of the type that declared it.
+pub(crate) struct ErasedDurable {
+    access: Box<dyn StateAccess>,
+    upgrades: Vec<StateUpgrade>,
     schema: StateSchema,
     /// See [`StateSchema::markers`].
     markers: Vec<SavedField>,
@@ -58,12 +66,13 @@ pub struct Durable<A> {
 }
 
 /// An earlier state type, and the function that converts it and stores the result in the actor.
-struct StateUpgrade<A> {
-    shape: Box<dyn Fn() -> ShapeWriter + Send + Sync>,
-    apply: ApplyUpgrade<A>,
+struct StateUpgrade {
+    shape: UpgradeShape,
+    apply: ApplyUpgrade,
 }
 
-type ApplyUpgrade<A> = Box<dyn Fn(&mut A, &Loading<'_>) -> Result<(), LoadError> + Send + Sync>;
+type UpgradeShape = Box<dyn Fn() -> ShapeWriter + Send + Sync>;
+type ApplyUpgrade = Box<dyn Fn(&mut dyn Any, &Loading<'_>) -> Result<(), LoadError> + Send + Sync>;
 
 /// A saved state, and the type as which it is read.
 pub(crate) struct Loading<'a> {
@@ -89,10 +98,15 @@ impl Loading<'_> {
         seed: impl for<'de> DeserializeSeed<'de, Value = T>,
         missing: &[Vec<u8>],
     ) -> Result<T, LoadError> {
+        let (conversion, bytes) = self.prepare(missing)?;
+        Ok(conversion.read_seed(seed, &bytes)?)
+    }
+
+    /// Returns the conversion to the reader's type, and the saved values that it reads.
+    fn prepare(&self, missing: &[Vec<u8>]) -> Result<(Conversion, Vec<u8>), LoadError> {
         let (conversion, sources) =
             self.schema.conversion(self.parsed, self.route, missing).map_err(LoadError::Schema)?;
-        let bytes = sources.iter().map(|source| &self.saved[*source].value[..]).collect::<Vec<_>>().concat();
-        Ok(conversion.read_seed(seed, &bytes)?)
+        Ok((conversion, sources.iter().map(|source| &self.saved[*source].value[..]).collect::<Vec<_>>().concat()))
     }
 }
 
@@ -113,18 +127,8 @@ pub(crate) struct StatePolicy {
 
 impl<A: 'static> Durable<A> {
     fn new<S: Keepable + 'static>(access: KeptPart<A, S>) -> Self {
-        Self::with_access(Box::new(access), fields_of::<S>(), size_of::<A>() > size_of::<S>() || S::SKIPS)
-    }
-
-    pub(crate) fn with_access(access: Box<dyn StateAccess<A>>, own: Vec<ShapeField>, has_unsaved_fields: bool) -> Self {
-        Self {
-            access,
-            upgrades: Vec::new(),
-            schema: StateSchema { own, ..StateSchema::default() },
-            markers: Vec::new(),
-            has_warned: AtomicBool::new(false),
-            policy: StatePolicy { always: false, within: WITHIN, idle: None, expire: None, has_unsaved_fields },
-        }
+        let has_unsaved_fields = size_of::<A>() > size_of::<S>() || S::SKIPS;
+        Self { erased: ErasedDurable::new(Box::new(access), fields_of::<S>(), has_unsaved_fields), actor: PhantomData }
     }
 
     /// Persists the whole actor.
@@ -145,28 +149,28 @@ impl<A: 'static> Durable<A> {
     /// Saves each change immediately and delays replies until the change is committed, so that an acknowledged change is never lost.
     #[must_use]
     pub fn always(mut self) -> Self {
-        self.policy.always = true;
+        self.erased.policy.always = true;
         self
     }
 
     /// Sets the delay after which changes are saved. The default is one second.
     #[must_use]
     pub fn within(mut self, within: Duration) -> Self {
-        self.policy.within = within;
+        self.erased.policy.within = within;
         self
     }
 
     /// Deactivates the actor when it has received no message for this long. The next message reactivates it.
     #[must_use]
     pub fn idle(mut self, idle: Duration) -> Self {
-        self.policy.idle = Some(idle);
+        self.erased.policy.idle = Some(idle);
         self
     }
 
     /// Deletes the actor and its state when it has received no message for this long. Its own timers and reminders do not count.
     #[must_use]
     pub fn expire(mut self, expire: Duration) -> Self {
-        self.policy.expire = Some(expire);
+        self.erased.policy.expire = Some(expire);
         self
     }
 
@@ -174,20 +178,12 @@ impl<A: 'static> Durable<A> {
     ///
     /// It applies to states that have the fields of `Old`, and to those that are compatible with `Old` but not with the current type.
     #[must_use]
-    pub fn upgrade_from<Old: Keepable + 'static>(self, upgrade: fn(&mut A, Old)) -> Self {
-        let apply = move |actor: &mut A, loading: &Loading<'_>| loading.read(&[]).map(|old| upgrade(actor, old));
-        self.with_upgrade(ShapeWriter::written::<Old>, fields_of::<Old>(), Box::new(apply))
-    }
-
-    pub(crate) fn with_upgrade(
-        mut self,
-        shape: impl Fn() -> ShapeWriter + Send + Sync + 'static,
-        fields: Vec<ShapeField>,
-        apply: ApplyUpgrade<A>,
-    ) -> Self {
-        self.upgrades.push(StateUpgrade { shape: Box::new(shape), apply });
-        self.schema.upgrades.push(fields);
-        self.markers = self.schema.markers();
+    pub fn upgrade_from<Old: Keepable + 'static>(mut self, upgrade: fn(&mut A, Old)) -> Self {
+        let apply = move |actor: &mut dyn Any, loading: &Loading<'_>| {
+            upgrade(actor_mut(actor), loading.read(&[])?);
+            Ok(())
+        };
+        self.erased.add_upgrade(Box::new(ShapeWriter::written::<Old>), fields_of::<Old>(), Box::new(apply));
         self
     }
 
@@ -196,12 +192,41 @@ impl<A: 'static> Durable<A> {
     /// Without this, a saved field that the type does not have is kept, so that a rollback finds its value.
     #[must_use]
     pub fn purge(mut self, field: &str) -> Self {
-        self.schema.purged.push(field.to_owned());
+        self.erased.purge(field);
         self
+    }
+}
+
+impl<A> fmt::Debug for Durable<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Durable").field(&self.erased.policy).finish()
+    }
+}
+
+impl ErasedDurable {
+    pub(crate) fn new(access: Box<dyn StateAccess>, own: Vec<ShapeField>, has_unsaved_fields: bool) -> Self {
+        Self {
+            access,
+            upgrades: Vec::new(),
+            schema: StateSchema { own, ..StateSchema::default() },
+            markers: Vec::new(),
+            has_warned: AtomicBool::new(false),
+            policy: StatePolicy { always: false, within: WITHIN, idle: None, expire: None, has_unsaved_fields },
+        }
+    }
+
+    pub(crate) fn add_upgrade(&mut self, shape: UpgradeShape, fields: Vec<ShapeField>, apply: ApplyUpgrade) {
+        self.upgrades.push(StateUpgrade { shape, apply });
+        self.schema.upgrades.push(fields);
+        self.markers = self.schema.markers();
+    }
+
+    pub(crate) fn purge(&mut self, field: &str) {
+        self.schema.purged.push(field.to_owned());
     }
 
     /// Serializes the actor's state, including the `carried` fields that another version wrote.
-    pub(crate) fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
+    pub(crate) fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
         // A last entry without a shape is not a field. It names the marker of an upgrade that was skipped.
         let (carried, skipped) = match carried.split_last() {
             Some((last, fields)) if last.shape.is_empty() => (fields, &*last.name),
@@ -216,7 +241,7 @@ impl<A: 'static> Durable<A> {
     }
 
     /// Replaces the actor's state with a saved one. Returns the fields that this version has to carry.
-    pub(crate) fn read(&self, actor: &mut A, saved: &[u8]) -> Result<Vec<SavedField>> {
+    pub(crate) fn read(&self, actor: &mut dyn Any, saved: &[u8]) -> Result<Vec<SavedField>> {
         let saved = read_fields(saved)?;
         let parsed: Vec<_> = saved.iter().map(SavedField::parsed).collect();
         let route = caught(|| {
@@ -268,32 +293,14 @@ impl<A: 'static> Durable<A> {
             );
         }
     }
-}
 
-impl<A> fmt::Debug for Durable<A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Durable").field(&self.policy).finish()
-    }
-}
-
-/// A type-erased [`Durable`].
-pub(crate) trait AnyDurable: Any + Send + Sync {
     /// Returns a saved state that has field names and schemas but no values.
-    fn sample(&self) -> Vec<u8>;
-    /// Checks whether states with the same schema as `saved` can be loaded.
-    fn check(&self, saved: &[u8]) -> Result<(), LoadError>;
-    /// Returns the types of the state, for the check of a deployment.
-    fn describe(&self) -> StateDescription;
-    /// Returns the details of those types.
-    fn details(&self) -> Vec<ValueDetails>;
-}
-
-impl<A: 'static> AnyDurable for Durable<A> {
-    fn sample(&self) -> Vec<u8> {
+    pub(crate) fn sample(&self) -> Vec<u8> {
         self.access.layout().sample()
     }
 
-    fn check(&self, saved: &[u8]) -> Result<(), LoadError> {
+    /// Checks whether states with the same schema as `saved` can be loaded.
+    pub(crate) fn check(&self, saved: &[u8]) -> Result<(), LoadError> {
         let saved: Vec<_> = read_fields(saved).map_err(LoadError::Corrupt)?.iter().map(SavedField::parsed).collect();
         let route = self.schema.routes(&saved)[0];
         let missing = if route == Route::Direct { vec![Vec::new(); self.schema.own.len()] } else { Vec::new() };
@@ -301,7 +308,8 @@ impl<A: 'static> AnyDurable for Durable<A> {
         conversion.and_then(|(conversion, _)| conversion.check_variants()).map_err(LoadError::Schema)
     }
 
-    fn describe(&self) -> StateDescription {
+    /// Returns the types of the state, for the check of a deployment.
+    pub(crate) fn describe(&self) -> StateDescription {
         StateDescription {
             own: self.access.shape().into_described(),
             upgrades: self.upgrades.iter().map(|upgrade| (upgrade.shape)().into_described()).collect(),
@@ -309,7 +317,8 @@ impl<A: 'static> AnyDurable for Durable<A> {
         }
     }
 
-    fn details(&self) -> Vec<ValueDetails> {
+    /// Returns the details of those types.
+    pub(crate) fn details(&self) -> Vec<ValueDetails> {
         let own = ValueDetails {
             defaults: self.access.shown_defaults(),
             ..self.access.shape().into_details(ValueRole::State)
@@ -320,9 +329,9 @@ impl<A: 'static> AnyDurable for Durable<A> {
 }
 
 /// Serializes and loads the persisted part of an actor.
-pub(crate) trait StateAccess<A>: Send + Sync {
-    fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>>;
-    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), LoadError>;
+pub(crate) trait StateAccess: Send + Sync {
+    fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>>;
+    fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError>;
     fn layout(&self) -> &StateLayout;
     fn shape(&self) -> ShapeWriter;
     /// See [`ValueDetails::defaults`]. Those of a Rust type are unknown, because `start` computes them.
@@ -352,17 +361,17 @@ impl<A, S: Keepable> KeptPart<A, S> {
     }
 }
 
-impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
-    fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
+impl<A: 'static, S: Keepable + 'static> StateAccess for KeptPart<A, S> {
+    fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
         let values = self
             .layout
-            .split_loadable((self.get)(actor))
+            .split_loadable((self.get)(actor_ref(actor)))
             .map_err(|error| unreadable(self.type_name(), "be serialized", &error))?;
         Ok(self.layout.write(&values, carried))
     }
 
-    fn read(&self, actor: &mut A, loading: &Loading<'_>) -> Result<(), LoadError> {
-        let state = (self.get_mut)(actor);
+    fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError> {
+        let state = (self.get_mut)(actor_mut(actor));
         let mut loaded: S = loading.read(&self.layout.split(state)?)?;
         loaded.swap_skipped(state);
         *state = loaded;
@@ -382,8 +391,31 @@ impl<A, S: Keepable + 'static> StateAccess<A> for KeptPart<A, S> {
     }
 }
 
+const WRONG_ACTOR: &str = "a state is only saved and loaded for the actor type that declared it";
+
+/// Recovers the type of an actor that was passed to [`ErasedDurable`].
+pub(crate) fn actor_ref<A: 'static>(actor: &dyn Any) -> &A {
+    actor.downcast_ref().expect(WRONG_ACTOR)
+}
+
+/// See [`actor_ref`].
+fn actor_mut<A: 'static>(actor: &mut dyn Any) -> &mut A {
+    actor.downcast_mut().expect(WRONG_ACTOR)
+}
+
 pub(crate) fn unreadable(type_name: &str, what: &str, why: &dyn fmt::Display) -> Error {
     Error::new(Reason::Decode, format!("the state {type_name} cannot {what}: {why}"))
+}
+
+#[cfg(test)]
+impl<A: 'static> Durable<A> {
+    pub(crate) fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
+        self.erased.write(actor, carried)
+    }
+
+    pub(crate) fn read(&self, actor: &mut A, saved: &[u8]) -> Result<Vec<SavedField>> {
+        self.erased.read(actor, saved)
+    }
 }
 
 #[cfg(test)]

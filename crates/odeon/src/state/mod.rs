@@ -7,8 +7,8 @@ mod split;
 #[cfg(test)]
 mod versions;
 
-pub(crate) use durable::{AnyDurable, Loading, StateAccess, StatePolicy, unreadable};
 pub use durable::{Durable, Keepable};
+pub(crate) use durable::{ErasedDurable, Loading, StateAccess, StatePolicy, actor_ref, unreadable};
 pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
 

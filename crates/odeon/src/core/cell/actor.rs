@@ -1,9 +1,12 @@
 //! The cell for a concrete actor type. It implements the type-erased interface that the run loop calls.
+//!
+//! User programs compile the generic code here once for each actor type, so work that does not need the type is done by [`Head`].
 
 use super::{AnyCell, Birth, Head};
 use crate::{
     actor::{Actor, Handler, Outcome},
-    context::Context,
+    backend::BoxFuture,
+    context::{Context, untyped},
     core::{
         reply::ReplyHandle,
         run::take_reloaded,
@@ -14,7 +17,7 @@ use crate::{
         wire::caught,
         workflow,
     },
-    error::Error,
+    error::{Error, Result},
     message::Message,
     supervision::{ChildExited, Returned},
     system::SystemInner,
@@ -25,6 +28,7 @@ use odeon_protocol::{
     planted::{self, Fault},
 };
 use std::{
+    any::Any,
     cell::UnsafeCell,
     future::Future,
     pin::Pin,
@@ -91,112 +95,121 @@ impl<A: Actor> Cell<A> {
         let cell = unsafe { &*cell.cast::<Self>() };
         // SAFETY: by C-1, nothing else refers to the actor or its context until the future has finished or is dropped.
         let (actor, ctx) = unsafe { (&mut *cell.actor.get(), &mut *cell.ctx.get()) };
-        let Slot::Live(actor) = actor else {
-            return PollStep::Done(StepEnd::Failed(Box::new(("the actor is not running".to_owned(),))));
-        };
+        let Slot::Live(actor) = actor else { return not_running() };
         // SAFETY: as above. `Handler` requires the future to be `Send`.
         unsafe { scratch.run(|| Handling { head: &cell.head, future: actor.handle(message, ctx) }, cx) }
     }
 
+    /// Returns the actor and its context, unless the actor is not running.
+    ///
     /// # Safety
     /// See [`AnyCell::begin`].
-    unsafe fn hook<'a, F>(
-        &'a self,
-        make: impl FnOnce(&'a mut A, &'a mut Context<A>) -> F,
-        scratch: &mut Scratch,
-        cx: &mut task::Context<'_>,
-    ) -> PollStep
-    where
-        F: Future<Output = crate::error::Result> + Send + 'a,
-    {
+    #[expect(clippy::mut_from_ref, reason = "only the cell's runner may call it, see Safety")]
+    unsafe fn live(&self) -> Option<(&mut A, &mut Context<A>)> {
         // SAFETY: guaranteed by the caller.
         let (actor, ctx) = unsafe { (&mut *self.actor.get(), &mut *self.ctx.get()) };
-        let Slot::Live(actor) = actor else { return PollStep::Done(StepEnd::Ok) };
-        let run = || async move {
-            match make(actor, ctx).await {
-                Ok(()) => StepEnd::Ok,
-                Err(error) => StepEnd::Failed(Box::new((error.to_string(),))),
-            }
-        };
-        // SAFETY: the cell owns the future, so it outlives it. `Actor` requires the hook's future to be `Send`.
-        unsafe { scratch.run(run, cx) }
+        let Slot::Live(actor) = actor else { return None };
+        Some((actor, ctx))
     }
 }
 
-/// The state of a durable actor.
-impl<A: Actor> Cell<A> {
-    /// Loads the state that was saved under the actor's name into the newly created actor.
-    #[expect(clippy::needless_pass_by_ref_mut, reason = "the future is `Send`, and a context need not be `Sync`")]
-    async fn load(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
-        let head = &self.head;
-        let (Some(saves), Some(identity), Some(durable)) = (&head.saves, &head.identity, head.kind.durable_of::<A>())
-        else {
-            return Ok(());
-        };
-        head.system.clock.until_checked().await;
-        let saved = match take_reloaded(head) {
-            Some(saved) => Some(saved),
-            None => head.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
-        };
-        if let Some(saved) = saved {
-            let carried = durable.read(actor, &saved.0)?;
-            saves.workflow.load(head, &saved.0)?;
-            saves.loaded(&saved.0, carried);
-        }
-        if saves.end_load() {
-            ctx.save(actor).await?;
-        }
-        Ok(())
-    }
+/// An actor whose type is erased. Futures borrow it mutably because they are `Send`, and an actor need not be `Sync`.
+type AnyActor = dyn Any + Send;
 
-    /// Runs `stopping`. A durable actor's state is then saved for the next instance.
-    async fn stop(&self, actor: &mut A, ctx: &mut Context<A>) -> Result<(), Error> {
-        if self.head.saves.as_ref().is_some_and(|saves| saves.workflow.is_erasing()) {
-            return Box::pin(workflow::erase(ctx.cell().shared_any())).await;
-        }
-        let stopped = actor.stopping(ctx).await;
-        if self.head.identity.is_some() {
-            // The future is boxed so that it stays small for anonymous actors, which are the majority.
-            Box::pin(self.leave_name(actor, ctx)).await;
-        }
-        stopped
-    }
-
-    #[expect(clippy::needless_pass_by_ref_mut, reason = "the future is `Send`, and an actor need not be `Sync`")]
-    async fn leave_name(&self, actor: &mut A, ctx: &mut Context<A>) {
-        let (head, departs) = (&self.head, self.head.departs());
-        if departs {
-            head.await_new_tasks().await;
-        }
-        if let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) {
-            // The `stopping` hook or a task may have replied to a keyed ask.
-            workflow::Workflow::open(&ctx.cell().shared_any(), saves).finish_keyed();
-        }
-        while head.saves.is_some() && !planted::is(Fault::NoLastSave) {
-            let Err(error) = ctx.save_at(actor, SavePoint::AfterHandler).await else { break };
-            // A move has its own timeout, after which the agent kills the actor.
-            if !departs || !matches!(error.reason(), Reason::NoQuorum | Reason::Full) {
-                tracing::error!(actor = %head.label(), %error, "the final save failed; unsaved changes are lost");
-                break;
-            }
-            head.wait_while(saves::RETRY, || true).await;
-        }
-        if departs {
-            head.await_sent().await;
-        }
-    }
-}
-
+/// The steps of an actor with a global name. Their futures are boxed, so that they do not enlarge the futures of anonymous actors.
 impl Head {
+    /// Loads the state that was saved under the actor's name into the newly created actor. `cell` is the cell of this head.
+    fn load_state<'a>(&'a self, cell: Arc<dyn AnyCell>, actor: &'a mut AnyActor) -> BoxFuture<'a, Result> {
+        Box::pin(async move {
+            let (Some(saves), Some(identity), Some(durable)) = (&self.saves, &self.identity, self.kind.state()) else {
+                return Ok(());
+            };
+            self.system.clock.until_checked().await;
+            let saved = match take_reloaded(self) {
+                Some(saved) => Some(saved),
+                None => self.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
+            };
+            if let Some(saved) = saved {
+                let carried = durable.read(actor, &saved.0)?;
+                saves.workflow.load(self, &saved.0)?;
+                saves.loaded(&saved.0, carried);
+            }
+            if saves.end_load() {
+                untyped::save(&cell, actor, SavePoint::MidHandler).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs after `stopping`, and saves a durable actor's state for the next instance. `cell` is the cell of this head.
+    fn leave_name<'a>(&'a self, cell: Arc<dyn AnyCell>, actor: &'a mut AnyActor) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let departs = self.departs();
+            if departs {
+                self.await_new_tasks().await;
+            }
+            if let Some(saves) = self.saves.as_ref().filter(|saves| saves.workflow.is_present()) {
+                // The `stopping` hook or a task may have replied to a keyed ask.
+                workflow::Workflow::open(&cell, saves).finish_keyed();
+            }
+            while self.saves.is_some() && !planted::is(Fault::NoLastSave) {
+                let Err(error) = untyped::save(&cell, actor, SavePoint::AfterHandler).await else { break };
+                // A move has its own timeout, after which the agent kills the actor.
+                if !departs || !matches!(error.reason(), Reason::NoQuorum | Reason::Full) {
+                    tracing::error!(actor = %self.label(), %error, "the final save failed; unsaved changes are lost");
+                    break;
+                }
+                self.wait_while(saves::RETRY, || true).await;
+            }
+            if departs {
+                self.await_sent().await;
+            }
+        })
+    }
+
     /// Serializes the actor's state, including the fields that another version of its type left in it.
-    pub(crate) fn write_state<A: Actor>(&self, actor: &A) -> Result<Vec<u8>, Error> {
-        let (Some(saves), Some(durable)) = (&self.saves, self.kind.durable_of::<A>()) else {
+    pub(crate) fn write_state(&self, actor: &dyn Any) -> Result<Vec<u8>> {
+        let (Some(saves), Some(durable)) = (&self.saves, self.kind.state()) else {
             return Err(Error::other("the actor's type is not durable"));
         };
         let mut state = caught(|| durable.write(actor, &saves.carried()))?;
         saves.workflow.append_to(self, saves, &mut state);
         Ok(state)
     }
+
+    fn is_erasing(&self) -> bool {
+        self.saves.as_ref().is_some_and(|saves| saves.workflow.is_erasing())
+    }
+}
+
+/// Deletes the actor's state instead of running `stopping`.
+fn erase(cell: Arc<dyn AnyCell>, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
+    // SAFETY: the future borrows nothing.
+    unsafe { scratch.run_hook(|| async move { hook_ended(workflow::erase(cell).await) }, cx) }
+}
+
+fn hook_ended(result: Result) -> StepEnd {
+    match result {
+        Ok(()) => StepEnd::Ok,
+        Err(error) => StepEnd::Failed(Box::new((error.to_string(),))),
+    }
+}
+
+fn start_ended(result: Result) -> StepEnd {
+    match result {
+        Ok(()) => StepEnd::Started,
+        Err(error) => StepEnd::NotStarted(Box::new(error)),
+    }
+}
+
+#[cold]
+fn no_args() -> PollStep {
+    PollStep::Done(start_ended(Err(Error::StartFailed("the actor's arguments are no longer available".to_owned()))))
+}
+
+#[cold]
+fn not_running() -> PollStep {
+    PollStep::Done(StepEnd::Failed(Box::new(("the actor is not running".to_owned(),))))
 }
 
 /// A context's pointer to the cell that contains it.
@@ -244,46 +257,61 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
     unsafe fn begin(&self, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
         // SAFETY: guaranteed by the caller.
         let (actor, ctx) = unsafe { (&mut *self.actor.get(), &mut *self.ctx.get()) };
-        let Slot::Args(args) = std::mem::replace(actor, Slot::Empty) else {
-            let error = Error::StartFailed("the actor's arguments are no longer available".to_owned());
-            return PollStep::Done(StepEnd::NotStarted(Box::new(error)));
-        };
+        let Slot::Args(args) = std::mem::replace(actor, Slot::Empty) else { return no_args() };
+        let head = &self.head;
         let run = || async move {
-            self.head.saves.iter().for_each(|saves| saves.begin_start());
+            if let Some(saves) = &head.saves {
+                saves.begin_start();
+            }
             match A::start(args, ctx).await {
                 Ok(started) => *actor = Slot::Live(started),
-                Err(error) => return StepEnd::NotStarted(Box::new(error)),
+                Err(error) => return start_ended(Err(error)),
             }
             let Slot::Live(started) = actor else { return StepEnd::Started };
-            let begun = match self.load(started, ctx).await {
-                Ok(()) => started.started(ctx).await,
-                Err(error) => Err(error),
-            };
-            match begun {
-                Ok(()) => StepEnd::Started,
-                Err(error) => StepEnd::NotStarted(Box::new(error)),
+            if head.saves.is_some()
+                && let Err(error) = head.load_state(ctx.cell().shared_any(), started).await
+            {
+                return start_ended(Err(error));
             }
+            start_ended(started.started(ctx).await)
         };
-        // SAFETY: the cell owns the future, so it outlives it. `Actor` requires the futures of the hooks to be `Send`.
-        unsafe { scratch.run(run, cx) }
+        // SAFETY: the cell owns the future, so it outlives it.
+        unsafe { scratch.run_hook(run, cx) }
     }
 
     unsafe fn stopping(&self, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
         // SAFETY: guaranteed by the caller.
-        unsafe { self.hook(|actor, ctx| self.stop(actor, ctx), scratch, cx) }
+        let Some((actor, ctx)) = (unsafe { self.live() }) else { return PollStep::Done(StepEnd::Ok) };
+        let head = &self.head;
+        if head.is_erasing() {
+            return erase(ctx.cell().shared_any(), scratch, cx);
+        }
+        let run = || async move {
+            let stopped = actor.stopping(ctx).await;
+            if head.identity.is_some() {
+                head.leave_name(ctx.cell().shared_any(), actor).await;
+            }
+            hook_ended(stopped)
+        };
+        // SAFETY: the cell owns the future, so it outlives it.
+        unsafe { scratch.run_hook(run, cx) }
     }
 
     unsafe fn returned(&self, back: Returned, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
         // SAFETY: guaranteed by the caller.
-        unsafe { self.hook(|actor, ctx| actor.returned(back, ctx), scratch, cx) }
+        let Some((actor, ctx)) = (unsafe { self.live() }) else { return PollStep::Done(StepEnd::Ok) };
+        // SAFETY: the cell owns the future, so it outlives it.
+        unsafe { scratch.run_hook(|| async move { hook_ended(actor.returned(back, ctx).await) }, cx) }
     }
 
     unsafe fn child_exited(&self, exit: ChildExited, scratch: &mut Scratch, cx: &mut task::Context<'_>) -> PollStep {
         // SAFETY: guaranteed by the caller.
-        unsafe { self.hook(|actor, ctx| actor.child_exited(exit, ctx), scratch, cx) }
+        let Some((actor, ctx)) = (unsafe { self.live() }) else { return PollStep::Done(StepEnd::Ok) };
+        // SAFETY: the cell owns the future, so it outlives it.
+        unsafe { scratch.run_hook(|| async move { hook_ended(actor.child_exited(exit, ctx).await) }, cx) }
     }
 
-    unsafe fn state(&self) -> Result<Vec<u8>, Error> {
+    unsafe fn state(&self) -> Result<Vec<u8>> {
         // SAFETY: guaranteed by the caller.
         let Slot::Live(actor) = (unsafe { &*self.actor.get() }) else {
             return Err(Error::other("the actor is not running"));
@@ -291,9 +319,9 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
         self.head.write_state(actor)
     }
 
-    unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result<(), Error> {
+    unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result {
         let next = match again {
-            Some((codec, bytes)) => Slot::Args(read_args::<A>(self.head.kind, codec, bytes)?),
+            Some((codec, bytes)) => Slot::Args(read_args(self.head.kind, codec, bytes, A::args_from_key)?),
             None => Slot::Empty,
         };
         // SAFETY: guaranteed by the caller.

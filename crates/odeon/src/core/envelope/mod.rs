@@ -12,7 +12,7 @@ use super::{
     activity::HandlerKey,
     cell::Cell,
     reply::{AnySlot, ReplyHandle},
-    scratch::{PollStep, Scratch},
+    scratch::{PollStep, Scratch, StepEnd},
     wire::Writable,
     workflow::Builtin,
 };
@@ -251,7 +251,7 @@ impl Envelope {
     fn pack<T>(table: &'static MessageTable, origin: MessageOrigin, value: T) -> Self {
         let mut payload: Payload = [MaybeUninit::uninit(); INLINE_WORDS];
         let place = payload.as_mut_ptr();
-        if fits::<T>() {
+        if const { fits::<T>() } {
             // SAFETY: the value fits the payload in size and alignment.
             unsafe { place.cast::<T>().write(value) };
         } else {
@@ -365,7 +365,7 @@ const fn fits<T>() -> bool {
 /// # Safety
 /// The payload holds a `T` that was packed and not yet taken.
 unsafe fn take<T>(payload: *mut Payload) -> T {
-    if fits::<T>() {
+    if const { fits::<T>() } {
         // SAFETY: guaranteed by the caller.
         unsafe { payload.cast::<T>().read() }
     } else {
@@ -380,7 +380,7 @@ unsafe fn take<T>(payload: *mut Payload) -> T {
 /// See [`take`]. The pointer is valid for as long as the payload is.
 unsafe fn place<T>(payload: *mut Payload) -> *mut T {
     // SAFETY: guaranteed by the caller.
-    if fits::<T>() { payload.cast::<T>() } else { unsafe { payload.cast::<*mut T>().read() } }
+    if const { fits::<T>() } { payload.cast::<T>() } else { unsafe { payload.cast::<*mut T>().read() } }
 }
 
 /// The tables of a message type for an actor type.
@@ -425,7 +425,7 @@ impl<M: Message> Unaddressed<M> {
         key: HandlerKey::new("", M::TYPE_ID),
         type_id: M::TYPE_ID,
         fingerprint: M::FINGERPRINT,
-        shapes: || vec![ShapeWriter::named_shape::<M>(), ShapeWriter::named_shape::<M::Reply>()],
+        shapes: || Vec::from([ShapeWriter::named_shape::<M>(), ShapeWriter::named_shape::<M::Reply>()]),
         dynamic: None,
         name: M::NAME,
         idempotent: M::IDEMPOTENT,
@@ -436,10 +436,7 @@ impl<M: Message> Unaddressed<M> {
         start: |payload, _, _, _| {
             // SAFETY: V-1.
             drop(unsafe { take::<M>(payload) });
-            PollStep::Done(super::scratch::StepEnd::Failed(Box::new((format!(
-                "{} was not bound to an actor type",
-                M::NAME
-            ),))))
+            unbound(M::NAME)
         },
         // SAFETY: V-1.
         drop: |payload| drop(unsafe { take::<M>(payload) }),
@@ -452,7 +449,7 @@ impl<M: Message> Unaddressed<M> {
         start: |payload, _, _, _| {
             // SAFETY: V-1. Dropping the handle fails the ask.
             drop(unsafe { take::<AskPayload<M>>(payload) });
-            PollStep::Done(super::scratch::StepEnd::Ok)
+            PollStep::Done(StepEnd::Ok)
         },
         // SAFETY: V-1.
         drop: |payload| drop(unsafe { take::<AskPayload<M>>(payload) }),
@@ -462,6 +459,11 @@ impl<M: Message> Unaddressed<M> {
         handle: |payload| unsafe { Some(&raw mut (*place::<AskPayload<M>>(payload)).handle) },
         ..Self::TELL
     };
+}
+
+#[cold]
+fn unbound(message: &str) -> PollStep {
+    PollStep::Done(StepEnd::Failed(Box::new((format!("{message} was not bound to an actor type"),))))
 }
 
 /// The payload of a barrier.
@@ -481,7 +483,7 @@ static FENCE: MessageTable = MessageTable {
     reads: true,
     awaits: false,
     is_builtin: true,
-    start: |_, _, _, _| PollStep::Done(super::scratch::StepEnd::Ok),
+    start: |_, _, _, _| PollStep::Done(StepEnd::Ok),
     drop: |_| (),
     value: |_| &(),
     handle: |_| None,

@@ -4,11 +4,10 @@ use super::{ActorType, HandlerEntry, Unread, through_wire, unsupported};
 use crate::{
     actor::Handler,
     core::{Envelope, MessageOrigin, ReplyHandle, cell::Head, envelope::MessageTable, reply::RemoteSlot},
-    dynamic::{ActorDefinition, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, Value},
+    dynamic::{ActorDefinition, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, StateDefinition, Value},
     error::Result,
     schema::Schema,
     shape::{Shape, WrittenAs},
-    state::AnyDurable,
 };
 use odeon_protocol::control::OnStop;
 
@@ -26,11 +25,7 @@ impl ActorType {
             options.on_stop = OnStop::Dormant;
         }
         let is_transactional = state.as_ref().is_some_and(|state| state.is_transactional);
-        let durable = state.map(|state| {
-            let durable = state.into_durable();
-            let policy = durable.policy;
-            (Box::new(durable) as Box<dyn AnyDurable>, policy)
-        });
+        let durable = state.map(StateDefinition::into_durable);
         Box::leak(Box::new(Self {
             name,
             aliases,

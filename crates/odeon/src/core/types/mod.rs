@@ -21,7 +21,7 @@ use crate::{
     message::Message,
     schema::Schema,
     shape::{self, ShapeWriter, WrittenAs},
-    state::{AnyDurable, Durable, StatePolicy},
+    state::{ErasedDurable, StatePolicy},
     supervision::Options,
     system::SystemInner,
 };
@@ -53,7 +53,7 @@ pub(crate) struct ActorType {
     args_shape: fn() -> ShapeWriter,
     /// Set if the type was defined at run time.
     pub(crate) dynamic: Option<Box<DynamicClass>>,
-    pub(super) durable: Option<(Box<dyn AnyDurable>, StatePolicy)>,
+    pub(super) durable: Option<ErasedDurable>,
     args_need_self_description: fn() -> bool,
 }
 
@@ -78,22 +78,19 @@ impl ActorType {
         if let Some(found) = TYPES.read().get(&TypeId::of::<A>()) {
             return found;
         }
-        let made = Self::new::<A>(HandlerTable::<A>::of_actor().entries);
-        TYPES.write().entry(TypeId::of::<A>()).or_insert_with(|| Box::leak(Box::new(made)))
+        Self::new::<A>(HandlerTable::<A>::of_actor().entries).intern()
+    }
+
+    /// Stores the description for the rest of the process, unless another thread has just stored an equal one.
+    #[cold]
+    fn intern(self) -> &'static Self {
+        TYPES.write().entry(self.id).or_insert_with(|| Box::leak(Box::new(self)))
     }
 
     fn new<A: Actor>(entries: Vec<HandlerEntry>) -> Self {
-        let mut handlers = HashMap::with_capacity_and_hasher(entries.len(), FastHash::default());
-        for entry in entries {
-            let name = entry.tell.name;
-            let before = handlers.insert(entry.tell.type_id, entry);
-            assert!(before.is_none(), "{} has two handlers for messages named {name}", A::TYPE);
-        }
+        let handlers = by_type_id(A::TYPE, entries);
         let mut options = A::options();
-        let durable = A::durable().map(|durable| {
-            let policy = durable.policy;
-            (Box::new(durable) as Box<dyn AnyDurable>, policy)
-        });
+        let durable = A::durable().map(|durable| durable.erased);
         if durable.is_some() {
             // The state is kept for the next instance.
             options.on_stop = OnStop::Dormant;
@@ -149,13 +146,12 @@ impl ActorType {
 
     /// Returns when the states of its actors are saved, or `None` if the type is not durable.
     pub(crate) fn durable(&self) -> Option<StatePolicy> {
-        self.durable.as_ref().map(|(_, policy)| *policy)
+        self.durable.as_ref().map(|durable| durable.policy)
     }
 
-    /// Returns the description of the durable state. `A` must be this actor type.
-    pub(crate) fn durable_of<A: Actor>(&self) -> Option<&Durable<A>> {
-        let (durable, _) = self.durable.as_ref()?;
-        (&**durable as &dyn Any).downcast_ref()
+    /// Returns the code that saves and loads the states of its actors, or `None` if the type is not durable.
+    pub(crate) fn state(&self) -> Option<&ErasedDurable> {
+        self.durable.as_ref()
     }
 
     /// Returns the policy that the type declares.
@@ -198,6 +194,16 @@ impl fmt::Debug for ActorType {
     }
 }
 
+fn by_type_id(actor: &str, entries: Vec<HandlerEntry>) -> HashMap<u64, HandlerEntry, FastHash> {
+    let mut handlers = HashMap::with_capacity_and_hasher(entries.len(), FastHash::default());
+    for entry in entries {
+        let name = entry.tell.name;
+        let before = handlers.insert(entry.tell.type_id, entry);
+        assert!(before.is_none(), "{actor} has two handlers for messages named {name}");
+    }
+    handlers
+}
+
 fn make<A: Actor>(
     system: &Arc<SystemInner>,
     kind: &'static ActorType,
@@ -206,11 +212,18 @@ fn make<A: Actor>(
     birth: Birth,
 ) -> Result<Arc<dyn AnyCell>> {
     let _here = current::enter_system(system);
-    Ok(Cell::<A>::new(system.clone(), kind, read_args::<A>(kind, codec, args)?, birth))
+    Ok(Cell::<A>::new(system.clone(), kind, read_args(kind, codec, args, A::args_from_key)?, birth))
 }
 
 /// Deserializes an actor's arguments. The current system must be set.
-pub(super) fn read_args<A: Actor>(kind: &ActorType, codec: WireCodec, args: &[u8]) -> Result<A::Args> {
+///
+/// It is generic over the arguments and not over the actor, because many actor types have the same arguments.
+pub(super) fn read_args<T: Schema + 'static>(
+    kind: &ActorType,
+    codec: WireCodec,
+    args: &[u8],
+    from_key: fn(&str) -> Result<T>,
+) -> Result<T> {
     if let Some(args) = Value::instead_of(|| DynamicClass::of(kind).read_args(kind.name, codec, args)) {
         return args;
     }
@@ -220,7 +233,7 @@ pub(super) fn read_args<A: Actor>(kind: &ActorType, codec: WireCodec, args: &[u8
         WireCodec::Key => {
             let key =
                 std::str::from_utf8(args).map_err(|_| Error::StartFailed("the key is not valid UTF-8".to_owned()))?;
-            wire::caught(|| A::args_from_key(key))
+            wire::caught_cold(&mut || from_key(key))
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     error::{Error, Result},
 };
 use odeon_protocol::limits::{STATE_BYTES_MAX, WORKFLOW_BYTES_MAX};
+use std::any::Any;
 
 /// The durable fields of an actor before a handler. `#[actor(.., transactional)]` puts one around each handler.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ impl Transaction {
     /// Panics if the earlier state cannot be restored. The actor then restarts from its saved state.
     pub fn end<A: Actor, R>(self, actor: &mut A, ctx: &Context<A>, outcome: Outcome<R>) -> Outcome<R> {
         let head = ctx.cell().head();
-        let undo = self.before.zip(head.kind.durable_of::<A>()).map(|(before, durable)| {
+        let undo = self.before.zip(head.kind.state()).map(|(before, durable)| {
             move |actor: &mut A| {
                 let before = before?;
                 let has_changed = write(head, actor).ok().as_ref() != Some(&before);
@@ -96,12 +97,12 @@ fn discard_staged(head: &Head) -> bool {
     })
 }
 
-fn write<A: Actor>(head: &Head, actor: &A) -> Result<Vec<u8>> {
+fn write(head: &Head, actor: &dyn Any) -> Result<Vec<u8>> {
     let carried = head.saves.as_ref().map(|saves| saves.carried()).unwrap_or_default();
-    head.kind.durable_of::<A>().map_or(Ok(Vec::new()), |durable| caught(|| durable.write(actor, &carried)))
+    head.kind.state().map_or(Ok(Vec::new()), |durable| caught(|| durable.write(actor, &carried)))
 }
 
-fn check_size<A: Actor>(head: &Head, actor: &A) -> Result<(), CannotCommit> {
+fn check_size(head: &Head, actor: &dyn Any) -> Result<(), CannotCommit> {
     let size = write(head, actor).map_err(CannotCommit::Unserializable)?.len();
     let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
     let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {

@@ -66,7 +66,7 @@ impl ValueType {
     }
 
     pub(crate) fn shape(&self) -> ShapeWriter {
-        ShapeWriter::written_by(self.fingerprint, |shape| self.ty.write_shape(shape))
+        ShapeWriter::written_by(self.fingerprint, &|shape| self.ty.write_shape(shape))
     }
 
     pub(crate) fn named_shape(&self) -> NamedShape {
