@@ -4,12 +4,12 @@
 //! whenever its peer has read. That would cause one useless wake-up per message. The read half therefore uses tokio's pipe receiver, which
 //! is registered for one direction and makes the same system calls.
 
-use crate::link_end::LinkEnd;
+use crate::{link_end::LinkEnd, os};
 use bytes::BytesMut;
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::retry_on_intr,
-    net::{RecvFlags, SendFlags, recv, send},
+    net::{RecvFlags, recv, send},
 };
 use std::{
     io,
@@ -23,7 +23,7 @@ use tokio::{io::AsyncWrite, net::unix::pipe};
 
 impl LinkEnd for UnixStream {
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(retry_on_intr(|| send(self, bytes, SendFlags::NOSIGNAL))?)
+        Ok(retry_on_intr(|| send(self, bytes, os::SEND_FLAGS))?)
     }
 
     #[expect(unsafe_code, reason = "a copy from another buffer takes 2 % of the time of a stream of tells")]

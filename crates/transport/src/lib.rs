@@ -9,6 +9,7 @@
 //! | [`json_client`] | a client of an agent for JSON messages and control requests |
 //! | [`topics`] | the subscribers within a process, and their buffers |
 //! | [`shared`] | carrying the bytes of such a link through shared memory |
+//! | [`os`] | the system calls that differ between Linux and macOS |
 //! | [`tls`] | keys, certificates and the cluster's certificate authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
 //! | [`remote`] | the links of clients on machines without an agent (feature `quic`) |
@@ -28,6 +29,7 @@ pub mod json_client;
 pub mod lending;
 mod link_end;
 pub mod memory;
+pub mod os;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(feature = "quic")]

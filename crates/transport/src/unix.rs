@@ -1,9 +1,9 @@
 //! Unix sockets within a host: a socket pair for a worker, which inherits its end, a listener for clients, and the passing of file
 //! descriptors (`SCM_RIGHTS`).
 
+use crate::os::{self, SOCKET_PATH_BYTES_MAX};
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
-    recvmsg, sendmsg, sockopt,
+    RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer, SendAncillaryMessage, recvmsg, sendmsg, sockopt,
 };
 use std::{
     fs, io,
@@ -27,8 +27,6 @@ use tokio::{
 const BUFFER_BYTES: usize = 1 << 20;
 /// Descriptors that one message carries; the kernel's own limit is 253.
 pub const DESCRIPTORS_MAX: usize = 64;
-/// A socket's path, without the closing zero.
-const PATH_BYTES_MAX: usize = 107;
 /// Added to the path while the socket is not yet open to clients.
 const NEW: &str = ".new";
 
@@ -38,8 +36,8 @@ const NEW: &str = ".new";
 /// The system's, when descriptors or memory have run out.
 pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (ours, theirs) = net::UnixStream::pair()?;
-    enlarge(&ours);
-    enlarge(&theirs);
+    configure(&ours);
+    configure(&theirs);
     Ok((adopt(ours.into())?, theirs.into()))
 }
 
@@ -50,7 +48,7 @@ pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
 pub fn adopt(descriptor: OwnedFd) -> io::Result<UnixStream> {
     let stream = net::UnixStream::from(descriptor);
     stream.set_nonblocking(true)?;
-    enlarge(&stream);
+    configure(&stream);
     UnixStream::from_std(stream)
 }
 
@@ -60,7 +58,7 @@ pub fn adopt(descriptor: OwnedFd) -> io::Result<UnixStream> {
 /// Nobody listens there, or it may not be opened.
 pub async fn connect(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(path).await?;
-    enlarge(&stream);
+    configure(&stream);
     Ok(stream)
 }
 
@@ -71,8 +69,8 @@ pub async fn connect(path: &Path) -> io::Result<UnixStream> {
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     let mut fresh = path.as_os_str().to_owned();
     fresh.push(NEW);
-    if fresh.len() > PATH_BYTES_MAX {
-        let most = PATH_BYTES_MAX - NEW.len();
+    if fresh.len() > SOCKET_PATH_BYTES_MAX {
+        let most = SOCKET_PATH_BYTES_MAX - NEW.len();
         let text = format!("the socket path {} is longer than {most} bytes. Choose a shorter one", path.display());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
@@ -93,7 +91,8 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-fn enlarge(socket: &impl AsFd) {
+fn configure(socket: &impl AsFd) {
+    os::suppress_sigpipe(socket.as_fd());
     // Refused or cut down by the system's limits, the link is slower and as correct.
     let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
     let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
@@ -122,7 +121,7 @@ fn send_now(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[BorrowedFd<'_>]
     if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(descriptors)) {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    Ok(sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?)
+    Ok(sendmsg(socket, &[IoSlice::new(bytes)], &mut control, os::SEND_FLAGS)?)
 }
 
 /// Fills `buffer` with exactly the next bytes and collects the descriptors that came with them.
@@ -145,10 +144,13 @@ pub async fn receive(stream: &UnixStream, buffer: &mut [u8], descriptors: &mut V
 fn receive_now(socket: BorrowedFd<'_>, buffer: &mut [u8], descriptors: &mut Vec<OwnedFd>) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let message = recvmsg(socket, &mut [IoSliceMut::new(buffer)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    let message = recvmsg(socket, &mut [IoSliceMut::new(buffer)], &mut control, os::RECEIVE_FLAGS)?;
     for part in control.drain() {
         if let RecvAncillaryMessage::ScmRights(passed) = part {
-            descriptors.extend(passed);
+            for descriptor in passed {
+                os::close_on_exec(descriptor.as_fd())?;
+                descriptors.push(descriptor);
+            }
         }
     }
     Ok(message.bytes)

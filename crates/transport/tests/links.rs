@@ -10,7 +10,6 @@ use odeon_transport::{
     busy_poll,
     frame_io::{FrameGate, Inlet, Outbox, PushError, ReadError, read_frames, write_frames},
     lending::LendingRuntime,
-    shared::{MemoryOffer, SharedMemory},
     socket::Socket,
     unix,
 };
@@ -35,7 +34,9 @@ fn unix_pair() -> (Socket, Socket) {
     (ours.into(), unix::adopt(theirs).unwrap().into())
 }
 
+#[cfg(not(odeon_portable))]
 fn shared_pair() -> (Socket, Socket) {
+    use odeon_transport::shared::{MemoryOffer, SharedMemory};
     let ((mut ours, mut theirs), offer) = (unix_pair(), MemoryOffer::new().unwrap());
     let (memory, bell) = SharedMemory::accept(&offer.as_fd().try_clone_to_owned().unwrap()).unwrap();
     ours.share(memory);
@@ -104,14 +105,15 @@ fn credit(inlet: &mut Inlet) {
 }
 
 macro_rules! over {
-    ($module:ident, $pair:expr, [$($name:ident),*]) => {
+    ($(#[$attribute:meta])? $module:ident, $pair:expr, [$($name:ident),*]) => {
+        $(#[$attribute])?
         mod $module { use super::*; $(#[tokio::test] async fn $name() { super::$name($pair).await; })* }
     };
 }
 macro_rules! over_all {
     (first: [$($first:ident),*], frames: [$($frames:ident),*], threads: [$($threads:ident),*]) => {
         over!(over_unix, unix_pair(), [$($first,)* $($frames,)* $($threads),*]);
-        over!(over_shared, shared_pair(), [$($frames,)* $($threads),*]);
+        over!(#[cfg(not(odeon_portable))] over_shared, shared_pair(), [$($frames,)* $($threads),*]);
         over!(over_memory, Socket::memory(), [$($first,)* $($frames),*]);
     };
 }

@@ -215,10 +215,7 @@ pub fn busy(scale: Scale) -> Vec<Metric> {
 
 /// Returns the resident memory of this process in bytes. This works only on Linux.
 fn resident() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib: f64 = line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0.0);
-    kib * 1024.0
+    odeon_transport::os::resident_bytes().unwrap_or(0) as f64
 }
 
 /// Returns the CPU time of this process in milliseconds.

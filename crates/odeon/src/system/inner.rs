@@ -79,9 +79,7 @@ impl Default for SystemConfig {
 
 /// Returns the host name that the operating system reports.
 fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let name = name.trim();
-    if name.is_empty() { "localhost".to_owned() } else { name.to_owned() }
+    odeon_transport::os::host_name().unwrap_or_else(|| "localhost".to_owned())
 }
 
 /// The event counters of a system.

@@ -13,6 +13,7 @@ mod runtime;
 pub(crate) use runtime::runtime_watches;
 pub use runtime::{runtime, runtime_worked};
 
+use crate::os;
 use std::{
     sync::LazyLock,
     thread,
@@ -63,7 +64,7 @@ fn switch(said: &str) -> Option<bool> {
 /// Whether the process has several cores and no CPU quota below them: polling would use a quota up, and throttle the work.
 fn has_whole_cores() -> bool {
     let usable = thread::available_parallelism().map_or(1, usize::from);
-    usable > 1 && rustix::thread::sched_getaffinity(None).is_ok_and(|cores| cores.count() as usize <= usable)
+    usable > 1 && os::allowed_cores().is_some_and(|cores| cores <= usable)
 }
 
 /// Decides when a thread busy-polls. See the module documentation.

@@ -142,6 +142,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn a_polling_runtime_looks_for_a_window_and_then_sleeps_and_has_its_bells_rung() {
         let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
         let (runtime, (feed, ring), before) = (polling(), fed(), used());
@@ -153,6 +154,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn a_runtime_that_ends_lets_its_rings_go() {
         let (runtime, ring) = (polling(), Arc::new(fed().1));
         assert!(runtime_watches(&ring, Waker::noop()));
@@ -161,6 +163,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn a_watched_ring_wakes_its_reader_whether_the_thread_is_idle_or_never() {
         struct Woken(Notify);
         impl Wake for Woken {

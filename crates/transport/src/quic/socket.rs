@@ -4,13 +4,13 @@ use super::{
     datagrams::DatagramSocket,
     settings::{PACKET_BYTES_MAX, Settings},
 };
+use crate::os;
 use odeon_protocol::Boot;
 use quinn::{AsyncUdpSocket, EndpointConfig};
-use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
-use socket2::SockRef;
 use std::{
     io,
     net::{SocketAddr, UdpSocket},
+    os::fd::AsFd,
     sync::{Arc, Weak},
 };
 
@@ -72,23 +72,10 @@ fn runtime() -> io::Result<Arc<dyn quinn::Runtime>> {
 
 fn open(socket: UdpSocket, settings: &Settings) -> io::Result<(Arc<dyn AsyncUdpSocket>, SocketFacts)> {
     let wanted_bytes = settings.socket_buffer_bytes;
-    ask_for_buffers(&socket, wanted_bytes);
-    // Linux says twice what it grants, for its bookkeeping.
-    let about = SockRef::from(&socket);
-    let (send_bytes, receive_bytes) = (about.send_buffer_size()? / 2, about.recv_buffer_size()? / 2);
+    let (send_bytes, receive_bytes) = os::grow_socket_buffers(socket.as_fd(), wanted_bytes)?;
     let socket: Arc<dyn AsyncUdpSocket> = Arc::new(DatagramSocket::new(socket)?);
     let segments = socket.max_transmit_segments();
     Ok((socket, SocketFacts { send_bytes, receive_bytes, wanted_bytes, segments }))
-}
-
-/// A refusal is no failure: the operating system grants what its limits allow, and more only to the privileged.
-fn ask_for_buffers(socket: &UdpSocket, bytes: usize) {
-    if set_socket_send_buffer_size_force(socket, bytes).is_err() {
-        let _ = SockRef::from(socket).set_send_buffer_size(bytes);
-    }
-    if set_socket_recv_buffer_size_force(socket, bytes).is_err() {
-        let _ = SockRef::from(socket).set_recv_buffer_size(bytes);
-    }
 }
 
 fn log_buffers(granted: SocketFacts) {

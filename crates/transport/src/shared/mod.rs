@@ -18,7 +18,7 @@ pub(crate) mod ring;
 
 pub(crate) use halves::{SharedReader, SharedWriter};
 
-use crate::link_end::LinkEnd;
+use crate::{link_end::LinkEnd, os};
 use bytes::{BufMut, BytesMut};
 use ring::{RingReader, RingWriter};
 use rustix::{
@@ -156,7 +156,7 @@ impl LinkEnd for SharedLink {
 /// Wakes the other side; false if that is gone. Never waits, whatever that side has made of the socket.
 fn ring_bell(bell: &UnixStream) -> bool {
     // A full socket has woken it already.
-    matches!(retry_on_intr(|| send(bell, &[0], SendFlags::NOSIGNAL | SendFlags::DONTWAIT)), Ok(_) | Err(Errno::AGAIN))
+    matches!(retry_on_intr(|| send(bell, &[0], os::SEND_FLAGS | SendFlags::DONTWAIT)), Ok(_) | Err(Errno::AGAIN))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

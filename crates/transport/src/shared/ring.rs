@@ -13,17 +13,14 @@
 //!   checks that flag. All four operations are `SeqCst`, so at least one side sees the other's write.
 #![expect(unsafe_code, reason = "memory of two processes; see docs/decisions/0016-shared-rings.md for what it gains")]
 
+use crate::os;
 use bytes::BufMut;
 use odeon_protocol::limits::LINK_RING_BYTES;
 use parking_lot::Mutex;
-use rustix::{
-    fs::{MemfdFlags, SealFlags, fcntl_add_seals, fcntl_get_seals, fstat, fstatfs, ftruncate, memfd_create},
-    mm::{MapFlags, ProtFlags, mmap, munmap},
-    process::{Resource, getrlimit},
-};
+use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use std::{
     io,
-    os::fd::OwnedFd,
+    os::fd::{AsFd, OwnedFd},
     ptr,
     sync::{
         Arc,
@@ -33,8 +30,6 @@ use std::{
 
 const ENDS_BYTES: usize = 4096;
 const MEMORY_BYTES: usize = ENDS_BYTES + 2 * LINK_RING_BYTES;
-/// The file system of ordinary memory. With huge pages an access may end the process.
-const TMPFS: u32 = 0x0102_1994;
 
 /// One side of a ring, on cache lines of its own.
 #[repr(C, align(128))]
@@ -63,20 +58,12 @@ impl Drop for RingMemory {
 
 /// Memory for two rings, whose size nobody can change.
 pub(super) fn create() -> io::Result<OwnedFd> {
-    // A signal would end the process.
-    if getrlimit(Resource::Fsize).current.is_some_and(|most| most < MEMORY_BYTES as u64) {
-        return Err(io::ErrorKind::FileTooLarge.into());
-    }
-    let file = memfd_create("odeon-link", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
-    ftruncate(&file, MEMORY_BYTES as u64)?;
-    fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
-    Ok(file)
+    os::create_sealed_memory(MEMORY_BYTES as u64)
 }
 
 /// The ring that this side reads and the one that it writes, of memory as [`create`] makes it.
 pub(super) fn map(file: &OwnedFd, is_creator: bool) -> io::Result<(RingReader, RingWriter)> {
-    let stays = fcntl_get_seals(file)?.contains(SealFlags::SHRINK) && fstatfs(file)?.f_type as u32 == TMPFS;
-    if !stays || fstat(file)?.st_size != MEMORY_BYTES as i64 {
+    if os::sealed_size(file.as_fd())? != Some(MEMORY_BYTES as u64) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "the shared memory is not sealed, or is not the size of two rings",
@@ -216,6 +203,7 @@ pub(crate) mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
         #[test]
+        #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
         fn bytes_come_out_as_they_went_in(turns in prop::collection::vec((0..400_000_usize, 0..400_000_usize), 1..12)) {
             let ((writer, reader), mut sent, mut got) = (ring(), Vec::<u8>::new(), Vec::<u8>::new());
             for (offered, wanted) in turns {
@@ -232,6 +220,7 @@ pub(crate) mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn who_sleeps_is_woken_once_and_who_need_not_is_told_so() {
         let (writer, reader) = ring();
         assert!(reader.sleeps());
@@ -245,6 +234,7 @@ pub(crate) mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn positions_that_cannot_be_are_errors() {
         for position in [LINK_RING_BYTES as u64 + 11, u64::MAX / 2, u64::MAX - LINK_RING_BYTES as u64] {
             let (writer, reader) = ring();
@@ -258,7 +248,10 @@ pub(crate) mod tests {
     }
 
     #[test]
+    #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
+    #[cfg(target_os = "linux")]
     fn memory_that_could_shrink_or_has_another_size_is_refused() {
+        use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
         let memory = |bytes: usize, seals| {
             let file = memfd_create("test", MemfdFlags::ALLOW_SEALING).unwrap();
             ftruncate(&file, bytes as u64).unwrap();
