@@ -1,6 +1,6 @@
 //! Base 32 (RFC 4648) in lower case and without padding, for strings that people type or copy and paste.
 
-const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+use data_encoding::BASE32_NOPAD;
 
 /// Why a text is no base 32 of the bytes wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,60 +22,24 @@ pub enum Base32Error {
     Tail,
 }
 
-/// Characters that `bytes` bytes take.
-pub(crate) const fn length(bytes: usize) -> usize {
-    (bytes * 8).div_ceil(5)
-}
-
 pub(crate) fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(length(bytes.len()));
-    let (mut held, mut bits) = (0u32, 0);
-    for byte in bytes {
-        held = (held << 8) | u32::from(*byte);
-        bits += 8;
-        while bits >= 5 {
-            bits -= 5;
-            text.push(char::from(ALPHABET[(held >> bits) as usize & 31]));
-        }
-        held &= (1 << bits) - 1;
-    }
-    if bits > 0 {
-        text.push(char::from(ALPHABET[(held << (5 - bits)) as usize & 31]));
-    }
-    text
+    BASE32_NOPAD.encode(bytes).to_ascii_lowercase()
 }
 
 pub(crate) fn decode<const N: usize>(text: &str) -> Result<[u8; N], Base32Error> {
-    check(text, length(N))?;
+    check(text, BASE32_NOPAD.encode_len(N))?;
     let mut bytes = [0; N];
-    let (mut held, mut bits, mut at) = (0u32, 0, 0);
-    for character in text.bytes() {
-        held = (held << 5) | value(character).unwrap_or(0);
-        bits += 5;
-        if bits >= 8 {
-            bits -= 8;
-            bytes[at] = (held >> bits) as u8;
-            at += 1;
-            held &= (1 << bits) - 1;
-        }
-    }
-    if held == 0 { Ok(bytes) } else { Err(Base32Error::Tail) }
+    // The characters and the length are valid, so only the trailing bits can be wrong.
+    BASE32_NOPAD.decode_mut(text.to_ascii_uppercase().as_bytes(), &mut bytes).map_err(|_| Base32Error::Tail)?;
+    Ok(bytes)
 }
 
-/// Whether `text` is `length` characters of the alphabet.
+/// Checks that `text` consists of `length` characters of the alphabet.
 pub(crate) fn check(text: &str, length: usize) -> Result<(), Base32Error> {
-    if let Some(strange) = text.chars().find(|c| u8::try_from(*c).ok().and_then(value).is_none()) {
-        return Err(Base32Error::Character(strange));
+    if let Some(invalid) = text.chars().find(|character| !matches!(character, 'a'..='z' | '2'..='7')) {
+        return Err(Base32Error::Character(invalid));
     }
     if text.len() == length { Ok(()) } else { Err(Base32Error::Length { has: text.len(), wants: length }) }
-}
-
-fn value(character: u8) -> Option<u32> {
-    match character {
-        b'a'..=b'z' => Some(u32::from(character - b'a')),
-        b'2'..=b'7' => Some(u32::from(character - b'2') + 26),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -98,6 +62,8 @@ mod tests {
         assert_eq!(decode::<6>("mzxw6ytbo"), Err(Base32Error::Length { has: 9, wants: 10 }));
         assert_eq!(decode::<6>("mzxw6ytb1i"), Err(Base32Error::Character('1')));
         assert_eq!(decode::<6>("mzxw6ytbö"), Err(Base32Error::Character('ö')));
+        assert_eq!(decode::<1>("MY"), Err(Base32Error::Character('M')));
+        assert_eq!(decode::<1>("my======"), Err(Base32Error::Character('=')));
         assert_eq!(decode::<1>("mz"), Err(Base32Error::Tail));
     }
 }

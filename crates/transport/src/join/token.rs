@@ -170,7 +170,7 @@ mod tests {
     fn golden_vector() {
         let text = "odeon1-member-aaaqeayeaudaocajbifqydiob4ibceqtcqkrmfyydenbwha5dypq-000000000000feed-abcdefghijklmnopqrstuvwxyzd66g";
         assert_eq!(sample().to_string(), text);
-        let hex: String = sample().stored().0.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = data_encoding::HEXLOWER.encode(&sample().stored().0);
         assert_eq!(hex, "cf5a3dab45100ca51533ab32ed0727bb1fe6c2e1b0b40ab78cb36a0df63abf1b");
     }
 

@@ -4,6 +4,7 @@ use super::{
     Certificate, Pin, PublicKey, TlsError,
     certificate::{authority_convention, authority_uri, dns_name, node_uri, role_uri},
 };
+use data_encoding::BASE64;
 use odeon_protocol::{ConventionId, directory::Role};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -136,22 +137,8 @@ fn offset(moment: SystemTime) -> OffsetDateTime {
 
 /// Wraps DER in PEM, 64 characters a line.
 fn pem(label: &str, der: &[u8]) -> String {
-    use std::fmt::Write as _;
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = format!("-----BEGIN {label}-----\n");
-    for line in der.chunks(48) {
-        for triple in line.chunks(3) {
-            let word =
-                triple.iter().fold(0u32, |word, byte| (word << 8) | u32::from(*byte)) << (8 * (3 - triple.len()));
-            for at in 0..4 {
-                let character = char::from(ALPHABET[(word >> (18 - 6 * at)) as usize & 63]);
-                text.push(if at <= triple.len() { character } else { '=' });
-            }
-        }
-        text.push('\n');
-    }
-    let _ = writeln!(text, "-----END {label}-----");
-    text
+    let lines: String = der.chunks(48).map(|line| BASE64.encode(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 #[cfg(test)]
