@@ -1,6 +1,6 @@
 //! Tests which peers are accepted or rejected, and what is reported to each side.
 
-use crate::common::{Agent, authority, identity, server, soon, stranger, stranger_config, until};
+use super::common::{Agent, authority, identity, server, soon, stranger, stranger_config, until};
 use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
 use odeon_transport::{
     join::{Credentials, JoinAsk, JoinError, JoinToken, join},
@@ -52,8 +52,8 @@ async fn a_certificate_of_another_convention_is_refused_by_name_by_the_acceptor_
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(crate::common::credulous())
-        .with_client_auth_cert(vec![leaf], crate::common::private(&key))
+        .with_custom_certificate_verifier(super::common::credulous())
+        .with_client_auth_cert(vec![leaf], super::common::private(&key))
         .unwrap();
     tls.alpn_protocols = vec![b"odeon/1".to_vec()];
     let tls = quinn::crypto::rustls::QuicClientConfig::try_from(tls).unwrap();
@@ -141,7 +141,7 @@ async fn another_protocol_version_is_said() {
         boot: Boot(1),
         witness: false,
         details: Vec::new(),
-        within: crate::common::PATIENCE,
+        within: super::common::PATIENCE,
     };
     assert_eq!(soon(join(address, ask)).await.unwrap_err(), JoinError::OtherVersion { address });
     serving.abort();

@@ -1,6 +1,6 @@
 //! Tests authenticated peers that follow the protocol but flood the connection or stop reading.
 
-use crate::{
+use super::{
     common::{Agent, authority, soon, until},
     garbage::{Rogue, lane_head, resume},
     lanes::{Pair, Sink, frame},

@@ -1,6 +1,6 @@
 //! Tests that malformed input does not affect other connections.
 
-use crate::{
+use super::{
     common::{Agent, authority, soon, stranger, stranger_config, until},
     lanes::{Pair, frame},
 };
@@ -67,8 +67,8 @@ impl Rogue {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(crate::common::credulous())
-            .with_client_auth_cert(vec![leaf], crate::common::private(&key))
+            .with_custom_certificate_verifier(super::common::credulous())
+            .with_client_auth_cert(vec![leaf], super::common::private(&key))
             .unwrap();
         tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         let tls = quinn::crypto::rustls::QuicClientConfig::try_from(tls).unwrap();
@@ -147,7 +147,7 @@ async fn garbage_on_a_data_connection_closes_only_that_one() {
     for (words, streams) in cases {
         let protocol = if words.starts_with("a large") { "odeon-large/1" } else { "odeon-data/1" };
         let (mut rogue, accepted) = Rogue::dial(&authority, &mut agent, protocol).await;
-        let sink = Arc::<crate::lanes::Sink>::default();
+        let sink = Arc::<super::lanes::Sink>::default();
         let lanes = odeon_transport::quic::Lanes::new(accepted.peer().node, accepted.peer().boot, sink.clone());
         lanes.attach(accepted);
         for bytes in &streams {

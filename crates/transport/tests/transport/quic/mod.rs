@@ -1,7 +1,5 @@
 //! End-to-end tests of connections between agents over the loopback interface.
 
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
-
 mod common;
 mod connections;
 mod control;

@@ -1,6 +1,6 @@
 //! Tests lanes: ordering, full queues, broken connections and abandoned frames.
 
-use crate::common::{Agent, authority, identity, soon, until};
+use super::common::{Agent, authority, identity, soon, until};
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
     Boot, NodeId,

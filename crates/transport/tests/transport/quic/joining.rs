@@ -1,6 +1,6 @@
 //! End-to-end tests of joining, which cover a successful join and each rejection.
 
-use crate::common::{Agent, authority, identity, soon};
+use super::common::{Agent, authority, identity, soon};
 use odeon_protocol::{
     Boot, PROTOCOL_VERSION,
     directory::{Denied, Role, TokenId},
@@ -187,7 +187,7 @@ async fn a_root_alone_does_not_make_an_agent_of_the_convention() {
     let key = NodeKey::create().unwrap();
     let chain =
         vec![own.issue(key.public(), Role::Voter, SystemTime::now()).unwrap(), setup.authority.certificate().clone()];
-    let (impostor, address) = crate::common::server(chain, &key, odeon_transport::join::PROTOCOL);
+    let (impostor, address) = super::common::server(chain, &key, odeon_transport::join::PROTOCOL);
     let accepting = tokio::spawn(async move {
         let connection = impostor.accept().await.unwrap().await?;
         connection.accept_bi().await.map(|_| ())
@@ -242,8 +242,8 @@ async fn nobody_there_and_other_versions_are_told_apart() {
     let error = soon(join(free.local_addr().unwrap(), ask)).await.unwrap_err();
     assert!(matches!(error, JoinError::Unreachable { .. }) && error.may_pass(), "{error:?}");
     // A request of another version, from somebody who has pinned the agent properly.
-    let stranger = crate::common::stranger();
-    let config = crate::common::stranger_config("odeon-join/1");
+    let stranger = super::common::stranger();
+    let config = super::common::stranger_config("odeon-join/1");
     let connection = soon(stranger.connect_with(config, setup.agent.address, "any.internal").unwrap()).await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
     send.write_all(&[PROTOCOL_VERSION + 1, 1, 2, 3]).await.unwrap();

@@ -1,6 +1,6 @@
 //! Tests requests, subscriptions and datagrams.
 
-use crate::common::{Agent, authority, soon};
+use super::common::{Agent, authority, soon};
 use bytes::Bytes;
 use odeon_protocol::limits::{CONTROL_BYTES_MAX, REQUESTS_MAX};
 use odeon_transport::{
@@ -127,7 +127,7 @@ async fn too_many_requests_wait_at_the_asker() {
         let client = pair.client.clone();
         asked.spawn(async move { client.request(Bytes::from_static(b"hang"), WITHIN * 2, Ordinary).await });
     }
-    crate::common::until("as many requests as may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
+    super::common::until("as many requests as may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
     // All that were taken are let go; then the others come in.
     while !asked.is_empty() {
         pair.release.notify_waiters();
@@ -151,7 +151,7 @@ async fn an_urgent_request_does_not_wait_for_others_even_if_nobody_waits_for_tho
     let outcomes = asked.join_all().await;
     let not_sent = outcomes.iter().filter(|outcome| **outcome == Err(RequestError::Busy(given_up))).count();
     assert_eq!(not_sent, 2 * REQUESTS_MAX, "the peer is still at the others");
-    crate::common::until("all that may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
+    super::common::until("all that may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
     let late = pair.client.request(Bytes::from_static(b"late"), given_up, Ordinary).await.unwrap_err();
     assert!(late == RequestError::Busy(given_up) && !late.may_have_run());
     assert_eq!(pair.client.request(Bytes::from_static(b"now"), WITHIN, Urgent).await.unwrap(), "now");
@@ -187,14 +187,14 @@ async fn a_subscriber_that_goes_ends_the_publisher() {
     soon(subscription.next()).await.unwrap();
     assert!(!pair.dropped.load(Ordering::SeqCst));
     drop(subscription);
-    crate::common::until("the publisher's end", || pair.dropped.load(Ordering::SeqCst)).await;
+    super::common::until("the publisher's end", || pair.dropped.load(Ordering::SeqCst)).await;
     assert_eq!(pair.client.request(Bytes::from_static(b"on"), WITHIN, Ordinary).await.unwrap(), "on");
 }
 
 #[tokio::test]
 async fn packets_grow_beyond_ethernets_where_the_way_carries_them() {
     let pair = pair().await;
-    crate::common::until("large packets on loopback", || pair.client.datagram_max() > 6000).await;
+    super::common::until("large packets on loopback", || pair.client.datagram_max() > 6000).await;
     let large = Bytes::from(vec![7; 1 << 20]);
     assert_eq!(pair.client.request(large.clone(), WITHIN, Ordinary).await.unwrap(), large);
 }
@@ -217,7 +217,7 @@ async fn a_lost_connection_fails_what_is_under_way() {
     let pair = pair().await;
     let client = pair.client.clone();
     let asked = tokio::spawn(async move { client.request(Bytes::from_static(b"hang"), WITHIN, Ordinary).await });
-    crate::common::until("the request's arrival", || pair.running.load(Ordering::SeqCst) == 1).await;
+    super::common::until("the request's arrival", || pair.running.load(Ordering::SeqCst) == 1).await;
     pair.agents.1.endpoint.close("the agent stops").await;
     let error = soon(asked).await.unwrap().unwrap_err();
     assert!(error.may_have_run() && error.to_string().contains("stops"), "{error}");

@@ -1,5 +1,4 @@
 //! Runs one test suite over every transport within a host: a Unix socket pair, shared memory and the in-process link.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::BytesMut;
 use odeon_protocol::{
