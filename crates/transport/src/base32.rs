@@ -2,22 +2,22 @@
 
 use data_encoding::BASE32_NOPAD;
 
-/// Why a text is no base 32 of the bytes wanted.
+/// Why a string is not the base 32 encoding of the expected number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Base32Error {
-    /// Another length.
+    /// The length is wrong.
     #[error("it has {has} characters instead of {wants}")]
     Length {
-        /// Characters given.
+        /// The actual number of characters.
         has: usize,
-        /// Characters wanted.
+        /// The expected number of characters.
         wants: usize,
     },
-    /// A character outside the alphabet.
+    /// A character is not in the alphabet.
     #[error("it contains {0:?}, but only a to z and 2 to 7 are allowed")]
     Character(char),
-    /// Bits set beyond the last byte.
+    /// Bits are set beyond the last byte.
     #[error("its last character is invalid")]
     Tail,
 }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_vectors_of_rfc_4648() {
+    fn matches_the_rfc_4648_vectors() {
         for (bytes, text) in
             [("f", "my"), ("fo", "mzxq"), ("foo", "mzxw6"), ("foob", "mzxw6yq"), ("foobar", "mzxw6ytboi")]
         {
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn errors_identify_the_defect() {
         assert_eq!(decode::<6>("mzxw6ytbo"), Err(Base32Error::Length { has: 9, wants: 10 }));
         assert_eq!(decode::<6>("mzxw6ytb1i"), Err(Base32Error::Character('1')));
         assert_eq!(decode::<6>("mzxw6ytbö"), Err(Base32Error::Character('ö')));

@@ -33,7 +33,7 @@ fn join_token(bytes: &[u8]) {
     }
 }
 
-/// Frames of a process, in the pieces in which a socket gives them.
+/// Feeds a process's frames to an inlet in pieces, as a socket would.
 fn chunks(bytes: &[u8]) {
     let outbox = Outbox::default();
     let mut inlet = Inlet::new(outbox.clone(), FrameGate::default());

@@ -32,7 +32,7 @@ impl LinkEnd for UnixStream {
         let spare = &mut into.spare_capacity_mut()[..most];
         let bytes =
             retry_on_intr(|| recv(self, &mut *spare, RecvFlags::DONTWAIT).map(|((filled, _), _)| filled.len()))?;
-        // SAFETY: so many bytes behind those that were there are written now.
+        // SAFETY: `recv` has initialized the first `bytes` bytes of the spare capacity, which directly follow the existing contents.
         unsafe { into.set_len(into.len() + bytes) };
         Ok(bytes)
     }
@@ -42,36 +42,36 @@ impl LinkEnd for UnixStream {
     }
 
     fn end_reading(&self) {
-        // It may have ended before.
+        // The socket may already be shut down.
         let _ = self.shutdown(Shutdown::Read);
     }
 }
 
-/// The half that is read.
+/// The read half.
 pub(crate) type ReadHalf = pipe::Receiver;
 
-/// The half that is written. Epoll hears of it while the socket takes no more.
+/// The write half. It is registered with epoll only while the socket's buffer is full.
 #[derive(Debug)]
 pub(crate) struct WriteHalf {
     socket: Arc<UnixStream>,
     blocked: Option<pipe::Sender>,
 }
 
-/// Both halves of a connected socket.
+/// Splits a connected socket into its halves.
 pub(crate) fn split(stream: tokio::net::UnixStream) -> io::Result<(ReadHalf, WriteHalf)> {
     let socket = stream.into_std()?;
     let reading = pipe::Receiver::from_owned_fd_unchecked(socket.as_fd().try_clone_to_owned()?)?;
     Ok((reading, WriteHalf { socket: Arc::new(socket), blocked: None }))
 }
 
-/// A connected socket for a thread that waits for what comes, and the half that is written.
+/// Splits a connected socket into a socket for a blocking reader, and the write half.
 pub(crate) fn split_blocking(stream: tokio::net::UnixStream) -> io::Result<(Arc<UnixStream>, WriteHalf)> {
     let socket = Arc::new(stream.into_std()?);
     Ok((socket.clone(), WriteHalf { socket, blocked: None }))
 }
 
 impl WriteHalf {
-    /// The socket, for who writes without waiting.
+    /// Returns the socket, for non-blocking writes.
     pub(crate) fn socket(&self) -> &Arc<UnixStream> {
         &self.socket
     }

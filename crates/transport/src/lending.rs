@@ -24,7 +24,7 @@ use tokio::{
     sync::Notify,
 };
 
-/// What the thread is lent for.
+/// A job that borrows the runtime's thread.
 pub type ThreadJob = Arc<dyn Fn() + Send + Sync>;
 
 /// See the module documentation. Clones share the same runtime.
@@ -34,12 +34,12 @@ pub struct LendingRuntime(Arc<LendingInner>);
 struct LendingInner {
     name: &'static str,
     handle: Handle,
-    /// Locked by the thread that drives it; nothing once it has stopped.
+    /// Locked by the thread that drives the runtime. `None` once the runtime has stopped.
     runtime: Mutex<Option<Runtime>>,
-    /// Each job at most once; nothing once the runtime is to stop.
+    /// The queued jobs, without duplicates. `None` once the runtime has been asked to stop.
     jobs: Mutex<Option<VecDeque<ThreadJob>>>,
     jobs_changed: Notify,
-    /// Threads that have begun to drive it; the last one stays.
+    /// The number of threads that have started to drive the runtime. Only the latest one keeps running.
     threads: AtomicU64,
 }
 
@@ -53,7 +53,7 @@ impl LendingRuntime {
     /// Starts a [`busy_poll::runtime`] on a thread of that name. It runs until [`LendingRuntime::stop`].
     ///
     /// # Errors
-    /// The operating system's.
+    /// Fails if the operating system cannot provide the resources.
     pub fn start(name: &'static str) -> io::Result<Self> {
         let runtime = busy_poll::runtime()?;
         let lending = Self(Arc::new(LendingInner {
@@ -68,13 +68,13 @@ impl LendingRuntime {
         Ok(lending)
     }
 
-    /// Where tasks are spawned.
+    /// Returns the handle for spawning tasks.
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.0.handle
     }
 
-    /// Has the thread do this job once the tasks that are ready have had a turn. No task runs meanwhile.
+    /// Runs the job on the runtime's thread after the ready tasks have had a turn. No task runs during the job.
     pub fn lend(&self, job: &ThreadJob) {
         if let Some(jobs) = &mut *self.0.jobs.lock()
             && !jobs.iter().any(|queued| Arc::ptr_eq(queued, job))
@@ -84,16 +84,16 @@ impl LendingRuntime {
         }
     }
 
-    /// A job keeps the thread: a new one drives the runtime from now on.
+    /// Starts a new thread to drive the runtime. Call this when a job blocks the current thread.
     ///
     /// # Errors
-    /// No thread can be started.
+    /// Fails if the thread cannot be started.
     pub fn replace_thread(&self) -> io::Result<()> {
         let inner = self.0.clone();
         thread::Builder::new().name(self.0.name.to_owned()).spawn(move || inner.drive()).map(drop)
     }
 
-    /// Ends the runtime and its tasks; jobs that have not begun are dropped.
+    /// Stops the runtime and its tasks. Jobs that have not started are dropped.
     pub fn stop(&self) {
         let jobs = self.0.jobs.lock().take();
         self.0.jobs_changed.notify_one();
@@ -107,12 +107,12 @@ impl LendingInner {
         while self.threads.load(Ordering::SeqCst) == number {
             let job = self.runtime.lock().as_ref().and_then(|runtime| runtime.block_on(self.next_job()));
             let Some(job) = job else { return self.shut_down() };
-            // The panic hook has told of it.
+            // The panic hook has already reported the panic.
             let _ = catch_unwind(AssertUnwindSafe(&*job));
         }
     }
 
-    /// Nothing once the runtime is to stop.
+    /// Returns `None` once the runtime has been asked to stop.
     async fn next_job(&self) -> Option<ThreadJob> {
         loop {
             let job = self.jobs.lock().as_mut()?.pop_front();
@@ -124,7 +124,7 @@ impl LendingInner {
     }
 
     fn shut_down(&self) {
-        // Links end with their tasks; their processes see the end of the stream.
+        // Dropping the tasks closes their links, so the processes see the end of the stream.
         let runtime = self.runtime.lock().take();
         runtime.into_iter().for_each(Runtime::shutdown_background);
     }
@@ -141,13 +141,13 @@ mod tests {
     const LONG: Duration = Duration::from_secs(30);
 
     fn thread_of_tasks(lending: &LendingRuntime) -> mpsc::Receiver<thread::ThreadId> {
-        let (say, said) = mpsc::channel();
-        lending.handle().spawn(async move { say.send(thread::current().id()) });
-        said
+        let (sender, receiver) = mpsc::channel();
+        lending.handle().spawn(async move { sender.send(thread::current().id()) });
+        receiver
     }
 
     #[test]
-    fn a_lent_runtime_outlives_a_job_that_panics_or_keeps_its_thread_until_it_is_stopped() {
+    fn runtime_survives_panicking_and_blocking_jobs_until_stopped() {
         let lending = LendingRuntime::start("test-lending").unwrap();
         let first = thread_of_tasks(&lending).recv_timeout(LONG).unwrap();
         let panics: ThreadJob = Arc::new(|| panic!("on purpose"));

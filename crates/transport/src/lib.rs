@@ -41,8 +41,8 @@ pub mod tls;
 pub mod topics;
 pub mod unix;
 
-/// A future whose type is forgotten.
+/// A boxed future.
 pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-/// An error whose type is forgotten.
+/// A boxed error.
 #[cfg(feature = "quic")]
 type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -5,15 +5,15 @@ use std::{fmt, io};
 
 /// One end of a link, for threads that use it without a runtime.
 pub(crate) trait LinkEnd: fmt::Debug + Send + Sync {
-    /// Writes as much as is taken at once; `WouldBlock` if that is nothing.
+    /// Writes as many bytes as possible without blocking. Fails with `WouldBlock` if none can be written.
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize>;
 
-    /// Appends at most so many bytes of what has come; `WouldBlock` if nothing has, and 0 at the stream's end.
+    /// Appends at most `most` received bytes. Fails with `WouldBlock` if there are none, and returns 0 at the end of the stream.
     fn read_now(&self, into: &mut BytesMut, most: usize) -> io::Result<usize>;
 
-    /// Sleeps until something may have come.
+    /// Blocks until data may be available.
     fn sleep(&self) -> io::Result<()>;
 
-    /// Ends the stream for its reader, behind what has come.
+    /// Makes the reader see the end of the stream after the bytes that have already arrived.
     fn end_reading(&self);
 }

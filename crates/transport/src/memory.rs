@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::{io::DuplexStream, runtime::Handle};
 
-/// Bytes on their way in one direction, like a socket's buffer.
+/// The maximum number of bytes in flight in one direction, like a socket's buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
 type Descriptors = Arc<Mutex<VecDeque<OwnedFd>>>;
@@ -21,15 +21,15 @@ type Descriptors = Arc<Mutex<VecDeque<OwnedFd>>>;
 #[derive(Debug)]
 pub struct MemoryStream {
     pub(crate) stream: DuplexStream,
-    /// Where the other end is served, if this one may be, too.
+    /// The runtime that serves the other end, if it may serve this end too.
     pub(crate) runtime: Option<Handle>,
-    /// The same, if it lends its thread.
+    /// The same runtime, if it lends its thread.
     pub(crate) lender: Option<LendingRuntime>,
     outgoing: Descriptors,
     incoming: Descriptors,
 }
 
-/// Both ends of a new memory link.
+/// Creates both ends of an in-process link.
 #[must_use]
 pub fn pair() -> (MemoryStream, MemoryStream) {
     let (left, right) = tokio::io::duplex(BUFFER_BYTES);

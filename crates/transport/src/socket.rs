@@ -27,11 +27,11 @@ use tokio::{
     runtime::Handle,
 };
 
-/// The first frame of either side; later ones may be larger.
+/// The size limit of each side's first frame. Later frames may be larger.
 const FIRST_BYTES_MAX: usize = 4 << 20;
-/// Bytes of it that memory is reserved for at a time.
+/// The number of bytes that are allocated at a time for the first frame.
 const PIECE_BYTES: usize = 64 << 10;
-/// A frame's length and version.
+/// The size of a frame's length and version fields.
 const HEAD_BYTES: usize = 5;
 
 /// One end of a link.
@@ -40,7 +40,7 @@ pub struct Socket(SocketKind);
 
 #[derive(Debug)]
 enum SocketKind {
-    /// With the memory that the frames after the first go through, if there is any.
+    /// A Unix socket. If there is shared memory, it carries all frames after the first.
     Unix(UnixStream, Option<SharedMemory>),
     Memory(MemoryStream),
 }
@@ -59,7 +59,7 @@ enum WriterKind {
 }
 
 impl SocketWriter {
-    /// The link, for who writes without waiting.
+    /// Returns the link, for non-blocking writes.
     pub(crate) fn link(&self) -> Option<Arc<dyn LinkEnd>> {
         match &self.0 {
             WriterKind::Unix(half) => Some(half.socket().clone()),
@@ -104,15 +104,15 @@ impl From<MemoryStream> for Socket {
 }
 
 impl Socket {
-    /// Both ends of a link inside this process.
+    /// Creates both ends of an in-process link.
     #[must_use]
     pub fn memory() -> (Self, Self) {
         let (left, right) = memory::pair();
         (left.into(), right.into())
     }
 
-    /// As [`Socket::memory`]; the first end is served on that runtime, and the second may be, so that no thread wakes another
-    /// on the way between them. `lender` is the same runtime, if it lends its thread.
+    /// Works like [`Socket::memory`] for a first end that is served on `runtime`. The second end may be served there too, so that no thread
+    /// has to wake another. `lender` is the same runtime, if it lends its thread.
     #[must_use]
     pub fn memory_on(runtime: Handle, lender: Option<LendingRuntime>) -> (Self, Self) {
         let (left, mut right) = memory::pair();
@@ -120,7 +120,7 @@ impl Socket {
         (left.into(), right.into())
     }
 
-    /// Where this end may be served instead of on a thread of its own.
+    /// Returns the runtime on which this end may be served instead of on its own thread.
     #[must_use]
     pub const fn runtime(&self) -> Option<&Handle> {
         match &self.0 {
@@ -129,7 +129,7 @@ impl Socket {
         }
     }
 
-    /// The runtime of [`Socket::runtime`], if it lends its thread.
+    /// Returns the same runtime as [`Socket::runtime`], if it lends its thread.
     #[must_use]
     pub const fn lender(&self) -> Option<&LendingRuntime> {
         match &self.0 {
@@ -141,7 +141,7 @@ impl Socket {
     /// Writes one whole frame, with descriptors.
     ///
     /// # Errors
-    /// The stream's.
+    /// Fails if the stream fails.
     pub async fn send_first(&mut self, frame: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
         match &mut self.0 {
             SocketKind::Unix(stream, _) => unix::send(stream, frame, descriptors).await,
@@ -155,10 +155,10 @@ impl Socket {
     /// Reads exactly one frame and the descriptors that came with it.
     ///
     /// # Errors
-    /// The stream's, its end, or bytes that are no frame (kind `InvalidData`).
+    /// Fails if the stream fails or ends, and with `InvalidData` if the bytes are not a frame.
     pub async fn receive_first(&mut self) -> io::Result<(BytesMut, Vec<OwnedFd>)> {
         let (mut splitter, mut descriptors) = (Splitter::default(), Vec::new());
-        // Length and version first: what is no frame is refused before more of it is waited for.
+        // Read the length and version first, so that invalid data is refused without waiting for more of it.
         splitter.buffer().resize(HEAD_BYTES, 0);
         self.receive(splitter.buffer(), &mut descriptors).await?;
         if splitter.next_frame().map_err(invalid)?.is_some() {
@@ -169,7 +169,7 @@ impl Socket {
         if length > FIRST_BYTES_MAX {
             return Err(invalid(FrameError::TooBig { bytes: length }));
         }
-        // Memory follows what has come, not what was announced.
+        // Allocate as the bytes arrive, because the announced length is not trusted.
         while splitter.buffer().len() < length {
             let have = splitter.buffer().len();
             splitter.buffer().resize(length.min(have + PIECE_BYTES), 0);
@@ -189,10 +189,10 @@ impl Socket {
         }
     }
 
-    /// Both halves, for [`crate::frame_io::read_frames`] and [`crate::frame_io::write_frames`].
+    /// Splits the link into halves for [`crate::frame_io::read_frames`] and [`crate::frame_io::write_frames`].
     ///
     /// # Errors
-    /// No more descriptors may be open.
+    /// Fails if the process has run out of descriptors.
     pub fn split(self) -> io::Result<(SocketReader, SocketWriter)> {
         Ok(match self.0 {
             SocketKind::Unix(stream, Some(memory)) => {
@@ -212,23 +212,23 @@ impl Socket {
 }
 
 impl Socket {
-    /// Whether both ends are in this process.
+    /// Returns whether both ends are in this process.
     #[must_use]
     pub const fn is_inside(&self) -> bool {
         matches!(self.0, SocketKind::Memory(_))
     }
 
-    /// Once it is split, frames go through that memory; the other end has to do the same. A link inside the process needs none.
+    /// Makes the frames go through `memory` once the link is split. The other end must do the same. An in-process link ignores it.
     pub fn share(&mut self, memory: SharedMemory) {
         if let SocketKind::Unix(_, shared) = &mut self.0 {
             *shared = Some(memory);
         }
     }
 
-    /// The frames of a Unix socket, for a thread that waits for them itself, and the half that is written.
+    /// Splits a Unix socket into a blocking frame reader and the write half.
     ///
     /// # Errors
-    /// Both ends are in this process.
+    /// Fails with `Unsupported` for an in-process link.
     pub fn split_blocking(self, inlet: Inlet) -> io::Result<(BlockingFrames, SocketWriter)> {
         let (link, writer): (Arc<dyn LinkEnd>, _) = match self.0 {
             SocketKind::Unix(stream, Some(memory)) => {

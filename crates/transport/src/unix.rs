@@ -23,17 +23,17 @@ use tokio::{
     net::{UnixListener, UnixStream},
 };
 
-/// What is asked of the kernel for a socket's buffers; it grants up to `net.core.wmem_max`.
+/// The requested size of a socket's buffers. Linux grants up to `net.core.wmem_max`.
 const BUFFER_BYTES: usize = 1 << 20;
-/// Descriptors that one message carries; the kernel's own limit is 253.
+/// The maximum number of descriptors in one message. The kernel's own limit is 253.
 pub const DESCRIPTORS_MAX: usize = 64;
-/// Added to the path while the socket is not yet open to clients.
+/// The suffix of the path until the socket is ready for clients.
 const NEW: &str = ".new";
 
-/// A connected pair: this process's end, and the one for a child to inherit.
+/// Creates a connected pair, and returns this process's end and the end for a child to inherit.
 ///
 /// # Errors
-/// The system's, when descriptors or memory have run out.
+/// Fails if the process has run out of descriptors or memory.
 pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (ours, theirs) = net::UnixStream::pair()?;
     configure(&ours);
@@ -41,10 +41,10 @@ pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     Ok((adopt(ours.into())?, theirs.into()))
 }
 
-/// Takes a connected socket over, such as an inherited one.
+/// Takes ownership of a connected socket, such as an inherited one.
 ///
 /// # Errors
-/// The descriptor is no socket, or there is no tokio runtime with I/O.
+/// Fails if the descriptor is not a socket, or if there is no tokio runtime with I/O.
 pub fn adopt(descriptor: OwnedFd) -> io::Result<UnixStream> {
     let stream = net::UnixStream::from(descriptor);
     stream.set_nonblocking(true)?;
@@ -55,17 +55,17 @@ pub fn adopt(descriptor: OwnedFd) -> io::Result<UnixStream> {
 /// Connects to an agent's socket.
 ///
 /// # Errors
-/// Nobody listens there, or it may not be opened.
+/// Fails if no process listens at the path, or if permission is denied.
 pub async fn connect(path: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(path).await?;
     configure(&stream);
     Ok(stream)
 }
 
-/// Listens at `path`, for the owner and the group (0660). A socket left behind by an ended process is replaced.
+/// Listens at `path`, with access for the owner and the group (0660). Replaces a stale socket whose process has exited.
 ///
 /// # Errors
-/// A living process listens there, or the path cannot be used.
+/// Fails if another process listens at the path, or if the path cannot be used.
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     let mut fresh = path.as_os_str().to_owned();
     fresh.push(NEW);
@@ -83,7 +83,7 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
         Err(error) if !fs::symlink_metadata(path)?.file_type().is_socket() => return Err(error),
         Err(_) => fs::remove_file(path)?,
     }
-    // It gets its permissions before it gets its name, so that nobody slips in between.
+    // Set the permissions before the rename, so that no unauthorized client can connect in between.
     let _ = fs::remove_file(&fresh);
     let listener = UnixListener::bind(&fresh)?;
     fs::set_permissions(&fresh, fs::Permissions::from_mode(0o660))?;
@@ -93,15 +93,15 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
 
 fn configure(socket: &impl AsFd) {
     os::suppress_sigpipe(socket.as_fd());
-    // Refused or cut down by the system's limits, the link is slower and as correct.
+    // If the system refuses or reduces the sizes, the link is slower but still correct.
     let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
     let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
 }
 
-/// Writes all of `bytes`; the descriptors travel with the first of them.
+/// Writes all of `bytes`. The descriptors are sent with the first byte.
 ///
 /// # Errors
-/// The stream's, or more than [`DESCRIPTORS_MAX`] descriptors.
+/// Fails if the stream fails, or if there are more than [`DESCRIPTORS_MAX`] descriptors.
 pub async fn send(stream: &UnixStream, bytes: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     if descriptors.len() > DESCRIPTORS_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "more than 64 descriptors in one message"));
@@ -124,10 +124,10 @@ fn send_now(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[BorrowedFd<'_>]
     Ok(sendmsg(socket, &[IoSlice::new(bytes)], &mut control, os::SEND_FLAGS)?)
 }
 
-/// Fills `buffer` with exactly the next bytes and collects the descriptors that came with them.
+/// Reads exactly enough bytes to fill `buffer`, and collects the descriptors that arrive with them.
 ///
 /// # Errors
-/// The stream's, or its end.
+/// Fails if the stream fails or ends.
 pub async fn receive(stream: &UnixStream, buffer: &mut [u8], descriptors: &mut Vec<OwnedFd>) -> io::Result<()> {
     let mut filled = 0;
     while filled < buffer.len() {

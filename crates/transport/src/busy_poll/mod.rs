@@ -20,48 +20,49 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a thread polls before it sleeps. An ask between hosts has to fit into it while the other threads on its way still sleep:
-/// else each of them gives up because the others have.
+/// How long a thread polls before it sleeps. An ask between hosts must fit into this time even while the other threads on its path still
+/// sleep. Otherwise each thread would stop polling because the others have.
 pub const WINDOW: Duration = Duration::from_micros(400);
-/// A wait that would fit into [`WINDOW`] if all threads on a message's way polled.
-const CLOSE: Duration = Duration::from_micros(800);
-/// So many of them in a row start the polling.
+/// A wait below this is short: it would fit into [`WINDOW`] if every thread on the message's path were polling.
+const SHORT_WAIT: Duration = Duration::from_micros(800);
+/// The number of consecutive short waits that starts polling.
 pub const CLOSE_WAITS: u32 = 8;
-/// What polling begins with. A poll that finds work earns one, a poll that does not costs [`MISS_COSTS`].
+/// The initial and maximum credit. A poll that finds work earns one, and a poll that does not costs [`MISS_COST`].
 const CREDIT: u32 = 32;
-const MISS_COSTS: u32 = 4;
-/// A yield that takes longer went to a thread that computes. One that sleeps would have been woken in front of that one.
+const MISS_COST: u32 = 4;
+/// A longer yield means that a CPU-bound thread took the core. A sleeping thread would have preempted that thread when woken.
 const CORE_LOST: Duration = Duration::from_micros(500);
-/// Not all of the credit: it also happens once in a while to a virtual machine that has nothing else to do.
-const LOSS_COSTS: u32 = CREDIT / 2;
+/// The cost of losing the core. It is less than the whole credit, because an otherwise idle virtual machine also loses its core
+/// occasionally.
+const LOSS_COST: u32 = CREDIT / 2;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// The longest pause.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Polls that find work, after which the next pause is half as long.
-const HITS_FORGIVE: u32 = 256;
+/// The number of successful polls that halves the next pause.
+const HITS_TO_HALVE_PAUSE: u32 = 256;
 
 /// The variable that switches busy polling `on` or `off` for a process and its children.
 const VARIABLE: &str = "ODEON_BUSY_POLL";
 
-static IS_WANTED: LazyLock<bool> = LazyLock::new(|| {
-    let said = std::env::var(VARIABLE).unwrap_or_default();
-    switch(&said).unwrap_or_else(|| {
-        if !said.trim().is_empty() {
-            tracing::warn!("ignoring {VARIABLE}={said:?}. Set it to `on` or `off`");
+static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
+    let value = std::env::var(VARIABLE).unwrap_or_default();
+    parse_switch(&value).unwrap_or_else(|| {
+        if !value.trim().is_empty() {
+            tracing::warn!("ignoring {VARIABLE}={value:?}. Set it to `on` or `off`");
         }
         has_whole_cores()
     })
 });
 
-fn switch(said: &str) -> Option<bool> {
-    match said.trim().to_ascii_lowercase().as_str() {
+fn parse_switch(value: &str) -> Option<bool> {
+    match value.trim().to_ascii_lowercase().as_str() {
         "on" | "true" | "yes" | "1" => Some(true),
         "off" | "false" | "no" | "0" => Some(false),
         _ => None,
     }
 }
 
-/// Whether the process has several cores and no CPU quota below them: polling would use a quota up, and throttle the work.
+/// Returns whether the process has several cores and no lower CPU quota. Polling would use up a quota, and so throttle the real work.
 fn has_whole_cores() -> bool {
     let usable = thread::available_parallelism().map_or(1, usize::from);
     usable > 1 && os::allowed_cores().is_some_and(|cores| cores <= usable)
@@ -70,10 +71,10 @@ fn has_whole_cores() -> bool {
 /// Decides when a thread busy-polls. See the module documentation.
 #[derive(Debug)]
 pub struct BusyPoll {
-    is_wanted: bool,
+    is_enabled: bool,
     waiting_since: Option<Instant>,
-    close_waits: u32,
-    /// It polls while there is any.
+    short_waits: u32,
+    /// The thread polls while this is above zero.
     credit: u32,
     hits: u32,
     paused_until: Option<Instant>,
@@ -81,21 +82,21 @@ pub struct BusyPoll {
 }
 
 impl Default for BusyPoll {
-    /// As the process's environment and cores say.
+    /// Enables polling depending on the process's environment and cores.
     fn default() -> Self {
-        Self::new(*IS_WANTED)
+        Self::new(*IS_ENABLED)
     }
 }
 
 impl BusyPoll {
-    const fn new(is_wanted: bool) -> Self {
+    const fn new(is_enabled: bool) -> Self {
         let next_pause = PAUSE_MIN;
-        Self { is_wanted, waiting_since: None, close_waits: 0, credit: 0, hits: 0, paused_until: None, next_pause }
+        Self { is_enabled, waiting_since: None, short_waits: 0, credit: 0, hits: 0, paused_until: None, next_pause }
     }
 
-    /// There is nothing to do: polls, where that pays. False if the thread is to sleep now.
+    /// Polls `is_ready` for as long as polling is worthwhile. Returns `false` if the thread should sleep now.
     pub fn wait(&mut self, mut is_ready: impl FnMut() -> bool) -> bool {
-        while self.give_way() {
+        while self.yield_core() {
             if is_ready() {
                 return true;
             }
@@ -103,7 +104,7 @@ impl BusyPoll {
         false
     }
 
-    /// Work has come, polled for or not.
+    /// Records that work has arrived, whether or not polling found it.
     #[inline]
     pub fn worked(&mut self) {
         if self.waiting_since.is_some() {
@@ -111,9 +112,9 @@ impl BusyPoll {
         }
     }
 
-    /// Lets other threads run before the next look; false if the thread is to sleep instead.
-    fn give_way(&mut self) -> bool {
-        if !self.is_wanted {
+    /// Yields to other threads before the next check. Returns `false` if the thread should sleep instead.
+    fn yield_core(&mut self) -> bool {
+        if !self.is_enabled {
             return false;
         }
         let began = Instant::now();
@@ -132,29 +133,29 @@ impl BusyPoll {
 
     fn yielded(&mut self, began: Instant, now: Instant) {
         if now - began > CORE_LOST {
-            self.pay(LOSS_COSTS, now);
+            self.pay(LOSS_COST, now);
         }
     }
 
     fn end_wait(&mut self, now: Instant) {
         let Some(waited) = self.waiting_since.take().map(|since| now - since) else { return };
         if self.credit == 0 {
-            let is_close = waited < CLOSE && self.paused_until.is_none_or(|until| now >= until);
-            self.close_waits = if is_close { self.close_waits + 1 } else { 0 };
-            if self.close_waits == CLOSE_WAITS {
-                (self.credit, self.close_waits) = (CREDIT, 0);
+            let is_short = waited < SHORT_WAIT && self.paused_until.is_none_or(|until| now >= until);
+            self.short_waits = if is_short { self.short_waits + 1 } else { 0 };
+            if self.short_waits == CLOSE_WAITS {
+                (self.credit, self.short_waits) = (CREDIT, 0);
             }
         } else if waited <= WINDOW {
-            (self.credit, self.hits) = (CREDIT.min(self.credit + 1), (self.hits + 1) % HITS_FORGIVE);
+            (self.credit, self.hits) = (CREDIT.min(self.credit + 1), (self.hits + 1) % HITS_TO_HALVE_PAUSE);
             if self.hits == 0 {
                 self.next_pause = PAUSE_MIN.max(self.next_pause / 2);
             }
         } else {
-            self.pay(MISS_COSTS, now);
+            self.pay(MISS_COST, now);
         }
     }
 
-    /// Pauses once the credit is used up.
+    /// Deducts `cost` from the credit, and pauses polling if none is left.
     fn pay(&mut self, cost: u32, now: Instant) {
         self.credit = self.credit.saturating_sub(cost);
         if self.credit == 0 {
@@ -170,7 +171,7 @@ mod tests {
 
     const MICRO: Duration = Duration::from_micros(1);
 
-    /// A thread whose waits take as long as a test says.
+    /// A simulated thread. The test chooses the length of each wait.
     struct Waiter {
         poll: BusyPoll,
         now: Instant,
@@ -182,7 +183,7 @@ mod tests {
             Self { poll: BusyPoll::new(true), now: Instant::now(), polled: Duration::ZERO }
         }
 
-        /// Whether the work was found by polling.
+        /// Waits for work, and returns whether polling found it.
         fn wait(&mut self, micros: u32) -> bool {
             if self.poll.polls_at(self.now) {
                 self.polled += WINDOW.min(micros * MICRO);
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn polling_begins_with_work_back_to_back_and_ends_with_its_window() {
+    fn polling_starts_after_short_waits_and_stops_after_the_window() {
         let mut waiter = Waiter::new();
         assert!((0..CLOSE_WAITS).all(|_| !waiter.wait(150)), "it sleeps at first");
         assert!((0..10_000).all(|_| waiter.wait(30)));
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn polling_that_finds_too_little_costs_next_to_nothing() {
+    fn unsuccessful_polling_uses_little_cpu() {
         let steady: [&[u32]; 5] = [&[1_000], &[450], &[20, 1_000], &[20, 500], &[20, 20, 20, 700]];
         for waits in steady {
             let mut waiter = Waiter::new();
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn polling_pauses_beside_a_thread_that_computes_and_comes_back_after_it() {
+    fn polling_pauses_beside_a_cpu_bound_thread_and_resumes_later() {
         let (mut waiter, mut lost) = (Waiter::new(), 0);
         let began = waiter.now;
         while waiter.now - began < 10 * PAUSE_MAX {
@@ -229,13 +230,16 @@ mod tests {
         }
         assert!((20..50).contains(&lost), "the core was lost {lost} times");
         let slept = (0..).take_while(|_| !waiter.wait(50)).count() as u32;
-        assert!(slept * 50 * MICRO <= PAUSE_MAX + CLOSE_WAITS * CLOSE);
+        assert!(slept * 50 * MICRO <= PAUSE_MAX + CLOSE_WAITS * SHORT_WAIT);
     }
 
     #[test]
-    fn polling_that_is_not_wanted_never_looks() {
+    fn disabled_polling_never_polls() {
         let mut poll = BusyPoll { credit: CREDIT, ..BusyPoll::new(false) };
-        assert!(!poll.wait(|| panic!("it has looked")));
-        assert_eq!(["off", " ON ", "0", "", "50us"].map(switch), [Some(false), Some(true), Some(false), None, None]);
+        assert!(!poll.wait(|| panic!("it has polled")));
+        assert_eq!(
+            ["off", " ON ", "0", "", "50us"].map(parse_switch),
+            [Some(false), Some(true), Some(false), None, None]
+        );
     }
 }

@@ -12,10 +12,10 @@ use tokio::{
     sync::Notify,
 };
 
-/// How long a ring is watched before its reader looks by itself.
+/// How long the thread watches a ring before it hands the ring back to its reader.
 const WATCHED_FOR: Duration = Duration::from_millis(5);
 
-/// The rings that a runtime's thread looks at while it polls, with their readers.
+/// The rings that a runtime's thread checks while it polls, with the wakers of their readers.
 #[derive(Default)]
 struct RingWatch {
     rings: Mutex<Vec<(Arc<RingReader>, Waker)>>,
@@ -32,18 +32,18 @@ impl RingWatch {
         self.added.notify_one();
     }
 
-    /// Wakes the readers of rings that have something; whether there were any.
+    /// Wakes the readers of rings that have data, and returns whether there were any.
     fn wake_ready(&self) -> bool {
         self.rings.lock().extract_if(.., |(ring, _)| ring.is_ready()).map(|(_, reader)| reader.wake()).count() > 0
     }
 
-    /// From now on their bells wake the readers.
+    /// Stops watching all rings, so that their bells wake the readers again.
     fn end(&self) {
         self.rings.lock().drain(..).filter(|(ring, _)| !ring.sleeps()).for_each(|(_, reader)| reader.wake());
     }
 }
 
-/// Ends watches in time, and with its runtime: that would live on by the wakers.
+/// Ends watches after [`WATCHED_FOR`], and when the runtime is dropped. Otherwise the stored wakers would keep the runtime alive.
 struct WatchKeeper(Arc<RingWatch>);
 
 impl WatchKeeper {
@@ -63,11 +63,11 @@ impl Drop for WatchKeeper {
     }
 }
 
-/// What a thread has that drives a [`runtime`].
+/// The state of a thread that drives a [`runtime`].
 #[derive(Default)]
 struct RuntimeThread {
     poll: BusyPoll,
-    /// From when it was first idle.
+    /// Set when the thread first becomes idle.
     watch: Option<Arc<RingWatch>>,
 }
 
@@ -75,39 +75,39 @@ thread_local! {
     static THREAD: RefCell<RuntimeThread> = RefCell::default();
 }
 
-/// A runtime for one thread that polls, while its tasks say by [`runtime_worked`] that work comes back to back.
+/// Builds a single-threaded runtime that busy-polls while its tasks report back-to-back work with [`runtime_worked`].
 ///
 /// # Errors
-/// The operating system's.
+/// Fails if the operating system cannot provide the resources.
 pub fn runtime() -> std::io::Result<Runtime> {
-    let (look, watch) = <(Arc<Notify>, Arc<RingWatch>)>::default();
-    let (looks, keeper) = (look.clone(), WatchKeeper(watch.clone()));
-    // No task is ready. If this makes one so, the runtime looks at its sockets and timers without sleeping.
+    let (recheck, watch) = <(Arc<Notify>, Arc<RingWatch>)>::default();
+    let (rechecks, keeper) = (recheck.clone(), WatchKeeper(watch.clone()));
+    // Runs when no task is ready. If it wakes a task, the runtime checks its sockets and timers without sleeping.
     let before_sleep = move || {
         if watch.wake_ready() {
             return;
         }
         let polls = THREAD.with_borrow_mut(|thread| {
             thread.watch.get_or_insert_with(|| watch.clone());
-            thread.poll.give_way()
+            thread.poll.yield_core()
         });
         if !polls {
             watch.end();
         } else if !watch.wake_ready() {
-            look.notify_one();
+            recheck.notify_one();
         }
     };
     let runtime = Builder::new_current_thread().enable_all().on_thread_park(before_sleep).build()?;
     runtime.spawn(keeper.run());
     runtime.spawn(async move {
         loop {
-            looks.notified().await;
+            rechecks.notified().await;
         }
     });
     Ok(runtime)
 }
 
-/// Work has come to the [`runtime`] of this thread. On other threads it does nothing.
+/// Records that work has arrived for this thread's [`runtime`]. It has no effect on other threads.
 pub fn runtime_worked() {
     THREAD.with_borrow_mut(|thread| {
         thread.poll.worked();
@@ -115,7 +115,7 @@ pub fn runtime_worked() {
     });
 }
 
-/// Has this thread wake the reader once the ring has something. False if it drives no [`runtime`], or does not poll now.
+/// Makes this thread wake `reader` once the ring has data. Returns `false` if the thread drives no [`runtime`] or is not polling.
 pub(crate) fn runtime_watches(ring: &Arc<RingReader>, reader: &Waker) -> bool {
     THREAD.with_borrow(|thread| {
         thread.watch.as_ref().filter(|_| thread.poll.credit > 0).map(|watch| watch.add(ring, reader)).is_some()
@@ -125,7 +125,7 @@ pub(crate) fn runtime_watches(ring: &Arc<RingReader>, reader: &Waker) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{super::CREDIT, *};
-    use crate::shared::ring::tests::fed;
+    use crate::shared::ring::tests::ring_with_writer;
     use rustix::time::{ClockId, clock_gettime};
     use std::{
         future::poll_fn,
@@ -133,7 +133,7 @@ mod tests {
     };
     use tokio::time::{sleep, timeout};
 
-    /// A runtime whose thread has just begun to poll.
+    /// Returns a runtime whose thread has just started to poll.
     fn polling() -> Runtime {
         let runtime = runtime().unwrap();
         runtime.block_on(async { sleep(Duration::from_millis(1)).await });
@@ -143,20 +143,23 @@ mod tests {
 
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-    fn a_polling_runtime_looks_for_a_window_and_then_sleeps_and_has_its_bells_rung() {
+    fn runtime_sleeps_and_enables_wake_ups_after_the_polling_window() {
         let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
-        let (runtime, (feed, ring), before) = (polling(), fed(), used());
+        let (runtime, (feed, ring), before) = (polling(), ring_with_writer(), used());
         assert!(runtime_watches(&Arc::new(ring), Waker::noop()));
         runtime.block_on(async { sleep(Duration::from_millis(400)).await });
         assert!(used() - before < Duration::from_millis(100), "it has polled for {:?}", used() - before);
-        assert!(THREAD.with_borrow(|thread| thread.poll.waiting_since.is_some()), "it has asked before it slept");
-        assert!(feed(), "nothing would wake it");
+        assert!(
+            THREAD.with_borrow(|thread| thread.poll.waiting_since.is_some()),
+            "the thread did not poll before it slept"
+        );
+        assert!(feed(), "wake-ups were not enabled again");
     }
 
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-    fn a_runtime_that_ends_lets_its_rings_go() {
-        let (runtime, ring) = (polling(), Arc::new(fed().1));
+    fn dropped_runtime_releases_its_rings() {
+        let (runtime, ring) = (polling(), Arc::new(ring_with_writer().1));
         assert!(runtime_watches(&ring, Waker::noop()));
         drop(runtime);
         assert_eq!(Arc::strong_count(&ring), 1);
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-    fn a_watched_ring_wakes_its_reader_whether_the_thread_is_idle_or_never() {
+    fn watched_ring_wakes_its_reader_on_an_idle_or_busy_thread() {
         struct Woken(Notify);
         impl Wake for Woken {
             fn wake(self: Arc<Self>) {
@@ -172,9 +175,9 @@ mod tests {
             }
         }
         for is_idle in [true, false] {
-            let (runtime, (feed, ring), woken) = (polling(), fed(), Arc::new(Woken(Notify::new())));
+            let (runtime, (feed, ring), woken) = (polling(), ring_with_writer(), Arc::new(Woken(Notify::new())));
             assert!(runtime_watches(&Arc::new(ring), &woken.clone().into()));
-            assert!(!feed(), "a bell is rung for a ring that is watched");
+            assert!(!feed(), "a watched ring must not request a wake-up");
             runtime.spawn(poll_fn(move |cx| {
                 cx.waker().wake_by_ref();
                 if is_idle { Poll::Ready(()) } else { Poll::Pending }

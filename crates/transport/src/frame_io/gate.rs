@@ -13,7 +13,7 @@ pub struct FrameGate {
 
 struct FrameGateState {
     is_open: watch::Sender<bool>,
-    /// Credits that are due once it opens.
+    /// The credits to send when the gate opens.
     due: Mutex<Vec<(Outbox, u64)>>,
 }
 
@@ -30,15 +30,15 @@ impl fmt::Debug for FrameGate {
 }
 
 impl FrameGate {
-    /// Whether it is open.
+    /// Returns whether the gate is open.
     #[must_use]
     pub fn is_open(&self) -> bool {
         *self.shared.is_open.borrow()
     }
 
-    /// Opens or shuts it.
+    /// Opens or closes the gate.
     pub fn set(&self, open: bool) {
-        // Under the lock, so that no credit is put aside after the last look.
+        // Change the state under the lock, so that no credit is deferred after the list has been taken.
         let due = {
             let mut due = self.shared.due.lock();
             self.shared.is_open.send_if_modified(|is_open| mem::replace(is_open, open) != open);
@@ -47,10 +47,10 @@ impl FrameGate {
         due.into_iter().for_each(|(outbox, chunks)| outbox.credit_peer(chunks));
     }
 
-    /// Ready while it is open.
+    /// Waits until the gate is open.
     pub async fn opened(&self) {
         let mut is_open = self.shared.is_open.subscribe();
-        // Its sender lives as long as this.
+        // This cannot fail, because `self` owns the sender.
         let _ = is_open.wait_for(|open| *open).await;
     }
 

@@ -7,21 +7,21 @@ use odeon_protocol::frame::{FrameError, HEADER_BYTES, Header, Kind, Splitter, ki
 use std::{fmt, io, mem, sync::Arc};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Bytes asked of the stream at once.
+/// The number of bytes to request in one read.
 const READ_BYTES: usize = 128 << 10;
 
-/// What of a link's frames is meant for the link itself.
+/// Handles the frames that are meant for the link itself, which are chunks and credits.
 #[derive(Debug)]
 pub struct Inlet {
     /// The queue in the other direction.
     outbox: Outbox,
     gate: FrameGate,
-    /// What has come of the stream of large frames.
+    /// The bytes of large frames that have arrived so far.
     large: Splitter,
 }
 
 impl Inlet {
-    /// For the link that is written from `outbox`; chunks are credited while the gate is open.
+    /// Creates the inlet of the link whose outgoing queue is `outbox`. Chunks are credited while the gate is open.
     #[must_use]
     pub fn new(outbox: Outbox, gate: FrameGate) -> Self {
         Self { outbox, gate, large: Splitter::with_memory(memory) }
@@ -35,8 +35,8 @@ impl Inlet {
         if !frames.iter().any(|frame| matches!(kind_of(frame), Some(Kind::Chunk | Kind::Credit))) {
             return Ok(());
         }
-        let (came, mut chunks) = (mem::take(frames), 0);
-        for frame in came {
+        let (received, mut chunks) = (mem::take(frames), 0);
+        for frame in received {
             match kind_of(&frame) {
                 Some(Kind::Chunk) => {
                     self.take_chunk(&frame, frames)?;
@@ -59,53 +59,53 @@ impl Inlet {
             frames.push(whole);
         }
         if self.large.buffer().is_empty() {
-            // The memory is the frames' alone.
+            // Release the buffer, so that only the frames own its memory.
             *self.large.buffer() = BytesMut::new();
         }
         Ok(())
     }
 
-    /// Bytes of frames of which a part is still to come.
+    /// Returns the number of bytes received of frames that are still incomplete.
     #[must_use]
     pub fn begun(&mut self) -> usize {
         self.large.buffer().len()
     }
 }
 
-/// Reads until the stream's end and hands over frames as they come, many at a time.
+/// Reads until the end of the stream, and passes the frames to `on_batch` as they arrive.
 ///
-/// The frames share the memory they were read in: what is to be kept for long is to be copied.
+/// The frames share the read buffer, so copy any frame that is kept for long.
 ///
 /// # Errors
-/// The stream's error, a malformed frame, or an end within a frame.
+/// Fails if the stream fails, contains a malformed frame, or ends in the middle of a frame.
 pub async fn read_frames<R: AsyncRead + Unpin>(
     mut stream: R,
     inlet: Inlet,
     mut on_batch: impl FnMut(Vec<BytesMut>),
 ) -> Result<(), ReadError> {
-    let mut cutter = Cutter { splitter: Splitter::default(), inlet };
+    let mut reader = FrameReader { splitter: Splitter::default(), inlet };
     loop {
-        if stream.read_buf(cutter.buffer()).await? == 0 {
-            return cutter.end();
+        if stream.read_buf(reader.buffer()).await? == 0 {
+            return reader.end();
         }
-        cutter.cut(&mut on_batch)?;
+        reader.cut(&mut on_batch)?;
     }
 }
 
-/// Cuts what was read into frames.
-struct Cutter {
+/// Splits received bytes into frames.
+struct FrameReader {
     splitter: Splitter,
     inlet: Inlet,
 }
 
-impl Cutter {
-    /// Where the next bytes are read into.
+impl FrameReader {
+    /// Returns the buffer for the next read.
     fn buffer(&mut self) -> &mut BytesMut {
         self.splitter.buffer().reserve(READ_BYTES);
         self.splitter.buffer()
     }
 
-    /// Hands over the whole frames, also those before a fault.
+    /// Delivers the complete frames, including those that precede malformed data.
     fn cut(&mut self, on_batch: &mut impl FnMut(Vec<BytesMut>)) -> Result<(), ReadError> {
         let mut batch = Vec::new();
         let fault = loop {
@@ -122,7 +122,7 @@ impl Cutter {
         fault.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The stream has ended.
+    /// Checks that the stream has not ended in the middle of a frame.
     fn end(&mut self) -> Result<(), ReadError> {
         match self.splitter.buffer().len() + self.inlet.begun() {
             0 => Ok(()),
@@ -131,12 +131,12 @@ impl Cutter {
     }
 }
 
-/// A link's frames for a thread that waits for them itself, without a runtime.
+/// A blocking reader of a link's frames, for a thread without a runtime.
 pub struct BlockingFrames {
     link: Arc<dyn LinkEnd>,
-    cutter: Cutter,
-    /// The last read took all there was.
-    is_dry: bool,
+    reader: FrameReader,
+    /// Whether the last read took all available bytes.
+    is_drained: bool,
     busy_poll: BusyPoll,
 }
 
@@ -148,42 +148,42 @@ impl fmt::Debug for BlockingFrames {
 
 impl BlockingFrames {
     pub(crate) fn new(link: Arc<dyn LinkEnd>, inlet: Inlet) -> Self {
-        let cutter = Cutter { splitter: Splitter::default(), inlet };
-        Self { link, cutter, is_dry: true, busy_poll: BusyPoll::default() }
+        let reader = FrameReader { splitter: Splitter::default(), inlet };
+        Self { link, reader, is_drained: true, busy_poll: BusyPoll::default() }
     }
 
-    /// Ends the reading when it is dropped; what has come by then is still read.
+    /// Returns a guard that stops the reader when it is dropped. Bytes that have arrived by then are still read.
     #[must_use]
     pub fn guard(&self) -> BlockingGuard {
         BlockingGuard(self.link.clone())
     }
 
-    /// Waits for bytes, then calls `woken`, and hands over the frames that are whole with them. False at the stream's end.
+    /// Waits for bytes, calls `woken`, and passes the complete frames to `on_batch`. Returns `false` at the end of the stream.
     ///
     /// # Errors
-    /// As [`read_frames`].
+    /// Fails like [`read_frames`].
     pub fn read(&mut self, woken: impl FnOnce(), mut on_batch: impl FnMut(Vec<BytesMut>)) -> Result<bool, ReadError> {
         let bytes = self.receive()?;
         self.busy_poll.worked();
         woken();
         if bytes == 0 {
-            return self.cutter.end().map(|()| false);
+            return self.reader.end().map(|()| false);
         }
-        self.cutter.cut(&mut on_batch).map(|()| true)
+        self.reader.cut(&mut on_batch).map(|()| true)
     }
 
-    /// Waits for bytes and answers how many came.
+    /// Waits for bytes, and returns how many were read.
     fn receive(&mut self) -> io::Result<usize> {
-        let (link, buffer, mut received) = (&*self.link, self.cutter.buffer(), Ok(0));
-        let mut look = || {
+        let (link, buffer, mut received) = (&*self.link, self.reader.buffer(), Ok(0));
+        let mut try_read = || {
             received = link.read_now(buffer, READ_BYTES);
             !received.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
         };
-        let mut has_come = !self.is_dry && look();
-        while !has_come {
-            has_come = self.busy_poll.wait(&mut look) || link.sleep().map(|()| look())?;
+        let mut has_data = !self.is_drained && try_read();
+        while !has_data {
+            has_data = self.busy_poll.wait(&mut try_read) || link.sleep().map(|()| try_read())?;
         }
-        self.is_dry = !matches!(received, Ok(READ_BYTES));
+        self.is_drained = !matches!(received, Ok(READ_BYTES));
         received
     }
 }
@@ -198,19 +198,19 @@ impl Drop for BlockingGuard {
     }
 }
 
-/// Why a stream of frames ended before its time.
+/// Why a stream of frames ended prematurely.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The stream failed.
     #[error("the stream failed: {0}")]
     Stream(#[from] io::Error),
-    /// The bytes are no frames.
+    /// The bytes are not valid frames.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// The stream ended in the middle of a frame.
     #[error("the stream ended in the middle of a frame, after {bytes} of its bytes")]
     Cut {
-        /// How much of the frame had come.
+        /// The number of bytes of the frame that had arrived.
         bytes: usize,
     },
 }

@@ -16,15 +16,15 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct LargeFrames {
     frames: VecDeque<Bytes>,
-    /// How many frames of each order are among them.
+    /// The number of queued frames for each ordering key.
     orders: HashMap<u64, usize>,
-    /// Bytes of them that are in no chunk yet.
+    /// The number of queued bytes that are not in a chunk yet.
     bytes: usize,
-    /// Bytes of the first one that are in chunks.
+    /// The number of bytes of the first frame that are already in chunks.
     begun: usize,
-    /// Chunks that the reader has not credited.
+    /// The number of chunks that the reader has not credited yet.
     ahead: u32,
-    /// Chunks that it has.
+    /// The number of chunks that the reader has credited.
     credited: u64,
 }
 
@@ -37,12 +37,12 @@ impl LargeFrames {
         self.bytes
     }
 
-    /// How many chunks the reader has credited.
+    /// Returns the number of chunks that the reader has credited.
     pub(super) fn credited(&self) -> u64 {
         self.credited
     }
 
-    /// Whether a frame of that order has to go behind these.
+    /// Returns whether a frame with this ordering key must follow the queued frames.
     pub(super) fn holds(&self, order: u64) -> bool {
         self.orders.contains_key(&order)
     }
@@ -53,12 +53,12 @@ impl LargeFrames {
         self.frames.push_back(frame);
     }
 
-    /// Whether the reader takes a chunk, and there is one.
+    /// Returns whether there is a chunk to send and the reader can accept it.
     pub(super) fn is_ready(&self) -> bool {
         !self.frames.is_empty() && self.ahead < CHUNKS_AHEAD
     }
 
-    /// Appends the next chunk; the frames that end in it.
+    /// Appends the next chunk to `out`, and returns the frames that end in it.
     pub(super) fn take_chunk(&mut self, out: &mut BytesMut) -> Vec<Bytes> {
         let mut ended = Vec::new();
         if !self.is_ready() {
@@ -96,13 +96,13 @@ impl LargeFrames {
         Some(frame)
     }
 
-    /// The reader has taken so many chunks.
+    /// Records the reader's credit for `chunks` chunks.
     pub(super) fn credit(&mut self, chunks: u64) {
         self.credited = self.credited.saturating_add(chunks);
         self.ahead -= u32::try_from(chunks).unwrap_or(u32::MAX).min(self.ahead);
     }
 
-    /// Those that are not wholly in chunks.
+    /// Takes the frames that have not been completely put into chunks.
     pub(super) fn take_all(&mut self) -> Vec<Bytes> {
         mem::take(self).frames.into()
     }

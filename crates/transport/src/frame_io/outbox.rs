@@ -21,13 +21,13 @@ use std::{
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-/// A write buffer larger than this is given back to the allocator once it is written.
+/// A write buffer larger than this is freed once it has been written.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// Batches that one flush writes at most.
+/// The maximum number of batches that one flush writes.
 const ROUNDS: usize = 4;
 
-/// The queue of frames towards one peer. Clones are the same queue.
+/// The queue of frames for one peer. Clones share the same queue.
 #[derive(Clone)]
 pub struct Outbox {
     shared: Arc<OutboxInner>,
@@ -37,22 +37,22 @@ struct OutboxInner {
     limit: usize,
     urgent_limit: usize,
     state: Mutex<OutboxState>,
-    /// As in `state`, for a look without the lock.
+    /// A copy of `state.closed` that can be read without the lock.
     is_closed: AtomicBool,
-    /// Where [`Outbox::flush`] writes by itself.
+    /// The link to which [`Outbox::flush`] writes directly.
     link: OnceLock<Arc<dyn LinkEnd>>,
-    /// What was lent is back.
-    given_back: Condvar,
+    /// Notified when a flushing caller returns the batch that it borrowed.
+    batch_returned: Condvar,
 }
 
 #[derive(Default)]
 struct OutboxState {
     filling: BytesMut,
-    /// Bytes that somebody has taken and not yet handed to the stream.
+    /// The number of bytes that a writer has taken but not yet written to the stream.
     writing: usize,
     /// A flushing caller has taken a batch and is writing it.
     lent: bool,
-    /// What the stream did not take then: a batch, and how much of it went.
+    /// A batch that a flush could not write completely, and the number of its bytes that were written.
     left: Option<(BytesMut, usize)>,
     /// An empty buffer for the next batch.
     spare: BytesMut,
@@ -60,13 +60,13 @@ struct OutboxState {
     writer: Option<Waker>,
     waiting: Vec<Waker>,
     large: LargeFrames,
-    /// Those for whose large frames there was no room.
+    /// The senders that wait for room for a large frame.
     waiting_large: VecDeque<Waker>,
     unsent: Vec<BytesMut>,
 }
 
 impl OutboxInner {
-    /// Those to wake once the lock is released.
+    /// Closes the queue. Returns the wakers to call after the lock is released.
     fn close(&self, state: &mut OutboxState) -> Vec<Waker> {
         state.closed = true;
         self.is_closed.store(true, Ordering::SeqCst);
@@ -82,7 +82,7 @@ impl OutboxState {
         self.filling.len() + self.writing
     }
 
-    /// What was appended from `start` on goes behind the large frames, if it must not overtake them.
+    /// Moves the frames from offset `start` onwards behind the large frames, if they must not overtake them.
     fn keep_order(&mut self, start: usize) {
         let mut at = start;
         while let Some(head) = self.filling[at..].first_chunk::<4>() {
@@ -92,7 +92,7 @@ impl OutboxState {
                 at = end;
                 continue;
             }
-            // Copied: it is small, and the buffer stays in one piece.
+            // Copy the frame, because it is small and the buffer must stay contiguous.
             let frame = Bytes::copy_from_slice(frame);
             let rest = self.filling.split_off(at);
             self.filling.extend_from_slice(&rest[frame.len()..]);
@@ -100,13 +100,14 @@ impl OutboxState {
         }
     }
 
-    /// Appends a chunk of the large frames, if the reader takes one; those that end in it. Those to wake.
+    /// Appends a chunk of the large frames, if the reader can accept one. Returns the frames that end in the chunk, and the senders to
+    /// wake.
     fn take_chunk(&mut self, out: &mut BytesMut) -> (Vec<Bytes>, Vec<Waker>) {
         let ended = self.large.take_chunk(out);
         let woken = if self.large.is_empty() {
             self.waiting_large.drain(..).collect()
         } else if !ended.is_empty() && self.large.bytes() < LARGE_QUEUE_BYTES {
-            // One at a time: most of them could only come back.
+            // Wake only one sender, because most of them would have to wait again.
             self.waiting_large.pop_front().into_iter().collect()
         } else {
             Vec::new()
@@ -118,7 +119,7 @@ impl OutboxState {
 /// Why a frame was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    /// As much is queued as may be; see [`Outbox::poll_room`].
+    /// The queue has reached its limit. See [`Outbox::poll_room`].
     #[error("the send queue to the peer is full")]
     Full,
     /// The stream has ended or was closed.
@@ -140,24 +141,25 @@ impl fmt::Debug for Outbox {
 }
 
 impl Outbox {
-    /// A queue of at most `limit` bytes.
+    /// Creates a queue of at most `limit` bytes.
     #[must_use]
     pub fn new(limit: usize) -> Self {
         Self::with_urgent_limit(limit, usize::MAX)
     }
 
-    /// A queue of at most `limit` bytes, or `urgent_limit` with urgent frames: for a peer that is not trusted to read.
+    /// Creates a queue of at most `limit` bytes, or `urgent_limit` bytes including urgent frames. Use it for a peer that is not trusted to
+    /// keep reading.
     #[must_use]
     pub fn with_urgent_limit(limit: usize, urgent_limit: usize) -> Self {
-        let (state, link, given_back) = (Mutex::default(), OnceLock::new(), Condvar::new());
+        let (state, link, batch_returned) = (Mutex::default(), OnceLock::new(), Condvar::new());
         let is_closed = AtomicBool::new(false);
-        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, link, given_back }) }
+        Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, link, batch_returned }) }
     }
 
-    /// Queues what `write` appends, which must be whole frames. It runs under the lock: keep it short.
+    /// Queues the bytes that `write` appends, which must be whole frames. `write` runs under the lock, so it must be quick.
     ///
     /// # Errors
-    /// [`PushError::Full`] over the limit, which for [`Class::Urgent`] is another one; `write` has not run then.
+    /// Fails with [`PushError::Full`] at the limit, which is separate for [`Class::Urgent`]. `write` is not called in that case.
     pub fn try_push(&self, class: Class, write: impl FnOnce(&mut BytesMut)) -> Result<(), PushError> {
         let writer = {
             let mut state = self.shared.state.lock();
@@ -170,27 +172,27 @@ impl Outbox {
         Ok(())
     }
 
-    /// As [`Outbox::try_push`], but a sleeping writer sleeps on until [`Outbox::flush`], so that more can gather. Answers
-    /// how many bytes are queued.
+    /// Works like [`Outbox::try_push`], but leaves waking the writer to [`Outbox::flush`], so that more frames can accumulate. Returns the
+    /// number of queued bytes.
     ///
     /// # Errors
-    /// As [`Outbox::try_push`].
+    /// Fails like [`Outbox::try_push`].
     pub fn try_push_quietly(&self, class: Class, write: impl FnOnce(&mut BytesMut)) -> Result<usize, PushError> {
         let mut state = self.shared.state.lock();
         self.append(&mut state, class, write)?;
         Ok(state.queued())
     }
 
-    /// From now on [`Outbox::flush`] writes to that link itself, as far as it takes the bytes at once: the thread that does
-    /// [`write_frames`] need not wake up for it. Of a link inside the process nothing changes.
+    /// Makes [`Outbox::flush`] write directly to the link as long as that does not block, which saves waking the thread that runs
+    /// [`write_frames`]. It has no effect on an in-process link.
     pub fn write_directly(&self, writer: &SocketWriter) {
         if let Some(link) = writer.link() {
-            // Set once: an outbox has one link.
+            // An outbox has only one link, so a second call is ignored.
             let _ = self.shared.link.set(link);
         }
     }
 
-    /// Has what is queued written.
+    /// Writes the queued frames, or wakes the writer to do so.
     pub fn flush(&self) {
         let Some(link) = self.shared.link.get() else {
             let mut state = self.shared.state.lock();
@@ -200,11 +202,11 @@ impl Outbox {
         };
         for _ in 0..ROUNDS {
             let Some(batch) = self.borrow() else { return };
-            // An error shows again when the rest is written.
+            // The writer task gets the same error when it writes the rest.
             let done = link.write_now(&batch).unwrap_or_default();
             self.give_back(batch, done);
         }
-        // Others send so much that this thread would write for them alone.
+        // Other threads keep filling the queue. Hand over to the writer task, so that this thread can return to its own work.
         let writer = self.shared.state.lock().writer.take();
         writer.into_iter().for_each(Waker::wake);
     }
@@ -228,7 +230,7 @@ impl Outbox {
         Some(mem::replace(&mut state.filling, spare))
     }
 
-    /// Gives back what was borrowed, of which so many bytes were written; the writer's task has the rest.
+    /// Returns a borrowed batch of which `done` bytes were written. The writer task writes the rest.
     fn give_back(&self, mut batch: BytesMut, done: usize) {
         let writer = {
             let mut state = self.shared.state.lock();
@@ -240,10 +242,10 @@ impl Outbox {
                 batch.clear();
                 state.spare = batch;
             }
-            let goes_on = state.left.is_some() || state.large.is_ready() || state.closed;
-            if goes_on { state.writer.take() } else { None }
+            let has_work = state.left.is_some() || state.large.is_ready() || state.closed;
+            if has_work { state.writer.take() } else { None }
         };
-        self.shared.given_back.notify_all();
+        self.shared.batch_returned.notify_all();
         writer.into_iter().for_each(Waker::wake);
         self.written(0);
     }
@@ -272,7 +274,7 @@ impl Outbox {
     /// Queues a whole frame.
     ///
     /// # Errors
-    /// As [`Outbox::try_push`], for a large frame as [`Outbox::try_push_large`].
+    /// Fails like [`Outbox::try_push`], or like [`Outbox::try_push_large`] for a large frame.
     pub fn try_push_bytes(&self, class: Class, frame: &[u8]) -> Result<(), PushError> {
         if frame.len() > LARGE_FRAME_BYTES {
             return self.try_push_large(class, Bytes::copy_from_slice(frame));
@@ -280,10 +282,10 @@ impl Outbox {
         self.try_push(class, |buffer| buffer.extend_from_slice(frame))
     }
 
-    /// Queues a whole frame that leaves in chunks, as every one of more than [`LARGE_FRAME_BYTES`] should.
+    /// Queues a whole frame to be sent in chunks. Use it for every frame larger than [`LARGE_FRAME_BYTES`].
     ///
     /// # Errors
-    /// [`PushError::Full`] with [`LARGE_QUEUE_BYTES`] of such frames queued, save for [`Class::Urgent`].
+    /// Fails with [`PushError::Full`] if [`LARGE_QUEUE_BYTES`] of such frames are queued, unless the class is [`Class::Urgent`].
     pub fn try_push_large(&self, class: Class, frame: Bytes) -> Result<(), PushError> {
         let writer = {
             let mut state = self.shared.state.lock();
@@ -302,13 +304,13 @@ impl Outbox {
         Ok(())
     }
 
-    /// Whether [`Outbox::try_push_large`] takes a frame now, [`Class::Urgent`] ones apart. Others may come first.
+    /// Returns whether [`Outbox::try_push_large`] would accept a non-urgent frame now. Another sender may take the room first.
     #[must_use]
     pub fn has_room_for_large(&self) -> bool {
         self.shared.state.lock().large.bytes() < LARGE_QUEUE_BYTES
     }
 
-    /// The reader has taken so many chunks.
+    /// Records the peer's credit for `chunks` chunks.
     pub(super) fn credited(&self, chunks: u64) {
         let writer = {
             let mut state = self.shared.state.lock();
@@ -320,10 +322,10 @@ impl Outbox {
         }
     }
 
-    /// So many chunks of the peer were taken.
+    /// Sends the peer a credit for `chunks` chunks.
     pub(super) fn credit_peer(&self, chunks: u64) {
         let header = Header { class: Class::Urgent, correlation: chunks, ..Header::new(Kind::Credit) };
-        // Closed, there is no peer; full, it does not read.
+        // If the queue is closed, the peer is gone. If it is full, the peer is not reading.
         let _ = self.try_push(Class::Urgent, |buffer| {
             frame::write(buffer, &header, &[], &[]);
         });
@@ -332,7 +334,7 @@ impl Outbox {
     /// Queues a whole frame as soon as there is room.
     ///
     /// # Errors
-    /// Only [`PushError::Closed`].
+    /// Fails only with [`PushError::Closed`].
     pub async fn push_bytes(&self, class: Class, frame: &[u8]) -> Result<(), PushError> {
         loop {
             match self.try_push_bytes(class, frame) {
@@ -345,10 +347,10 @@ impl Outbox {
         }
     }
 
-    /// Ready when there is room. Others may take it first: push again in a loop.
+    /// Returns `Ready` when there is room. Another sender may take it first, so push in a loop.
     ///
     /// # Errors
-    /// Only [`PushError::Closed`].
+    /// Fails only with [`PushError::Closed`].
     pub fn poll_room(&self, context: &Context<'_>) -> Poll<Result<(), PushError>> {
         let mut state = self.shared.state.lock();
         if state.closed {
@@ -363,10 +365,10 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// Ready when there is room for a large frame. Others may take it first: push again in a loop.
+    /// Returns `Ready` when there is room for a large frame. Another sender may take it first, so push in a loop.
     ///
     /// # Errors
-    /// Only [`PushError::Closed`].
+    /// Fails only with [`PushError::Closed`].
     pub fn poll_room_for_large(&self, context: &Context<'_>) -> Poll<Result<(), PushError>> {
         let mut state = self.shared.state.lock();
         if state.closed {
@@ -381,45 +383,44 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// Bytes waiting to be handed to the stream.
+    /// Returns the number of bytes that are waiting to be written to the stream.
     #[must_use]
     pub fn queued(&self) -> usize {
         let state = self.shared.state.lock();
         state.queued() + state.large.bytes()
     }
 
-    /// Bytes of large frames that wait, and how many chunks the reader has taken so far.
+    /// Returns the number of queued bytes of large frames, and the number of chunks that the reader has credited so far.
     #[must_use]
     pub fn large(&self) -> (usize, u64) {
         let state = self.shared.state.lock();
         (state.large.bytes(), state.large.credited())
     }
 
-    /// Takes no more frames; what is queued is still written, then the stream is shut down.
+    /// Refuses further frames. The queued frames are still written, and then the stream is shut down.
     pub fn close(&self) {
         let wakers = self.shared.close(&mut self.shared.state.lock());
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Whether the queue takes no more frames.
+    /// Returns whether the queue refuses further frames.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.shared.is_closed.load(Ordering::SeqCst)
     }
 
-    /// The frames that were queued and never wholly handed to the stream, once the writer has ended.
+    /// Takes the frames that were not completely written to the stream. Call it after the writer has finished.
     #[must_use]
     pub fn take_unsent(&self) -> Vec<BytesMut> {
         mem::take(&mut self.shared.state.lock().unsent)
     }
 
-    /// Takes what has gathered, at most about `limit` bytes in whole frames, as handed to a stream: for writers of their
-    /// own.
+    /// Takes about `limit` bytes of whole frames, and counts them as written. It is for callers that do not use [`write_frames`].
     #[must_use]
     pub fn take_queued(&self, limit: usize) -> BytesMut {
         let mut state = self.shared.state.lock();
         let mut end = 0;
-        // Every frame was whole when it was pushed: its length is its first field.
+        // Only whole frames are pushed, and each one starts with its length.
         while end < limit.min(state.filling.len()) {
             let Some(head) = state.filling[end..].first_chunk::<4>() else { break };
             end += u32::from_le_bytes(*head) as usize + 4;
@@ -436,7 +437,7 @@ impl Outbox {
         taken
     }
 
-    /// Closes the queue; what was queued is found by [`Outbox::take_unsent`]. For writers of their own.
+    /// Closes the queue, and keeps the queued frames for [`Outbox::take_unsent`]. It is for callers that do not use [`write_frames`].
     pub fn abandon(&self) {
         let wakers = {
             let mut state = self.shared.state.lock();
@@ -448,7 +449,7 @@ impl Outbox {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Swaps the empty `batch` for what has gathered, and a chunk of what is large. Ready with `false` when closed and
+    /// Swaps the empty `batch` for the queued frames and one chunk of the large frames. Returns `Ready(false)` when the queue is closed and
     /// empty.
     fn poll_take(&self, context: &Context<'_>, writing: &mut Writing<'_>) -> Poll<bool> {
         let Writing { batch, ended, done, .. } = writing;
@@ -458,7 +459,7 @@ impl Outbox {
                 state.writer = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            // From here on the task is at work.
+            // The writer task is active from here on.
             state.writer = None;
             if let Some(left) = state.left.take() {
                 (*batch, *done) = left;
@@ -485,7 +486,7 @@ impl Outbox {
         let woken = {
             let mut state = self.shared.state.lock();
             state.writing -= bytes;
-            // Waiters come back in a crowd: let enough room gather that most of them get in.
+            // All waiters are woken together, so wait until there is room for most of them.
             if state.waiting.is_empty() || state.queued() > self.shared.limit / 2 {
                 return;
             }
@@ -497,10 +498,10 @@ impl Outbox {
 
 /// Writes everything that is pushed to `outbox` until it is closed and empty, then shuts the stream down.
 ///
-/// However it ends, by an error or by being dropped, the outbox is closed and keeps what was not sent.
+/// If the future fails or is dropped, the outbox is closed and keeps the unsent frames.
 ///
 /// # Errors
-/// The stream's.
+/// Fails if the stream fails.
 pub async fn write_frames<W: AsyncWrite + Unpin>(outbox: &Outbox, mut stream: W) -> io::Result<()> {
     let mut writing = Writing { outbox, batch: BytesMut::new(), ended: Vec::new(), done: 0 };
     while poll_fn(|context| outbox.poll_take(context, &mut writing)).await {
@@ -523,7 +524,7 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(outbox: &Outbox, mut stream: W)
     stream.shutdown().await
 }
 
-/// What the writer has in hand; leaves it as unsent however the writer ends.
+/// The batch that is being written. Dropping it records the remaining frames as unsent, however the writer stops.
 struct Writing<'a> {
     outbox: &'a Outbox,
     batch: BytesMut,
@@ -536,9 +537,9 @@ impl Drop for Writing<'_> {
     fn drop(&mut self) {
         let wakers = {
             let mut state = self.outbox.shared.state.lock();
-            // It lasts for one write, and what it leaves is unsent, too.
+            // A flush borrows a batch for only one write. Wait for it, because the bytes that it leaves are unsent too.
             while state.lent {
-                self.outbox.shared.given_back.wait(&mut state);
+                self.outbox.shared.batch_returned.wait(&mut state);
             }
             let left = state.left.take().map(|(batch, done)| whole_frames(batch, done));
             let is_sent = self.done == self.batch.len();
@@ -555,7 +556,7 @@ impl Drop for Writing<'_> {
     }
 }
 
-/// The frames of `batch` of which the peer has not everything when `done` bytes were sent.
+/// Returns the frames of `batch` that are not completely within its first `done` bytes.
 fn whole_frames(batch: BytesMut, done: usize) -> Vec<BytesMut> {
     let mut splitter = Splitter::default();
     *splitter.buffer() = batch;

@@ -19,28 +19,28 @@ use std::{
     time::Duration,
 };
 
-/// Frames of less are not worth it.
-const WORTH_BYTES: usize = 8 * LARGE_FRAME_BYTES;
-/// Frames that may wait for the thread; beyond it they are let go at once.
+/// Smaller buffers are not worth caching.
+const CACHED_BYTES_MIN: usize = 8 * LARGE_FRAME_BYTES;
+/// The maximum number of buffers that wait for the thread. Further ones are freed immediately.
 const WAITING_MAX: usize = 256;
 /// How long memory is kept for the next frame.
 const KEPT_FOR: Duration = Duration::from_secs(5);
 
 static SPARE: Mutex<Option<BytesMut>> = Mutex::new(None);
 
-/// Memory for so many bytes.
+/// Returns a buffer with a capacity of at least `bytes`.
 #[must_use]
 pub fn memory(bytes: usize) -> BytesMut {
     let fits = |spare: &mut BytesMut| (bytes..=bytes.saturating_mul(2)).contains(&spare.capacity());
-    let spare = if bytes > WORTH_BYTES { SPARE.lock().take_if(fits) } else { None };
+    let spare = if bytes > CACHED_BYTES_MIN { SPARE.lock().take_if(fits) } else { None };
     spare.unwrap_or_else(|| BytesMut::with_capacity(bytes))
 }
 
-/// The frame for several owners. Where it is large, its memory is not let go by the last of them.
+/// Makes a frame shareable. If it is large, the last owner passes its buffer to a background thread instead of freeing it.
 #[must_use]
 #[inline]
 pub fn share(frame: BytesMut) -> Bytes {
-    if frame.len() > WORTH_BYTES { Bytes::from_owner(Owned(frame)) } else { frame.freeze() }
+    if frame.len() > CACHED_BYTES_MIN { Bytes::from_owner(Owned(frame)) } else { frame.freeze() }
 }
 
 struct Owned(BytesMut);
@@ -56,18 +56,18 @@ impl Drop for Owned {
         static WAITING: OnceLock<Option<SyncSender<BytesMut>>> = OnceLock::new();
         let waiting = WAITING.get_or_init(|| {
             let (waiting, frames) = sync_channel(WAITING_MAX);
-            // It lives as long as the process: one for all links, asleep most of the time.
+            // All links share this thread. It runs until the process exits, and mostly sleeps.
             let thread = thread::Builder::new().name("odeon-memory".to_owned());
-            thread.spawn(move || keep_or_let_go(&frames)).ok().map(|_| waiting)
+            thread.spawn(move || cache_or_free(&frames)).ok().map(|_| waiting)
         });
         if let Some(waiting) = waiting {
-            // Full, or without a thread: it is let go here.
+            // If the queue is full or there is no thread, the buffer is freed here.
             drop(waiting.try_send(mem::take(&mut self.0)));
         }
     }
 }
 
-fn keep_or_let_go(frames: &Receiver<BytesMut>) {
+fn cache_or_free(frames: &Receiver<BytesMut>) {
     loop {
         let has_spare = SPARE.lock().is_some();
         let next = if has_spare {
@@ -80,12 +80,12 @@ fn keep_or_let_go(frames: &Receiver<BytesMut>) {
             Err(RecvTimeoutError::Timeout) => SPARE.lock().take(),
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        // Here it takes its time, under no lock.
+        // Freeing is slow, so it happens outside the lock.
         drop(old);
     }
 }
 
-/// The memory that a frame was in, with what was reserved behind it unless something else is there.
+/// Clears a frame's buffer, and reclaims the capacity that follows it unless another frame uses that.
 fn emptied(mut frame: BytesMut) -> BytesMut {
     let bytes = frame.len();
     frame.clear();
@@ -99,25 +99,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_whole_again_once_nothing_else_is_in_it() {
+    fn capacity_is_reclaimed_only_if_no_other_frame_uses_it() {
         let frame = || {
-            let mut buffer = BytesMut::with_capacity(WORTH_BYTES + SLACK_BYTES);
-            buffer.resize(WORTH_BYTES, 7);
-            (buffer.split_to(WORTH_BYTES), buffer)
+            let mut buffer = BytesMut::with_capacity(CACHED_BYTES_MIN + SLACK_BYTES);
+            buffer.resize(CACHED_BYTES_MIN, 7);
+            (buffer.split_to(CACHED_BYTES_MIN), buffer)
         };
         let (first, mut next) = frame();
         let spare = emptied(first);
         next.extend_from_slice(b"the next frame");
-        assert_eq!((spare.len(), spare.capacity()), (0, WORTH_BYTES), "the rest is the next frame's");
+        assert_eq!((spare.len(), spare.capacity()), (0, CACHED_BYTES_MIN), "the rest is the next frame's");
         let (first, next) = frame();
         drop(next);
         let (place, spare) = (first.as_ptr(), emptied(first));
         assert_eq!((spare.as_ptr(), spare.len()), (place, 0));
-        assert!(spare.capacity() >= WORTH_BYTES + SLACK_BYTES);
+        assert!(spare.capacity() >= CACHED_BYTES_MIN + SLACK_BYTES);
     }
 
     #[test]
-    fn the_last_frames_memory_serves_the_next_one_of_its_size_and_is_given_back_when_idle() {
+    fn cached_buffer_is_reused_for_a_similar_size_and_freed_when_idle() {
         let kept = || SPARE.lock().as_deref().map(<[u8]>::as_ptr);
         let until = |what: &str, condition: &dyn Fn() -> bool| {
             for _ in 0..1000 {
@@ -128,20 +128,20 @@ mod tests {
             }
             panic!("timed out waiting for {what}");
         };
-        let bytes = 3 * WORTH_BYTES;
+        let bytes = 3 * CACHED_BYTES_MIN;
         let mut frame = memory(bytes + SLACK_BYTES);
         frame.resize(bytes, 1);
         let place = frame.as_ptr();
         drop(share(frame));
         until("the memory", &|| kept() == Some(place));
-        assert!(memory(bytes / 2).capacity() < bytes, "too much for so small a frame");
-        assert!(memory(2 * bytes).capacity() >= 2 * bytes && kept() == Some(place), "too little for so large a frame");
+        assert!(memory(bytes / 2).capacity() < bytes, "the cached buffer is too large");
+        assert!(memory(2 * bytes).capacity() >= 2 * bytes && kept() == Some(place), "the cached buffer is too small");
         let next = memory(bytes + SLACK_BYTES);
         assert_eq!((next.as_ptr(), next.len(), kept()), (place, 0, None));
         let mut frame = next;
         frame.resize(bytes, 2);
         drop(share(frame));
         until("the memory", &|| kept() == Some(place));
-        until("its end", &|| kept().is_none());
+        until("the buffer to be freed", &|| kept().is_none());
     }
 }

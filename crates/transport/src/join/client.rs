@@ -3,7 +3,7 @@
 use super::{JoinAnswer, JoinHost, JoinRequest, JoinToken, PROTOCOL, Proof, Refused, server::binding};
 use crate::{
     quic::{ConnectionClosed, Settings, endpoint_on, no_common_protocol},
-    tls::{self, Certificate, Identity, NodeKey, Pin, PinJudge, TlsError},
+    tls::{self, Certificate, Identity, NodeKey, Pin, PinVerifier, TlsError},
 };
 use odeon_protocol::{
     Boot, ConventionId, PROTOCOL_VERSION,
@@ -17,37 +17,37 @@ use std::{
     time::Duration,
 };
 
-/// What a host asks when it joins.
+/// The parameters for joining a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinAsk<'a> {
-    /// Why it may.
+    /// The host's credentials.
     pub credentials: Credentials<'a>,
-    /// Its key.
+    /// The host's key.
     pub key: &'a NodeKey,
-    /// Its name.
+    /// The host's name.
     pub name: String,
-    /// What other agents are to dial.
+    /// The address that other agents should dial.
     pub address: String,
-    /// Its agent's start.
+    /// The agent's incarnation.
     pub boot: Boot,
-    /// Votes, hosts no actors.
+    /// Whether the host votes but runs no actors.
     pub witness: bool,
-    /// Whatever else the two agents agree on.
+    /// Further data, which only the two agents interpret.
     pub details: Vec<u8>,
-    /// How long the whole may take.
+    /// The time limit for the whole exchange.
     pub within: Duration,
 }
 
-/// Why a host may join.
+/// The credentials with which a host joins.
 #[derive(Clone, Debug)]
 pub enum Credentials<'a> {
-    /// It has a token.
+    /// The host has a token.
     Token(&'a JoinToken),
-    /// It is a member whose certificate ran out.
+    /// The host is a member whose certificate has expired.
     Key {
         /// The roots that it trusts.
         pins: Vec<Pin>,
-        /// Its part.
+        /// The host's role.
         role: Role,
     },
 }
@@ -68,7 +68,7 @@ impl Credentials<'_> {
     }
 }
 
-/// What a host that joined has.
+/// The result of joining.
 #[derive(Clone, Debug)]
 pub struct Joined {
     /// The convention.
@@ -77,78 +77,78 @@ pub struct Joined {
     pub leaf: Certificate,
     /// The roots to trust, the newest first.
     pub roots: Vec<Certificate>,
-    /// Hosts to talk to.
+    /// The hosts to contact.
     pub hosts: Vec<JoinHost>,
-    /// Whatever else the two agents agree on.
+    /// Further data, which only the two agents interpret.
     pub details: Vec<u8>,
 }
 
 impl Joined {
-    /// The identity to listen and dial with.
+    /// Returns the identity for listening and dialling.
     ///
     /// # Errors
-    /// The certificate was issued to another key.
+    /// Fails if the certificate was issued for another key.
     pub fn identity(&self, key: NodeKey) -> Result<Arc<Identity>, TlsError> {
         Identity::new(key, self.leaf.clone(), self.roots.clone())
     }
 }
 
-/// Why a host did not join: what, why, what to do.
+/// Why a host did not join. Each message gives the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// Nobody answers there.
+    /// No agent replied at the address.
     #[error("the agent at {address} cannot be reached: {why}")]
     Unreachable {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// What happened.
+        /// The cause.
         why: String,
     },
-    /// Somebody else answers there.
+    /// The agent at the address belongs to another cluster.
     #[error(
         "the agent at {address} belongs to a different cluster than the token (expected pin {pin}, found {has}). \
          Create a token in that agent's cluster, or join the cluster that issued this token"
     )]
     WrongPin {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// What the token or the trusted root says.
+        /// The pin of the token or of the trusted root.
         pin: Pin,
-        /// What the agent showed.
+        /// The pin of the root that the agent presented.
         has: Pin,
     },
-    /// No common version of the join protocol.
+    /// The agents have no version of the join protocol in common.
     #[error(
         "the agent at {address} uses a different version of the join protocol. Run the same Odeon version on both sides"
     )]
     OtherVersion {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
     },
-    /// The convention said no.
+    /// The cluster refused the request.
     #[error("the agent at {address} refused the join request: {refused}")]
     Refused {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// Why.
+        /// The reason.
         refused: Refused,
     },
-    /// The answer makes no sense.
+    /// The reply is invalid.
     #[error("the agent at {address} sent an invalid reply: {why}")]
     BadAnswer {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
         /// What is wrong with it.
         why: String,
     },
-    /// This process could not even ask.
+    /// A local error prevented the request.
     #[error("cannot send the join request: {0}")]
     Local(String),
 }
 
 impl JoinError {
-    /// Whether another token may help: this one is over.
+    /// Returns whether the token is unknown, expired or used up, so that another token may work.
     #[must_use]
     pub const fn is_of_token(&self) -> bool {
         matches!(
@@ -160,7 +160,7 @@ impl JoinError {
         )
     }
 
-    /// Whether trying again, there or elsewhere, may help.
+    /// Returns whether a retry may succeed, with this agent or another.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         match self {
@@ -174,7 +174,7 @@ impl JoinError {
 /// Joins the convention that the agent at `address` belongs to.
 ///
 /// # Errors
-/// See [`JoinError`]; nothing has been said to an agent that does not belong to the pinned root.
+/// Fails with a [`JoinError`]. No request is sent to an agent that does not belong to the pinned root.
 pub async fn join(address: SocketAddr, ask: JoinAsk<'_>) -> Result<Joined, JoinError> {
     let any: IpAddr = match address {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -184,13 +184,13 @@ pub async fn join(address: SocketAddr, ask: JoinAsk<'_>) -> Result<Joined, JoinE
     let opened = UdpSocket::bind((any, 0)).and_then(|socket| endpoint_on(socket, &settings, None));
     let (endpoint, _) = opened.map_err(|error| JoinError::Local(error.to_string()))?;
     let within = ask.within;
-    let outcome = tokio::time::timeout(within, converse(&endpoint, &settings, address, ask)).await;
+    let outcome = tokio::time::timeout(within, run_protocol(&endpoint, &settings, address, ask)).await;
     endpoint.close(0u32.into(), b"done");
     endpoint.wait_idle().await;
     outcome.unwrap_or_else(|_| Err(JoinError::Unreachable { address, why: format!("no reply within {within:?}") }))
 }
 
-async fn converse(
+async fn run_protocol(
     endpoint: &quinn::Endpoint,
     settings: &Settings,
     address: SocketAddr,
@@ -198,18 +198,18 @@ async fn converse(
 ) -> Result<Joined, JoinError> {
     let local = |error: &dyn std::fmt::Display| JoinError::Local(error.to_string());
     let pins = ask.credentials.pins();
-    let judge = PinJudge::new(pins.clone());
-    let crypto = tls::joiner(judge.clone(), PROTOCOL).map_err(|error| local(&error))?;
+    let verifier = PinVerifier::new(pins.clone());
+    let crypto = tls::joiner(verifier.clone(), PROTOCOL).map_err(|error| local(&error))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     config.transport_config(settings.transport());
-    // The verifier looks at the pinned root instead of the name.
+    // The verifier checks the pinned root instead of the name.
     let connecting = endpoint.connect_with(config, address, "join.internal").map_err(|error| local(&error))?;
-    let connection = connecting.await.map_err(|error| match (judge.wrong(), pins.first()) {
+    let connection = connecting.await.map_err(|error| match (verifier.wrong(), pins.first()) {
         (Some(has), Some(&pin)) => JoinError::WrongPin { address, pin, has },
         _ if no_common_protocol(&error) => JoinError::OtherVersion { address },
         _ => JoinError::Unreachable { address, why: ConnectionClosed::from(error).text },
     })?;
-    let root = judge.root().ok_or_else(|| local(&"the agent's root certificate was not verified"))?;
+    let root = verifier.root().ok_or_else(|| local(&"the agent's root certificate was not verified"))?;
     let binding = binding(&connection).ok_or_else(|| local(&"cannot export keying material from the TLS session"))?;
     let request = request(&ask, &binding).map_err(|error| local(&error))?;
     let bytes = exchange(&connection, &encode(&request))
@@ -237,10 +237,10 @@ fn request(ask: &JoinAsk<'_>, binding: &[u8; 32]) -> Result<JoinRequest, TlsErro
         details: ask.details.clone(),
         proof: Proof::Key { signature: Vec::new() },
     };
-    let said = request.said(binding);
+    let transcript = request.transcript(binding);
     request.proof = match &ask.credentials {
-        Credentials::Token(token) => Proof::Token { id: token.id, tag: *token.stored().tag(&said).as_bytes() },
-        Credentials::Key { .. } => Proof::Key { signature: ask.key.sign(&said)? },
+        Credentials::Token(token) => Proof::Token { id: token.id, tag: *token.stored().tag(&transcript).as_bytes() },
+        Credentials::Key { .. } => Proof::Key { signature: ask.key.sign(&transcript)? },
     };
     Ok(request)
 }

@@ -11,31 +11,31 @@ use odeon_protocol::{
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-/// From a joiner's connection to its answer having arrived.
+/// The time limit from a joining host's connection until it has received the reply.
 const JOIN_WAIT: Duration = Duration::from_secs(15);
 
 /// Decides whether to admit a joining host.
 pub trait Admit: Send + Sync + 'static {
-    /// Checks the proof and admits the joiner, or says why not. Idempotent by the joiner's key.
+    /// Checks the proof, and admits or refuses the host. Repeating a request with the same key has no further effect.
     fn join(&self, attempt: JoinAttempt) -> BoxFuture<'static, Result<JoinGrant, Refused>>;
 }
 
-/// A request to join as it arrived; serialisable, so that an agent without the tokens can hand it to one that has them.
+/// A received join request. It is serializable, so that an agent without the tokens can forward it to one that has them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinAttempt {
-    /// What is asked.
+    /// The request.
     pub request: JoinRequest,
-    /// The exporter of the connection on which it came.
+    /// The TLS exporter value of the connection on which the request arrived.
     pub binding: [u8; 32],
-    /// Where it came from.
+    /// The sender's address.
     pub from: SocketAddr,
 }
 
 impl JoinAttempt {
-    /// Who wants to join: its public key, and what the directory is to know of it.
+    /// Returns the joining host's public key, and its details for the name directory.
     ///
     /// # Errors
-    /// The certificate request is malformed or not signed by its own key.
+    /// Fails if the certificate request is malformed or is not signed by its own key.
     pub fn joiner(&self) -> Result<(PublicKey, Joiner), Refused> {
         let request = &self.request;
         let key = PublicKey::from_request(&request.request).map_err(|error| Refused::Malformed(error.to_string()))?;
@@ -52,7 +52,7 @@ impl JoinAttempt {
         Ok((key, joiner))
     }
 
-    /// The token that it proves; nothing if it proves a known key.
+    /// Returns the token that the request uses, or `None` if it uses a member's key.
     #[must_use]
     pub fn token(&self) -> Option<TokenId> {
         match self.request.proof {
@@ -61,41 +61,42 @@ impl JoinAttempt {
         }
     }
 
-    /// Whether the joiner has the secret of the token stored as `stored`.
+    /// Checks that the joining host has the secret of the token that is stored as `stored`.
     ///
     /// # Errors
-    /// [`Refused::NotProven`].
+    /// Fails with [`Refused::NotProven`].
     pub fn check_token(&self, stored: &StoredSecret) -> Result<(), Refused> {
-        // Comparing two blake3 hashes takes the same time whatever they are.
+        // Hashes of blake3 are compared in constant time.
         match &self.request.proof {
-            Proof::Token { tag, .. } if stored.tag(&self.request.said(&self.binding)) == *tag => Ok(()),
+            Proof::Token { tag, .. } if stored.tag(&self.request.transcript(&self.binding)) == *tag => Ok(()),
             _ => Err(Refused::NotProven),
         }
     }
 
-    /// Whether the joiner has the key that it asks a certificate for; the key is then to be compared with the member's.
+    /// Checks that the joining host has the key for which it requests a certificate. The caller must compare the returned key with the
+    /// member's.
     ///
     /// # Errors
-    /// [`Refused::NotProven`], or as [`Self::joiner`].
+    /// Fails with [`Refused::NotProven`], or like [`Self::joiner`].
     pub fn check_key(&self) -> Result<PublicKey, Refused> {
         let (key, _) = self.joiner()?;
         match &self.request.proof {
-            Proof::Key { signature } if key.verify(&self.request.said(&self.binding), signature) => Ok(key),
+            Proof::Key { signature } if key.verify(&self.request.transcript(&self.binding), signature) => Ok(key),
             _ => Err(Refused::NotProven),
         }
     }
 }
 
-/// Answers one joiner and waits until it has the answer.
+/// Replies to one join request, and waits until the host has received the reply.
 pub(crate) async fn answer(connection: &quinn::Connection, admit: Option<Arc<dyn Admit>>) {
-    match tokio::time::timeout(JOIN_WAIT, converse(connection, admit)).await {
+    match tokio::time::timeout(JOIN_WAIT, run_protocol(connection, admit)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(from = %connection.remote_address(), %error, "join attempt aborted"),
         Err(_) => tracing::debug!(from = %connection.remote_address(), "join attempt timed out"),
     }
 }
 
-async fn converse(connection: &quinn::Connection, admit: Option<Arc<dyn Admit>>) -> Result<(), crate::BoxError> {
+async fn run_protocol(connection: &quinn::Connection, admit: Option<Arc<dyn Admit>>) -> Result<(), crate::BoxError> {
     let (mut send, mut receive) = connection.accept_bi().await?;
     let bytes = receive.read_to_end(JOIN_REQUEST_BYTES_MAX).await?;
     let answer = match decide(connection, &bytes, admit).await {
@@ -104,7 +105,7 @@ async fn converse(connection: &quinn::Connection, admit: Option<Arc<dyn Admit>>)
     };
     send.write_all(&encode(&answer)).await?;
     send.finish()?;
-    // Not before the joiner has it all: closing discards what is under way.
+    // Wait until the host has received everything, because closing discards the data in flight.
     send.stopped().await?;
     Ok(())
 }
@@ -133,12 +134,12 @@ async fn decide(
     outcome
 }
 
-/// A name as a log may have it: nobody has proven anything yet.
+/// Truncates and escapes a name for the log, because its sender is not authenticated yet.
 fn printable(name: &str) -> String {
     name.chars().take(HOST_NAME_BYTES_MAX).flat_map(char::escape_debug).collect()
 }
 
-/// What ties a proof to this one TLS session.
+/// Returns the value that ties a proof to this TLS session.
 pub(super) fn binding(connection: &quinn::Connection) -> Option<[u8; 32]> {
     let mut binding = [0; 32];
     connection.export_keying_material(&mut binding, EXPORTER_LABEL, b"").ok()?;

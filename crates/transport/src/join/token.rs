@@ -12,18 +12,18 @@ use std::{fmt, str::FromStr};
 const PREFIX: &str = "odeon1";
 /// 130 bits.
 const SECRET_CHARACTERS: usize = 26;
-/// 20 bits over everything before, so that a token that was copied badly says so.
+/// A 20-bit checksum of the rest of the token, which detects copying errors.
 const CHECK_CHARACTERS: usize = 4;
 const ID_CHARACTERS: usize = 16;
 
-/// A join token with its secret. Its text is what [`fmt::Display`] writes; its debug text hides the secret.
+/// A join token with its secret. [`fmt::Display`] writes the whole token, and [`fmt::Debug`] hides the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// What it makes of its holder.
+    /// The role that the token grants.
     pub role: Role,
-    /// The authority of the convention that it belongs to.
+    /// The pin of its cluster's certificate authority.
     pub pin: Pin,
-    /// Its public name.
+    /// The token's public id.
     pub id: TokenId,
     secret: String,
 }
@@ -32,7 +32,7 @@ impl JoinToken {
     /// Makes a token with a random id and secret.
     ///
     /// # Errors
-    /// The system gives no randomness.
+    /// Fails if the operating system provides no random numbers.
     pub fn create(role: Role, pin: Pin) -> Result<Self, TokenError> {
         let mut random = [0; 8 + 17];
         SysRng.try_fill_bytes(&mut random).map_err(|error| TokenError::NoRandomness(error.to_string()))?;
@@ -43,7 +43,8 @@ impl JoinToken {
         Ok(Self { role, pin, id, secret })
     }
 
-    /// What the directory stores of the secret. Who has it can prove the token, so only voters do.
+    /// Returns the value that the name directory stores in place of the secret. That value is enough to prove the token, so only voters
+    /// have it.
     #[must_use]
     pub fn stored(&self) -> StoredSecret {
         StoredSecret(blake3::derive_key("odeon join v1", self.secret.as_bytes()))
@@ -54,14 +55,14 @@ impl JoinToken {
     }
 }
 
-/// What follows from a token's secret, and proves it.
+/// The key that is derived from a token's secret, and is used to prove it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct StoredSecret(pub [u8; 32]);
 
 impl StoredSecret {
-    /// The proof that the token's holder said `said`.
-    pub(crate) fn tag(&self, said: &[u8]) -> blake3::Hash {
-        blake3::keyed_hash(&self.0, said)
+    /// Returns the keyed hash which proves that the token's holder sent `transcript`.
+    pub(crate) fn tag(&self, transcript: &[u8]) -> blake3::Hash {
+        blake3::keyed_hash(&self.0, transcript)
     }
 }
 
@@ -93,7 +94,7 @@ fn check(text: &str) -> String {
 impl FromStr for JoinToken {
     type Err = TokenError;
 
-    /// Reads the first line: below it `odeon token create` prints one for people, which may be in the same file.
+    /// Parses only the first line. `odeon token create` prints a hint below the token, which may have been saved in the same file.
     fn from_str(text: &str) -> Result<Self, TokenError> {
         let text = text.trim().lines().next().unwrap_or_default().trim_end();
         let parts: Vec<&str> = text.split('-').collect();
@@ -117,42 +118,42 @@ impl FromStr for JoinToken {
     }
 }
 
-/// Why a text is no token. None of the texts repeats the secret.
+/// Why a string is not a token. No message contains the secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It does not begin as a token does.
+    /// The prefix is missing.
     #[error(
         "this is not a join token, because it does not begin with \"{PREFIX}-\". Create one with `odeon token create`"
     )]
     Prefix,
-    /// A later form.
+    /// The token has a newer format.
     #[error(
         "the token has format {0}, but this version of Odeon reads format 1. Run the same Odeon version on both sides"
     )]
     Version(String),
-    /// Not five parts.
+    /// The token does not have five parts.
     #[error("the token must have 5 parts, but has {has}. Copy the whole token")]
     Parts {
-        /// Parts found.
+        /// The number of parts found.
         has: usize,
     },
-    /// The role.
+    /// The role is invalid.
     #[error("cannot parse the token's role: {0}")]
     Role(String),
-    /// The authority's hash.
+    /// The authority's hash is invalid.
     #[error("the token's third part is not a valid hash of a certificate authority: {0}. Copy the whole token")]
     Pin(Base32Error),
-    /// The id.
+    /// The id is invalid.
     #[error("the token's id is not {ID_CHARACTERS} hexadecimal digits. Copy the whole token")]
     Id,
-    /// The secret.
+    /// The secret is malformed.
     #[error("the token's secret is malformed: {0}. Copy the whole token")]
     Secret(Base32Error),
-    /// All parts look right.
+    /// Every part is well-formed, but the checksum does not match.
     #[error("the token is damaged: its checksum does not match. Copy it again")]
     Checksum,
-    /// Making one failed.
+    /// A token could not be created, because no random numbers were available.
     #[error("cannot get random numbers from the operating system: {0}")]
     NoRandomness(String),
 }
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_back_and_hides_its_secret() {
+    fn token_round_trips_and_debug_hides_its_secret() {
         let token = JoinToken::create(Role::Voter, sample().pin).unwrap();
         assert_eq!(format!(" {token}\n").parse::<JoinToken>().unwrap(), token);
         assert_eq!(format!("{token}\non the other host: …").parse::<JoinToken>().unwrap(), token);
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_in_one_line() {
+    fn errors_identify_the_defect_in_one_line() {
         let text = sample().to_string();
         let damaged = |from: &str, to: &str| text.replace(from, to).parse::<JoinToken>().unwrap_err();
         assert_eq!("".parse::<JoinToken>().unwrap_err(), TokenError::Prefix);

@@ -8,108 +8,108 @@ use odeon_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What a joiner asks for.
+/// The request of a joining host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// [`PROTOCOL_VERSION`].
     pub protocol: u8,
-    /// The Odeon version, for people.
+    /// The Odeon version, for display only.
     pub version: String,
-    /// A certificate request in DER; only its public key is used.
+    /// A certificate request in DER. Only its public key is used.
     pub request: Vec<u8>,
     /// The host's name.
     pub name: String,
-    /// What other agents are to dial.
+    /// The address that other agents should dial.
     pub address: String,
-    /// The agent's start.
+    /// The agent's incarnation.
     pub boot: Boot,
-    /// The part that it wants to take.
+    /// The requested role.
     pub role: Role,
-    /// Votes, hosts no actors.
+    /// Whether the host votes but runs no actors.
     pub witness: bool,
-    /// Whatever else the two agents agree on: [`JoinDetails`](odeon_protocol::level::JoinDetails).
+    /// Further data, which only the two agents interpret. See [`JoinDetails`](odeon_protocol::level::JoinDetails).
     pub details: Vec<u8>,
-    /// Why it may.
+    /// The proof that the host may join.
     pub proof: Proof,
 }
 
 impl JoinRequest {
-    /// What the proof is made over: the connection, and all that is asked for.
-    pub(super) fn said(&self, binding: &[u8; 32]) -> Vec<u8> {
+    /// Returns the bytes that the proof covers, which are the connection's binding and everything that is requested.
+    pub(super) fn transcript(&self, binding: &[u8; 32]) -> Vec<u8> {
         let unproven = (
             (binding, self.protocol, &self.request, &self.name, &self.address),
             (self.boot, self.role, self.witness, &self.details),
         );
-        // Serialising these into memory has no failing case.
+        // Serializing these types into memory cannot fail.
         postcard::to_stdvec(&unproven).unwrap_or_default()
     }
 }
 
-/// Why a joiner may join.
+/// The proof that a host may join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Proof {
-    /// It has a token.
+    /// The host has a token.
     Token {
-        /// The token's public name.
+        /// The token's public id.
         id: TokenId,
-        /// The keyed hash of what it said.
+        /// The keyed hash of the request's transcript.
         tag: [u8; 32],
     },
-    /// It is a member already.
+    /// The host is already a member.
     Key {
-        /// The node key's signature over what it said.
+        /// The node key's signature of the request's transcript.
         signature: Vec<u8>,
     },
 }
 
-/// What a joiner is answered.
+/// The reply to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum JoinAnswer {
-    /// It is a member.
+    /// The host is admitted.
     Granted(JoinGrant),
-    /// It is not.
+    /// The host is refused.
     Refused(Refused),
 }
 
-/// What a new member gets.
+/// The data that a new member receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinGrant {
     /// The convention.
     pub convention: ConventionId,
-    /// Its certificate, DER.
+    /// The member's certificate in DER.
     pub leaf: Vec<u8>,
-    /// The roots to trust, DER, the newest first.
+    /// The trusted roots in DER, newest first.
     pub roots: Vec<Vec<u8>>,
-    /// Hosts to talk to.
+    /// The hosts to contact.
     pub hosts: Vec<JoinHost>,
-    /// Whatever else the two agents agree on.
+    /// Further data, which only the two agents interpret.
     pub details: Vec<u8>,
 }
 
-/// A host that a new member may talk to.
+/// A host that a new member can contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinHost {
     /// Its id.
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// What to dial.
+    /// The address to dial.
     pub address: String,
 }
 
-/// Why a joiner is not let in: what, why, what to do.
+/// Why a host may not join. Each message gives the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// The directory said no.
+    /// The name directory denied the request.
     #[error("{0}")]
     Denied(Denied),
-    /// The tag or signature is not over what was said.
+    /// The tag or the signature does not match the request.
     #[error("authentication failed. Either the token's secret is wrong, or the request was modified in transit")]
     NotProven,
-    /// Another version.
+    /// The protocol versions differ.
     #[error(
         "the remote agent uses protocol version {wants}, but this one uses version {has}. Run the same Odeon version \
          on both sides"
@@ -120,19 +120,19 @@ pub enum Refused {
         /// The agent's version.
         wants: u8,
     },
-    /// The request does not parse, or a part of it is impossible.
+    /// The request cannot be parsed, or contains an invalid value.
     #[error("the join request is malformed: {0}")]
     Malformed(String),
-    /// No leader is reached.
+    /// No leader is reachable.
     #[error("no quorum: a majority of the voters cannot be reached. Try again when they are reachable")]
     NoQuorum,
-    /// Anything else.
+    /// Any other reason.
     #[error("{0}")]
     Other(String),
 }
 
 impl Refused {
-    /// Whether the same request may succeed later.
+    /// Returns whether the same request may succeed later.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         matches!(self, Self::NoQuorum | Self::Other(_))
@@ -145,7 +145,7 @@ impl From<Denied> for Refused {
     }
 }
 
-/// Refuses another protocol version before the rest of a request is read: it may be laid out differently.
+/// Decodes a request. It checks the protocol version first, because another version may have a different layout.
 pub(super) fn read_request(bytes: &[u8]) -> Result<JoinRequest, Refused> {
     match bytes.first() {
         Some(&has) if has != PROTOCOL_VERSION => return Err(Refused::Protocol { has, wants: PROTOCOL_VERSION }),
@@ -210,7 +210,7 @@ mod tests {
             hex(&encode(&JoinAnswer::Granted(grant()))),
             hex(&encode(&JoinAnswer::Refused(Refused::NotProven))),
             hex(&encode(&JoinAnswer::Refused(Refused::Protocol { has: 2, wants: 1 }))),
-            hex(&request().said(&[4; 32])),
+            hex(&request().transcript(&[4; 32])),
         ];
         assert_eq!(lines.join("\n"), include_str!("../../golden/join.hex").trim());
         assert_eq!(read_request(&encode(&by_key)).unwrap(), by_key);
@@ -219,16 +219,16 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_said_whatever_follows() {
+    fn version_mismatch_is_reported_before_decoding() {
         assert_eq!(read_request(&[9, 255, 255]), Err(Refused::Protocol { has: 9, wants: PROTOCOL_VERSION }));
         assert!(matches!(read_request(&[PROTOCOL_VERSION, 255]), Err(Refused::Malformed(_))));
         assert!(matches!(read_request(&[]), Err(Refused::Malformed(_))));
     }
 
     #[test]
-    fn every_part_that_is_asked_for_is_proven() {
-        let said = request().said(&[4; 32]);
-        assert_ne!(said, request().said(&[5; 32]));
+    fn proof_covers_every_requested_field() {
+        let transcript = request().transcript(&[4; 32]);
+        assert_ne!(transcript, request().transcript(&[5; 32]));
         let changed = [
             JoinRequest { request: vec![1, 2], ..request() },
             JoinRequest { name: "eu-2".into(), ..request() },
@@ -239,7 +239,7 @@ mod tests {
             JoinRequest { details: vec![], ..request() },
         ];
         for other in changed {
-            assert_ne!(other.said(&[4; 32]), said, "{other:?}");
+            assert_ne!(other.transcript(&[4; 32]), transcript, "{other:?}");
         }
     }
 }

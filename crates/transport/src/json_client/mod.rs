@@ -38,7 +38,7 @@ pub struct JsonMessage<'a> {
     pub target: &'a Address,
     /// The message's name, with or without the crate prefix.
     pub name: &'a str,
-    /// Its fields.
+    /// The message's fields, as JSON.
     pub body: &'a [u8],
     /// Further extensions of its frame.
     pub extensions: &'a [Extension<'a>],

@@ -10,14 +10,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConnectionPurpose {
     /// Requests, subscriptions, datagrams.
     Control,
     /// Frames that are not large.
     Data,
-    /// Large frames: beside the others, on a thread of their own.
+    /// Large frames, which are carried in parallel on their own thread.
     Large,
 }
 
@@ -49,47 +49,47 @@ impl fmt::Display for ConnectionPurpose {
     }
 }
 
-/// The other end of a connection, as its certificate and its greeting say.
+/// The other end of a connection, as described by its certificate and its greeting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The node, certified.
+    /// The node id from its certificate.
     pub node: NodeId,
-    /// Its convention, certified; always this agent's own.
+    /// The cluster id from its certificate, which always equals this agent's.
     pub convention: ConventionId,
     /// Its certified role in the cluster, or `None` for an older certificate without a role.
     pub role: Option<Role>,
-    /// Its agent's start, as it says itself.
+    /// The incarnation that the peer reports in its greeting.
     pub boot: Boot,
-    /// Where its packets come from; no identity.
+    /// The source address of its packets. It does not identify the peer.
     pub address: SocketAddr,
-    /// The recovery of the directory that both ends went by when they greeted.
+    /// The recovery of the name directory that both ends used during the greeting.
     pub recovery: u64,
     /// When its certificate expires. The connection does not close by itself, so its owner must close it then.
     pub not_after: SystemTime,
 }
 
-/// Why a connection was closed, on the wire. Numbers are never reused.
+/// The reason for closing a connection, as sent on the wire. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u32)]
 #[non_exhaustive]
 pub enum CloseCode {
-    /// Its work is done, or the agent stops.
+    /// The connection is no longer needed, or the agent is stopping.
     Done = 0,
-    /// Bytes that break the protocol.
+    /// The peer violated the protocol.
     Garbage = 400,
-    /// A protocol for members, and no certificate.
+    /// The peer used a protocol for members without presenting a certificate.
     NoCertificate = 401,
-    /// The certificate is of another convention.
+    /// The certificate belongs to another cluster.
     OtherConvention = 402,
-    /// The host is not let in: evicted, or no member.
+    /// The host is not admitted, because it was evicted or is not a member.
     Refused = 403,
-    /// Another connection of the same pair stays instead.
+    /// Another connection between the same agents is kept instead.
     Duplicate = 409,
-    /// The certificate has run out.
+    /// The certificate has expired.
     Expired = 410,
-    /// The other end goes by another recovery of the directory.
+    /// The peer uses a different recovery of the name directory.
     OtherRecovery = 412,
-    /// Another protocol version.
+    /// The peer uses a different protocol version.
     Version = 426,
 }
 
@@ -122,9 +122,9 @@ impl From<CloseCode> for VarInt {
 pub struct ConnectionClosed {
     /// The code, if one of the two ends closed it.
     pub code: Option<CloseCode>,
-    /// Whether the other end did.
+    /// Whether the peer closed it.
     pub by_peer: bool,
-    /// In words.
+    /// A description of the reason.
     pub text: String,
 }
 
@@ -137,10 +137,12 @@ impl From<ConnectionError> for ConnectionClosed {
                 text: String::from_utf8_lossy(&close.reason).into_owned(),
             },
             ConnectionError::ConnectionClosed(close) => {
-                let text = words(&String::from_utf8_lossy(&close.reason));
+                let text = strip_rustls_prefix(&String::from_utf8_lossy(&close.reason));
                 Self { code: None, by_peer: true, text: if text.is_empty() { close.to_string() } else { text } }
             }
-            ConnectionError::TransportError(error) => Self { code: None, by_peer: false, text: words(&error.reason) },
+            ConnectionError::TransportError(error) => {
+                Self { code: None, by_peer: false, text: strip_rustls_prefix(&error.reason) }
+            }
             ConnectionError::LocallyClosed => {
                 Self { code: Some(CloseCode::Done), by_peer: false, text: "closed by this agent".into() }
             }
@@ -150,8 +152,8 @@ impl From<ConnectionError> for ConnectionClosed {
     }
 }
 
-/// Without what rustls puts before the words of our own verifiers.
-fn words(reason: &str) -> String {
+/// Removes the prefix that rustls adds to the messages of our own verifiers.
+fn strip_rustls_prefix(reason: &str) -> String {
     reason.strip_prefix("unexpected error: ").unwrap_or(reason).to_owned()
 }
 
@@ -161,7 +163,7 @@ impl fmt::Display for ConnectionClosed {
     }
 }
 
-/// A connection to a certified, greeted peer. Clones are the same connection; dropping the last one closes it.
+/// A connection to an authenticated peer that has sent its greeting. Clones share the connection, and dropping the last one closes it.
 #[derive(Clone, Debug)]
 pub struct Connection {
     inner: ConnectionInner,
@@ -170,7 +172,7 @@ pub struct Connection {
     dialled: bool,
 }
 
-/// What carries a connection.
+/// The transport beneath a connection.
 #[derive(Clone, Debug)]
 pub(super) enum ConnectionInner {
     Quic(quinn::Connection),
@@ -187,31 +189,31 @@ impl Connection {
         Self { inner: ConnectionInner::Simulated(Arc::new(simulated::HeldEnd(end))), peer, kind, dialled }
     }
 
-    /// Who is at the other end.
+    /// Returns the peer.
     #[must_use]
     pub const fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// What it is for.
+    /// Returns the purpose of the connection.
     #[must_use]
     pub const fn kind(&self) -> ConnectionPurpose {
         self.kind
     }
 
-    /// Whether this agent dialled it.
+    /// Returns whether this agent dialled the connection.
     #[must_use]
     pub const fn dialled(&self) -> bool {
         self.dialled
     }
 
-    /// What [`stays`] has to know of it.
+    /// Returns the facts that [`stays`] compares.
     #[must_use]
     pub const fn seen(&self) -> ConnectionRank {
         ConnectionRank { boot: self.peer.boot, dialled: self.dialled }
     }
 
-    /// Whether it still works.
+    /// Returns whether the connection is open.
     #[must_use]
     pub fn is_open(&self) -> bool {
         match &self.inner {
@@ -220,7 +222,7 @@ impl Connection {
         }
     }
 
-    /// Waits for its end.
+    /// Waits until the connection closes.
     pub async fn closed(&self) -> ConnectionClosed {
         match &self.inner {
             ConnectionInner::Quic(connection) => connection.closed().await.into(),
@@ -228,18 +230,18 @@ impl Connection {
         }
     }
 
-    /// Closes it at once; the peer is told the code and the text. What is under way may be lost: on a data connection
+    /// Closes the connection immediately, and sends the code and the text to the peer. Data in flight may be lost, so on a data connection
     /// wait for [`super::Lanes::drained`] first.
     pub fn close(&self, code: CloseCode, text: &str) {
         match &self.inner {
-            // Closing once more would overwrite why it ended.
+            // Closing it again would overwrite the original reason.
             ConnectionInner::Quic(connection) if self.is_open() => connection.close(code.into(), text.as_bytes()),
             ConnectionInner::Quic(_) => {}
             ConnectionInner::Simulated(held) => held.0.close(code, text),
         }
     }
 
-    /// The round trip time now.
+    /// Returns the current round-trip time.
     #[must_use]
     pub fn rtt(&self) -> Duration {
         match &self.inner {
@@ -253,7 +255,7 @@ impl Connection {
     }
 }
 
-/// What decides between two connections of a pair.
+/// The facts that decide which of two connections between the same agents is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionRank {
     /// The peer's boot in its greeting.
@@ -262,10 +264,10 @@ pub struct ConnectionRank {
     pub dialled: bool,
 }
 
-/// Whether `held` stays when `new`, of the same kind and pair, has come; otherwise `new` takes its place.
+/// Returns whether to keep `held` when `new` arrives with the same purpose and peer. Otherwise `new` replaces it.
 ///
-/// A newer boot of the peer wins. Of two from the same side the later wins: that side has lost the earlier one. Of two
-/// dialled at once by both sides the one dialled by the lower node id stays, so that both ends decide alike.
+/// A newer incarnation of the peer wins. If one side dialled both, the later connection wins, because that side has lost the earlier one.
+/// If both sides dialled at once, the connection from the lower node id wins, so that both ends make the same choice.
 #[must_use]
 pub fn stays(me: NodeId, peer: NodeId, held: ConnectionRank, new: ConnectionRank) -> bool {
     if held.boot != new.boot {
@@ -286,9 +288,9 @@ mod tests {
     }
 
     #[test]
-    fn of_simultaneous_dials_both_ends_keep_the_one_of_the_lower_node() {
+    fn both_ends_keep_the_lower_nodes_connection_after_simultaneous_dials() {
         for order in [[true, false], [false, true]] {
-            // Each end may see the two in either order; what it dialled the other accepted.
+            // Each end may see the two connections in either order. The one that it dialled is the one that its peer accepted.
             let [low_first, high_first] = order;
             let low_keeps_first = stays(LOW, HIGH, seen(1, low_first), seen(1, !low_first));
             let kept_by_low = if low_keeps_first { low_first } else { !low_first };
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_read_back() {
+    fn close_codes_round_trip() {
         for code in CloseCode::ALL {
             assert_eq!(CloseCode::of(code.into()), Some(code));
         }

@@ -14,7 +14,7 @@ use super::{
     message, simulated,
 };
 use crate::BoxFuture;
-use answer::{answer_all, take_datagrams};
+use answer::{answer_all, receive_datagrams};
 use bytes::Bytes;
 use odeon_protocol::limits::{CONTROL_BYTES_MAX, REQUESTS_MAX};
 use std::{fmt, io, sync::Arc, time::Duration};
@@ -35,27 +35,27 @@ const URGENT_PRIORITY: i32 = 1;
 /// Whether a request may wait for others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It may, until the peer has answered some of them.
+    /// The request may wait until the peer has replied to other requests.
     Ordinary,
-    /// It may not, but for other urgent ones.
+    /// The request waits only for other urgent requests.
     Urgent,
 }
 
-/// Room for requests that are under way, by urgency.
+/// The permits for requests in flight, by urgency.
 #[derive(Debug)]
-struct RequestRoom {
+struct RequestPermits {
     ordinary: Arc<Semaphore>,
     urgent: Arc<Semaphore>,
 }
 
-impl Default for RequestRoom {
+impl Default for RequestPermits {
     fn default() -> Self {
         let room = || Arc::new(Semaphore::new(REQUESTS_MAX));
         Self { ordinary: room(), urgent: room() }
     }
 }
 
-impl RequestRoom {
+impl RequestPermits {
     fn of(&self, urgency: Urgency) -> Arc<Semaphore> {
         match urgency {
             Urgency::Ordinary => self.ordinary.clone(),
@@ -66,21 +66,21 @@ impl RequestRoom {
 
 /// Handles a peer's requests, subscriptions and datagrams.
 pub trait ServePeer: Send + Sync + 'static {
-    /// Answers a request. Runs to its end even if the peer no longer waits.
+    /// Replies to a request. The future runs to completion even if the peer has stopped waiting.
     fn request(&self, from: &Peer, body: Bytes) -> BoxFuture<'static, Bytes>;
 
-    /// Serves a subscription until it returns; dropped when the subscriber goes.
+    /// Serves a subscription until the future completes. The future is dropped if the subscriber disconnects.
     fn subscribe(&self, from: &Peer, body: Bytes, publisher: Publisher) -> BoxFuture<'static, ()>;
 
-    /// Takes a datagram. Must not block.
+    /// Handles a datagram. Must not block.
     fn datagram(&self, from: &Peer, body: Bytes);
 }
 
-/// A control connection in use, until either end closes it. Clones are the same connection.
+/// An active control connection, which lasts until either end closes it. Clones share the same connection.
 #[derive(Clone, Debug)]
 pub struct Control {
     connection: Connection,
-    room: Arc<RequestRoom>,
+    room: Arc<RequestPermits>,
     runtime: runtime::Handle,
 }
 
@@ -88,30 +88,30 @@ pub struct Control {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// Over [`CONTROL_BYTES_MAX`]; not sent.
+    /// The request exceeds [`CONTROL_BYTES_MAX`], and was not sent.
     #[error("a request of {bytes} bytes exceeds the limit of {CONTROL_BYTES_MAX}")]
     TooBig {
-        /// Its size.
+        /// The size in bytes.
         bytes: usize,
     },
     /// The request was not sent, because too many others were in flight for the whole timeout.
     #[error("the peer was busy with {REQUESTS_MAX} other requests for {0:?}")]
     Busy(Duration),
-    /// No answer in time; it may have been carried out.
+    /// No reply arrived in time. The peer may have executed the request.
     #[error("no reply within {0:?}")]
     Timeout(Duration),
     /// The connection broke.
     #[error("the control connection was lost: {why}")]
     Lost {
-        /// How.
+        /// The cause.
         why: String,
-        /// Whether the whole request had been handed to the connection, so that it may have been carried out.
+        /// Whether the whole request had been written to the connection, so that the peer may have executed it.
         may_have_run: bool,
     },
 }
 
 impl RequestError {
-    /// Whether the peer may have carried the request out.
+    /// Returns whether the peer may have executed the request.
     #[must_use]
     pub const fn may_have_run(&self) -> bool {
         match self {
@@ -126,12 +126,12 @@ impl RequestError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DatagramError {
-    /// Over [`Control::datagram_max`].
+    /// The datagram exceeds [`Control::datagram_max`].
     #[error("a datagram of {bytes} bytes exceeds the network path's limit of {max}")]
     TooBig {
-        /// Its size.
+        /// The size in bytes.
         bytes: usize,
-        /// What fits.
+        /// The limit in bytes.
         max: usize,
     },
     /// The connection broke.
@@ -140,31 +140,30 @@ pub enum DatagramError {
 }
 
 impl Control {
-    /// Takes a control connection into use: answers the peer by `serve` until the connection ends. Has to be called on
-    /// the runtime that carries the connection.
+    /// Starts to serve the peer with `serve` until the connection closes. Must be called on the runtime that carries the connection.
     #[must_use]
     pub fn start(connection: Connection, serve: Arc<dyn ServePeer>) -> Self {
         debug_assert_eq!(connection.kind(), ConnectionPurpose::Control);
         match connection.inner() {
             ConnectionInner::Quic(quic) => {
                 tokio::spawn(answer_all(quic.clone(), connection.peer().clone(), serve.clone()));
-                tokio::spawn(take_datagrams(quic.clone(), connection.peer().clone(), serve));
+                tokio::spawn(receive_datagrams(quic.clone(), connection.peer().clone(), serve));
             }
             ConnectionInner::Simulated(held) => held.0.serve(serve),
         }
         Self { connection, room: Arc::default(), runtime: runtime::Handle::current() }
     }
 
-    /// The connection.
+    /// Returns the connection.
     #[must_use]
     pub const fn connection(&self) -> &Connection {
         &self.connection
     }
 
-    /// Asks, and waits for the answer. A request that is dropped goes on.
+    /// Sends a request and waits for the reply. Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// See [`RequestError`], which says whether the peer may have carried it out.
+    /// Fails with a [`RequestError`], which shows whether the peer may have executed the request.
     pub async fn request(&self, body: Bytes, within: Duration, urgency: Urgency) -> Result<Bytes, RequestError> {
         if body.len() > CONTROL_BYTES_MAX {
             return Err(RequestError::TooBig { bytes: body.len() });
@@ -174,7 +173,7 @@ impl Control {
             return Err(RequestError::Busy(within));
         };
         let connection = self.connection.clone();
-        // A task of its own: the room is free once the peer is done, not once nobody waits (QC-1).
+        // Use a separate task, so that the permit is held until the peer replies, even if the caller stops waiting (QC-1).
         let asked = self.runtime.spawn(async move {
             let answer = exchange(&connection, body, urgency).await;
             drop(room);
@@ -187,10 +186,10 @@ impl Control {
         }
     }
 
-    /// Asks for a stream of answers.
+    /// Requests a stream of replies.
     ///
     /// # Errors
-    /// As [`Self::request`].
+    /// Fails like [`Self::request`].
     pub async fn subscribe(&self, body: Bytes) -> Result<Subscription, RequestError> {
         if body.len() > CONTROL_BYTES_MAX {
             return Err(RequestError::TooBig { bytes: body.len() });
@@ -204,7 +203,7 @@ impl Control {
         Ok(Subscription { answers, _connection: self.connection.clone() })
     }
 
-    /// Sends a datagram; it may be lost on its way.
+    /// Sends a datagram, which may be lost.
     ///
     /// # Errors
     /// See [`DatagramError`].
@@ -220,7 +219,7 @@ impl Control {
         })
     }
 
-    /// The largest datagram that fits now: about 1160 bytes at first, more once the path was measured.
+    /// Returns the current size limit of a datagram. It is about 1160 bytes at first, and grows once the path's MTU has been measured.
     #[must_use]
     pub fn datagram_max(&self) -> usize {
         match self.connection.inner() {
@@ -229,12 +228,12 @@ impl Control {
         }
     }
 
-    /// Waits for the connection's end.
+    /// Waits until the connection closes.
     pub async fn closed(&self) -> ConnectionClosed {
         self.connection.closed().await
     }
 
-    /// Closes it; requests under way fail.
+    /// Closes the connection. Requests in flight fail.
     pub fn close(&self, code: CloseCode, text: &str) {
         self.connection.close(code, text);
     }
@@ -254,7 +253,7 @@ async fn exchange(connection: &Connection, body: Bytes, urgency: Urgency) -> Res
     }
 }
 
-/// Sends one message on a stream of its own; whatever fails here, the peer has not got it whole.
+/// Sends one message on a new stream. If this fails, the peer has not received the whole message.
 async fn ask(quic: &quinn::Connection, kind: u8, body: Bytes) -> io::Result<quinn::RecvStream> {
     let (mut send, receive) = quic.open_bi().await?;
     if kind == URGENT {
@@ -265,13 +264,13 @@ async fn ask(quic: &quinn::Connection, kind: u8, body: Bytes) -> io::Result<quin
     Ok(receive)
 }
 
-/// The connection's end says more than the stream's.
+/// Prefers the reason for which the connection closed, because it is more informative than the stream's error.
 fn lost(quic: &quinn::Connection, why: &io::Error, may_have_run: bool) -> RequestError {
     let end = quic.close_reason().map(|reason| ConnectionClosed::from(reason).to_string());
     RequestError::Lost { why: end.unwrap_or_else(|| why.to_string()), may_have_run }
 }
 
-/// A stream of answers to one request, in order.
+/// An ordered stream of replies to one request.
 #[derive(Debug)]
 pub struct Subscription {
     answers: ControlAnswers,
@@ -285,10 +284,10 @@ enum ControlAnswers {
 }
 
 impl Subscription {
-    /// The next answer; nothing when the publisher has ended the subscription. Not cancel-safe.
+    /// Returns the next reply, or `None` once the publisher has ended the subscription. This method is not cancel safe.
     ///
     /// # Errors
-    /// The connection broke, or the peer broke the protocol.
+    /// Fails if the connection is lost or the peer violates the protocol.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         match &mut self.answers {
             ControlAnswers::Quic(receive) => Ok(message::read(receive, CONTROL_BYTES_MAX).await?.map(|(_, body)| body)),
@@ -312,10 +311,10 @@ impl Publisher {
         Self { subscriber: Subscriber::Simulated(end, id) }
     }
 
-    /// Sends an answer, waiting while the subscriber is behind. Not cancel-safe.
+    /// Sends a reply, and waits while the subscriber lags behind. This method is not cancel safe.
     ///
     /// # Errors
-    /// The subscriber is gone, or the answer is too big.
+    /// Fails if the subscriber is gone or the reply is too big.
     pub async fn send(&mut self, body: Bytes) -> io::Result<()> {
         if body.len() > CONTROL_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the control message exceeds the size limit"));

@@ -24,7 +24,7 @@ pub(super) struct DatagramSocket {
 }
 
 impl DatagramSocket {
-    /// Has to be called within a tokio runtime.
+    /// Must be called within a tokio runtime.
     pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Ok(Self { state: UdpSocketState::new((&socket).into())?, socket: UdpSocket::from_std(socket)? })
@@ -33,7 +33,7 @@ impl DatagramSocket {
 
 impl AsyncUdpSocket for DatagramSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(DatagramRoom { socket: self, waiting: None })
+        Box::pin(WritablePoller { socket: self, waiting: None })
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
@@ -51,10 +51,10 @@ impl AsyncUdpSocket for DatagramSocket {
         let mut received = 0;
         while received == 0 {
             ready!(self.socket.poll_recv_ready(cx))?;
-            // Errors are those of single datagrams, which QUIC takes for lost.
+            // An error affects only single datagrams, which QUIC treats as lost.
             let _ = self.socket.try_io(Interest::READABLE, || {
                 received = self.state.recv((&self.socket).into(), buffers, about)?;
-                // Fewer than there was room for: the socket is empty, and epoll tells of the next one.
+                // A partial batch means that the socket is empty. Epoll reports the next datagram.
                 if received < buffers.len().min(BATCH_SIZE) { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
             });
         }
@@ -78,19 +78,19 @@ impl AsyncUdpSocket for DatagramSocket {
     }
 }
 
-/// Where one connection waits for room in the socket.
-struct DatagramRoom {
+/// Lets one connection wait until the socket is writable.
+struct WritablePoller {
     socket: Arc<DatagramSocket>,
     waiting: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
 }
 
-impl UdpPoller for DatagramRoom {
+impl UdpPoller for WritablePoller {
     fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { socket, waiting } = &mut *self;
         if waiting.is_none() && socket.socket.try_io(Interest::WRITABLE, || Ok(())).is_ok() {
             return Poll::Ready(Ok(()));
         }
-        // By a future, since `poll_send_ready` would wake the last of several connections only.
+        // Use a future, because `poll_send_ready` would wake only the last of several connections.
         let socket = socket.clone();
         let room = waiting.get_or_insert_with(|| Box::pin(async move { socket.socket.writable().await }));
         let room = ready!(room.as_mut().poll(cx));
@@ -99,7 +99,7 @@ impl UdpPoller for DatagramRoom {
     }
 }
 
-impl fmt::Debug for DatagramRoom {
+impl fmt::Debug for WritablePoller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DatagramRoom").field("waits", &self.waiting.is_some()).finish_non_exhaustive()
     }

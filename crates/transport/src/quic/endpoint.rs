@@ -3,7 +3,7 @@
 use super::{
     connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, Peer},
     greeting::{self, ConnectionGreeting},
-    places::Places,
+    places::HandshakeSlots,
     settings::{EndpointError, RECEIVE_WINDOW, Settings, no_common_protocol},
     simulated,
     socket::{SocketFacts, SocketView, endpoint_on},
@@ -11,7 +11,7 @@ use super::{
 use crate::{
     join::{self, Admit},
     remote::{self, AdmitClient},
-    tls::{self, Identity, Judge, PeerCertificate, Recovery, TlsError},
+    tls::{self, Identity, PeerCertificate, PeerVerifier, Recovery, TlsError},
 };
 use odeon_protocol::{
     Boot, ConventionId, NodeId, PROTOCOL_VERSION,
@@ -28,26 +28,26 @@ use std::{
 };
 use tokio::{runtime, task::JoinHandle, time::timeout};
 
-/// From an incoming connection's first packet to its greeting.
+/// The time limit for an incoming connection's handshake, and again for its greeting.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
-/// How long a closing endpoint waits for the peers to have heard of it; a refused dialler, to have closed.
+/// How long a closing endpoint waits for its peers to be notified, and how long a refused dialler has to close its connection.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
-/// How ids of connections of large frames begin, until the peer has chosen another.
+/// The prefix of the initial id of a connection for large frames. The peer later chooses another id.
 const LARGE_ID: [u8; 8] = *b"od-large";
 
 /// Decides whether to admit incoming connections, and receives the admitted ones.
 pub trait Acceptor: Send + Sync + 'static {
-    /// Whether the peer may come in, its certificate being good; a refusal's text travels to it.
+    /// Decides whether to admit a peer whose certificate is valid.
     ///
     /// # Errors
-    /// The reason: what, why, what to do.
+    /// Returns the text of the refusal, which is sent to the peer. It should give the cause and the remedy.
     fn admits(&self, peer: &Peer, kind: ConnectionPurpose) -> Result<(), String>;
 
     /// Called when a peer has proven a later recovery of the name directory than this agent's. The connection is accepted only if the
     /// implementation raises [`Settings::recovery`] before it returns. It must not block.
     fn recovered(&self, recovery: Recovery);
 
-    /// Takes a connection. Must not block.
+    /// Receives an admitted connection. Must not block.
     fn accepted(&self, connection: Connection);
 
     /// Returns the handler of join requests, or `None` if this agent accepts none.
@@ -59,7 +59,7 @@ pub trait Acceptor: Send + Sync + 'static {
     }
 }
 
-/// An agent's end of all its connections. Clones are the same endpoint.
+/// An agent's end of all its connections. Clones share the same endpoint.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     inner: EndpointInner,
@@ -77,7 +77,7 @@ struct EndpointState {
     settings: Settings,
     socket: SocketView,
     accepting: Mutex<Option<JoinHandle<()>>>,
-    joins: Places,
+    joins: HandshakeSlots,
 }
 
 /// The reason why connecting to an agent failed.
@@ -87,63 +87,63 @@ pub enum DialError {
     /// No agent replied, or the greeting was interrupted.
     #[error("the agent at {address} cannot be reached: {why}")]
     Unreachable {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// What happened.
+        /// The cause.
         why: String,
     },
-    /// An agent of another convention answers there.
+    /// The agent at the address belongs to another cluster.
     #[error("the agent at {address} belongs to cluster {has}, but this agent belongs to cluster {wants}")]
     OtherConvention {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// The convention met.
+        /// The remote agent's cluster.
         has: ConventionId,
-        /// This agent's.
+        /// This agent's cluster.
         wants: ConventionId,
     },
-    /// Another agent of the convention answers there.
+    /// A different agent of this cluster is at the address.
     #[error("the agent at {address} is node {has}, not node {wants}. The address now belongs to another host")]
     OtherNode {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// The node met.
+        /// The node that replied.
         has: NodeId,
-        /// The node dialled.
+        /// The node that was dialled.
         wants: NodeId,
     },
-    /// No protocol version in common.
+    /// The agents have no protocol version in common.
     #[error("the agent at {address} uses a different protocol version. Run the same Odeon version on both sides")]
     OtherVersion {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
     },
     /// One of the two agents still uses the name directory from before a recovery.
     #[error("{}", other_recovery(*address, has.number, *wants))]
     OtherRecovery {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
         /// The remote agent's recovery. If it is the later one, its proof was verified.
         has: Recovery,
-        /// The number of this agent's.
+        /// The number of this agent's recovery.
         wants: u64,
     },
-    /// The agent there does not let this one in.
+    /// The remote agent refused the connection.
     #[error("the agent at {address} refused the connection: {why}")]
     Refused {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// Its code, if it speaks Odeon.
+        /// The close code, if the peer is an Odeon agent.
         code: Option<CloseCode>,
-        /// Its words.
+        /// The peer's reason for refusing.
         why: String,
     },
-    /// This process cannot even dial.
+    /// A local error prevented dialling.
     #[error("cannot connect to {address}: {why}")]
     Local {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
 }
@@ -158,32 +158,32 @@ fn other_recovery(address: SocketAddr, has: u64, wants: u64) -> String {
 }
 
 impl Endpoint {
-    /// Takes a bound UDP socket. Has to be called within the tokio runtime that is to carry the traffic.
+    /// Creates an endpoint on a bound UDP socket. Must be called within the tokio runtime that will carry the traffic.
     ///
     /// # Errors
-    /// The socket or the certificate does not work; the socket is closed.
+    /// Fails if the socket or the certificate is unusable. The socket is closed in that case.
     pub fn on(socket: UdpSocket, identity: Arc<Identity>, settings: Settings) -> Result<Self, EndpointError> {
         let [control, data, large] = ConnectionPurpose::PROTOCOLS;
         let protocols = [control, data, large, join::PROTOCOL, remote::PROTOCOL];
         let crypto = tls::server(&identity, &protocols)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
-        server.transport_config(settings.transport_of_strangers()).max_incoming(4 * HANDSHAKES_MAX);
+        server.transport_config(settings.unauthenticated_transport()).max_incoming(4 * HANDSHAKES_MAX);
         let (endpoint, socket) = endpoint_on(socket, &settings, Some(server))?;
-        let (accepting, joins) = (Mutex::default(), Places::new(JOINS_MAX));
+        let (accepting, joins) = (Mutex::default(), HandshakeSlots::new(JOINS_MAX));
         let shared = EndpointState { identity, settings, socket, accepting, joins };
         Ok(Self { inner: EndpointInner::Quic(endpoint, Arc::new(shared)) })
     }
 
-    /// A port of a simulation.
+    /// Creates an endpoint on a simulated port.
     #[must_use]
     pub const fn simulated(port: simulated::Port) -> Self {
         Self { inner: EndpointInner::Simulated(port) }
     }
 
-    /// Where it listens.
+    /// Returns the address on which the endpoint listens.
     ///
     /// # Errors
-    /// The operating system does not say.
+    /// Fails if the operating system cannot report the address.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         match &self.inner {
             EndpointInner::Quic(endpoint, _) => endpoint.local_addr(),
@@ -191,7 +191,7 @@ impl Endpoint {
         }
     }
 
-    /// Who it is.
+    /// Returns the endpoint's identity.
     #[must_use]
     pub fn identity(&self) -> &Arc<Identity> {
         match &self.inner {
@@ -200,7 +200,7 @@ impl Endpoint {
         }
     }
 
-    /// What the operating system gave for its socket; nothing in a simulation.
+    /// Returns the resources that the operating system granted to the socket, or `None` in a simulation.
     #[must_use]
     pub fn socket(&self) -> Option<SocketFacts> {
         match &self.inner {
@@ -209,7 +209,7 @@ impl Endpoint {
         }
     }
 
-    /// Connections open now.
+    /// Returns the number of open connections.
     #[must_use]
     pub fn connections(&self) -> usize {
         match &self.inner {
@@ -218,7 +218,7 @@ impl Endpoint {
         }
     }
 
-    /// Begins to accept, in a task on the current runtime, until the endpoint is closed.
+    /// Spawns a task on the current runtime that accepts connections until the endpoint is closed.
     pub fn listen(&self, acceptor: Arc<dyn Acceptor>) {
         let (endpoint, shared) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => (endpoint, shared),
@@ -253,12 +253,11 @@ impl Endpoint {
         outcome.unwrap_or_else(|_| Err(unanswered(address, within)))
     }
 
-    /// Tries whether a node is reached at an address by somebody whom it never spoke to: from a port of its own, since
-    /// firewalls and NAT let through what seems to be an answer. The handshake is broken off before the greeting, so
-    /// that the node's connections stay as they are.
+    /// Checks whether an unknown host could reach the node at this address. It dials from a new port, because firewalls and NAT admit
+    /// packets that look like replies. It disconnects before the greeting, so that the node's existing connections are unaffected.
     ///
     /// # Errors
-    /// No port could be opened for it; there is none in a simulation.
+    /// Fails if no port can be opened, which is always the case in a simulation.
     pub async fn knock(
         &self,
         address: SocketAddr,
@@ -272,7 +271,7 @@ impl Endpoint {
         Ok(reached.map(|connection| connection.close(CloseCode::Done.into(), b"reachability check only")))
     }
 
-    /// Closes every connection, stops accepting, and waits until the peers have heard of it, a second at most.
+    /// Closes every connection, stops accepting, and waits up to a second for the peers to be notified.
     pub async fn close(&self, text: &str) {
         let (endpoint, shared) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => (endpoint, shared),
@@ -302,7 +301,7 @@ async fn connect(
     let connection = handshake(endpoint, shared, (address, node), kind).await?;
     let greeting = match greeting::greet(&connection, &own).await {
         Ok(greeting) => greeting,
-        // A refusal closes the connection; the stream's error alone does not say why.
+        // A refusal closes the connection, and only the close reason explains it.
         Err(error) => {
             return Err(match timeout(Duration::from_millis(200), connection.closed()).await {
                 Ok(closed) => dial_error(address, closed),
@@ -333,7 +332,7 @@ fn unproven(recovery: u64) -> String {
     )
 }
 
-/// A connection whose other end is the node, as its certificate says. It has not greeted yet.
+/// Connects and verifies that the peer's certificate is that of `node`. It does not exchange greetings.
 async fn handshake(
     endpoint: &quinn::Endpoint,
     shared: &EndpointState,
@@ -342,8 +341,8 @@ async fn handshake(
 ) -> Result<quinn::Connection, DialError> {
     let local = |why: &dyn std::fmt::Display| DialError::Local { address, why: why.to_string() };
     let EndpointState { identity, settings, .. } = shared;
-    let judge = Judge::of_dial(identity.clone(), node);
-    let crypto = tls::client(identity, judge.clone(), kind.protocol()).map_err(|error| local(&error))?;
+    let verifier = PeerVerifier::for_dial(identity.clone(), node);
+    let crypto = tls::client(identity, verifier.clone(), kind.protocol()).map_err(|error| local(&error))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     config.transport_config(settings.transport());
     if kind == ConnectionPurpose::Large {
@@ -351,7 +350,7 @@ async fn handshake(
     }
     let name = tls::dns_name(identity.convention(), node);
     let connecting = endpoint.connect_with(config, address, &name).map_err(|error| local(&error))?;
-    connecting.await.map_err(|error| match judge.found() {
+    connecting.await.map_err(|error| match verifier.found() {
         Some(TlsError::OtherConvention { has, wants }) => DialError::OtherConvention { address, has, wants },
         Some(TlsError::OtherKey { has, wants }) => DialError::OtherNode { address, has, wants },
         _ => dial_error(address, error),
@@ -383,21 +382,21 @@ fn is_large_id(id: &[u8]) -> bool {
     id.len() == LARGE_ID.len() + 8 && id.starts_with(&LARGE_ID)
 }
 
-/// Accepts until the endpoint closes. Handshakes run beside each other, so that a slow peer delays nobody.
+/// Accepts connections until the endpoint closes. Handshakes run concurrently, so that a slow peer delays no others.
 async fn accept_all(endpoint: quinn::Endpoint, shared: Arc<EndpointState>, acceptor: Arc<dyn Acceptor>) {
-    let places = Places::new(HANDSHAKES_MAX);
+    let places = HandshakeSlots::new(HANDSHAKES_MAX);
     while let Some(incoming) = endpoint.accept().await {
         let from = incoming.remote_address().ip();
         if places.are_scarce(from) && !incoming.remote_address_validated() && incoming.may_retry() {
-            // Under load a sender first has to show that its address is its own.
+            // Under load, a sender must first prove that it owns its address.
             let _ = incoming.retry();
             continue;
         }
-        let Some(place) = places.take(from) else {
+        let Some(slot) = places.take(from) else {
             incoming.refuse();
             continue;
         };
-        // What carries a connection is settled with its first packet, before its kind is known for sure.
+        // The runtime of a connection must be chosen at its first packet, before the handshake has confirmed its kind.
         let large = shared.settings.large.as_ref().filter(|_| is_large_id(&incoming.orig_dst_cid()));
         let runtime = large.cloned().unwrap_or_else(runtime::Handle::current);
         let (shared, acceptor) = (shared.clone(), acceptor.clone());
@@ -406,7 +405,7 @@ async fn accept_all(endpoint: quinn::Endpoint, shared: Arc<EndpointState>, accep
             if let Err(why) = accept_one(&shared, incoming, &*acceptor).await {
                 tracing::debug!(%from, why, "refused an incoming connection");
             }
-            drop(place);
+            drop(slot);
         });
     }
 }
@@ -421,7 +420,7 @@ async fn accept_one(
     let connection = timeout(ACCEPT_WITHIN, connecting).await.map_err(late)?.map_err(|error| error.to_string())?;
     let protocol = protocol(&connection);
     let Some(kind) = ConnectionPurpose::of_protocol(&protocol) else {
-        let Some(_place) = endpoint.joins.take(connection.remote_address().ip()) else {
+        let Some(_slot) = endpoint.joins.take(connection.remote_address().ip()) else {
             connection.close(CloseCode::Refused.into(), b"too many hosts are joining at once. Try again");
             return Err("too many hosts are joining at once".into());
         };
@@ -432,7 +431,7 @@ async fn accept_one(
         return Ok(());
     };
     let certificate = member(&connection)?;
-    match timeout(ACCEPT_WITHIN, greet_back(endpoint, &connection, certificate, kind, acceptor)).await {
+    match timeout(ACCEPT_WITHIN, answer_greeting(endpoint, &connection, certificate, kind, acceptor)).await {
         Ok(Ok(peer)) => {
             acceptor.accepted(Connection::new(connection, peer, kind, false));
             Ok(())
@@ -455,9 +454,10 @@ fn protocol(connection: &quinn::Connection) -> Vec<u8> {
     data.and_then(|data| data.protocol).unwrap_or_default()
 }
 
-/// The one gate between "has shown no certificate" and the protocols between agents: such a connection is closed here.
+/// Returns the peer's certificate, and closes the connection if there is none. This is the only check that keeps such peers from the
+/// protocols between agents.
 ///
-/// TLS lets a peer without certificate in, because joiners have none yet.
+/// TLS accepts a peer without a certificate, because joining hosts do not have one yet.
 fn member(connection: &quinn::Connection) -> Result<PeerCertificate, String> {
     certificate(connection).inspect_err(|why| connection.close(CloseCode::NoCertificate.into(), why.as_bytes()))
 }
@@ -474,7 +474,7 @@ fn peer(certificate: PeerCertificate, greeting: &ConnectionGreeting, address: So
     Peer { node, convention, role, boot: greeting.boot, address, recovery: greeting.recovery.number, not_after }
 }
 
-async fn greet_back(
+async fn answer_greeting(
     endpoint: &EndpointState,
     connection: &quinn::Connection,
     certificate: PeerCertificate,

@@ -17,14 +17,14 @@ use std::io;
 const KIND: u8 = 0;
 const BYTES_MAX: usize = 1024;
 
-/// What each side says.
+/// The message that each side sends first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConnectionGreeting {
     pub(super) protocol: u8,
-    /// The Odeon version, for people.
+    /// The Odeon version, for display only.
     pub(super) version: String,
     pub(super) boot: Boot,
-    /// See [`super::Settings::recovery`]. Not written where it is 0.
+    /// See [`super::Settings::recovery`]. It is omitted if its number is 0.
     pub(super) recovery: Recovery,
 }
 
@@ -48,32 +48,32 @@ impl ConnectionGreeting {
     }
 }
 
-/// The dialler's half.
+/// Sends the dialler's greeting, and returns the acceptor's.
 pub(super) async fn greet(connection: &quinn::Connection, own: &ConnectionGreeting) -> io::Result<ConnectionGreeting> {
     let (mut send, mut receive) = connection.open_bi().await?;
-    say(&mut send, own).await?;
-    hear(&mut receive).await
+    send_greeting(&mut send, own).await?;
+    receive_greeting(&mut receive).await
 }
 
-/// The acceptor's half, before it has decided; the stream is for [`welcome`].
+/// Receives the dialler's greeting. If the acceptor admits the peer, it passes the returned stream to [`welcome`].
 pub(super) async fn await_greeting(
     connection: &quinn::Connection,
 ) -> io::Result<(ConnectionGreeting, quinn::SendStream)> {
     let (send, mut receive) = connection.accept_bi().await?;
-    Ok((hear(&mut receive).await?, send))
+    Ok((receive_greeting(&mut receive).await?, send))
 }
 
-/// The acceptor's answer.
+/// Sends the acceptor's greeting.
 pub(super) async fn welcome(mut send: quinn::SendStream, own: &ConnectionGreeting) -> io::Result<()> {
-    say(&mut send, own).await
+    send_greeting(&mut send, own).await
 }
 
-async fn say(send: &mut quinn::SendStream, own: &ConnectionGreeting) -> io::Result<()> {
+async fn send_greeting(send: &mut quinn::SendStream, own: &ConnectionGreeting) -> io::Result<()> {
     message::write(send, KIND, own.write().into()).await?;
     send.finish().map_err(io::Error::other)
 }
 
-async fn hear(receive: &mut quinn::RecvStream) -> io::Result<ConnectionGreeting> {
+async fn receive_greeting(receive: &mut quinn::RecvStream) -> io::Result<ConnectionGreeting> {
     let (_, body) = message::read(receive, BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     ConnectionGreeting::read(&body).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn both_lengths_are_read_back() {
+    fn greeting_round_trips_with_and_without_a_recovery() {
         for number in [0, 1, u64::MAX] {
             let proof = if number == 0 { Vec::new() } else { vec![7; 64] };
             let greeting = ConnectionGreeting::new(Boot(7), Recovery { number, proof });

@@ -3,18 +3,18 @@
 use bytes::{Bytes, BytesMut};
 use std::io;
 
-/// Memory reserved before anything of a message has come.
+/// The most memory that is reserved before any of a message's body has arrived.
 const FIRST_BYTES: usize = 64 << 10;
-/// Kind and length.
+/// The size of the kind and length fields.
 const HEAD_BYTES: usize = 5;
 
-/// Writes one message; `kind` goes before it.
+/// Writes one message, prefixed with `kind` and its length.
 pub(super) async fn write(send: &mut quinn::SendStream, kind: u8, body: Bytes) -> io::Result<()> {
     let mut parts = [Bytes::copy_from_slice(&write_head(kind, body.len())?), body];
     Ok(send.write_all_chunks(&mut parts).await?)
 }
 
-/// Reads one message of at most `limit` bytes; nothing at the stream's end.
+/// Reads one message of at most `limit` bytes. Returns `None` at the end of the stream.
 pub(super) async fn read(receive: &mut quinn::RecvStream, limit: usize) -> io::Result<Option<(u8, Bytes)>> {
     match begin(receive, limit).await? {
         Some((kind, length)) => Ok(Some((kind, rest(receive, length).await?))),
@@ -22,7 +22,7 @@ pub(super) async fn read(receive: &mut quinn::RecvStream, limit: usize) -> io::R
     }
 }
 
-/// Reads a message's kind and length, at most `limit`; nothing at the stream's end.
+/// Reads a message's kind and length, which must not exceed `limit`. Returns `None` at the end of the stream.
 pub(super) async fn begin(receive: &mut quinn::RecvStream, limit: usize) -> io::Result<Option<(u8, usize)>> {
     let mut head = [0; HEAD_BYTES];
     match receive.read_exact(&mut head).await {
@@ -33,7 +33,7 @@ pub(super) async fn begin(receive: &mut quinn::RecvStream, limit: usize) -> io::
     read_head(head, limit).map(Some)
 }
 
-/// Reads what comes after that.
+/// Reads the body that follows the kind and length.
 pub(super) async fn rest(receive: &mut quinn::RecvStream, length: usize) -> io::Result<Bytes> {
     let mut body = BytesMut::with_capacity(length.min(FIRST_BYTES));
     while body.len() < length {
@@ -43,13 +43,13 @@ pub(super) async fn rest(receive: &mut quinn::RecvStream, length: usize) -> io::
     Ok(body.freeze())
 }
 
-/// What goes before a message.
+/// Encodes a message's kind and length.
 pub(super) fn write_head(kind: u8, length: usize) -> io::Result<[u8; HEAD_BYTES]> {
     let length = u32::try_from(length).map_err(io::Error::other)?.to_le_bytes();
     Ok([kind, length[0], length[1], length[2], length[3]])
 }
 
-/// The kind and length that a message says of itself.
+/// Decodes a message's kind and length.
 pub(super) fn read_head(head: [u8; HEAD_BYTES], limit: usize) -> io::Result<(u8, usize)> {
     let [kind, length @ ..] = head;
     let length = u32::from_le_bytes(length) as usize;

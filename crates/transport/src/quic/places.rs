@@ -12,41 +12,41 @@ use std::{
     sync::Arc,
 };
 
-/// See the module documentation. Clones share the same places.
+/// See the module documentation. Clones share the same slots.
 #[derive(Clone, Debug)]
-pub(super) struct Places {
+pub(super) struct HandshakeSlots {
     max: usize,
     taken: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
 }
 
-/// One of them, until it is dropped.
+/// An occupied slot, which is released when it is dropped.
 #[derive(Debug)]
-pub(super) struct TakenPlace {
-    places: Places,
+pub(super) struct Slot {
+    slots: HandshakeSlots,
     network: IpAddr,
 }
 
-impl Places {
+impl HandshakeSlots {
     pub(super) fn new(max: usize) -> Self {
         Self { max, taken: Arc::default() }
     }
 
-    /// Whether half of them are taken, or a quarter by this address.
+    /// Returns whether half of all slots are taken, or a quarter by this address's network.
     pub(super) fn are_scarce(&self, address: IpAddr) -> bool {
         let taken = self.taken.lock();
-        let its = taken.get(&network(address)).copied().unwrap_or(0);
-        its >= self.max / 4 || taken.values().sum::<usize>() >= self.max / 2
+        let of_network = taken.get(&network(address)).copied().unwrap_or(0);
+        of_network >= self.max / 4 || taken.values().sum::<usize>() >= self.max / 2
     }
 
-    /// Takes one, if there is one for this address.
-    pub(super) fn take(&self, address: IpAddr) -> Option<TakenPlace> {
+    /// Takes a slot, if one is available for this address.
+    pub(super) fn take(&self, address: IpAddr) -> Option<Slot> {
         let (mut taken, network) = (self.taken.lock(), network(address));
-        let (all, its) = (taken.values().sum::<usize>(), taken.get(&network).copied().unwrap_or(0));
-        if all >= self.max || its >= self.max / 2 {
+        let (all, of_network) = (taken.values().sum::<usize>(), taken.get(&network).copied().unwrap_or(0));
+        if all >= self.max || of_network >= self.max / 2 {
             return None;
         }
-        taken.insert(network, its + 1);
-        Some(TakenPlace { places: self.clone(), network })
+        taken.insert(network, of_network + 1);
+        Some(Slot { slots: self.clone(), network })
     }
 }
 
@@ -57,12 +57,12 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Drop for TakenPlace {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
-        if let Some(its) = taken.get_mut(&self.network) {
-            *its -= 1;
-            if *its == 0 {
+        let mut taken = self.slots.taken.lock();
+        if let Some(of_network) = taken.get_mut(&self.network) {
+            *of_network -= 1;
+            if *of_network == 0 {
                 taken.remove(&self.network);
             }
         }
@@ -75,10 +75,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn one_network_leaves_places_for_others() {
-        let places = Places::new(8);
+    fn one_network_cannot_take_all_slots() {
+        let slots = HandshakeSlots::new(8);
         let address = |last| IpAddr::from(Ipv4Addr::new(10, 0, 0, last));
-        let take = |last| places.take(address(last));
+        let take = |last| slots.take(address(last));
         let first: Vec<_> = std::iter::from_fn(|| take(1)).collect();
         assert_eq!(first.len(), 4);
         let others: Vec<_> = (2..=9).filter_map(take).collect();
@@ -86,17 +86,17 @@ mod tests {
         drop(first);
         assert!(take(1).is_some() && take(9).is_some());
         drop(others);
-        assert!(places.taken.lock().is_empty(), "nothing is kept of who is gone");
+        assert!(slots.taken.lock().is_empty(), "released slots must leave no entries");
     }
 
     #[test]
-    fn who_asks_has_to_prove_its_address_before_others_can_be_kept_out_in_its_name() {
-        let places = Places::new(8);
+    fn address_validation_starts_before_a_network_runs_out_of_slots() {
+        let slots = HandshakeSlots::new(8);
         let [one, same, other] = ["2001:db8::1", "2001:db8::2", "2001:db8:0:1::1"].map(|text| text.parse().unwrap());
-        let _held = [places.take(one), places.take(one)];
-        assert_eq!([one, same, other].map(|address| places.are_scarce(address)), [true, true, false]);
-        let _held = [places.take(same), places.take(same)];
-        assert!(places.take(one).is_none() && places.are_scarce(other));
-        assert!(places.take(other).is_some());
+        let _held = [slots.take(one), slots.take(one)];
+        assert_eq!([one, same, other].map(|address| slots.are_scarce(address)), [true, true, false]);
+        let _held = [slots.take(same), slots.take(same)];
+        assert!(slots.take(one).is_none() && slots.are_scarce(other));
+        assert!(slots.take(other).is_some());
     }
 }

@@ -10,36 +10,36 @@ use tokio::runtime;
 /// TLS's alert for "no protocol in common", as a QUIC error code.
 const NO_APPLICATION_PROTOCOL: u8 = 120;
 
-/// Bytes of one connection that wait to be read, of a member.
+/// The maximum number of unread bytes on a member's connection.
 pub(crate) const RECEIVE_WINDOW: VarInt = VarInt::from_u32(32 << 20);
-/// The same of a peer without certificate, who can send no more than a join request.
-const STRANGERS_WINDOW: VarInt = VarInt::from_u32(2 * JOIN_REQUEST_BYTES_MAX as u32);
+/// The same limit for a peer without a certificate, which only needs to send a join request.
+const UNAUTHENTICATED_WINDOW: VarInt = VarInt::from_u32(2 * JOIN_REQUEST_BYTES_MAX as u32);
 
-/// The largest UDP payload that a connection tries; it begins with 1,200 bytes and uses what the way is found to carry. Ten packets
-/// leave with one system call, which takes less than 64 KiB.
+/// The largest UDP payload that a connection tries. A connection starts with 1,200 bytes, and then probes the path's MTU. One system call
+/// sends ten packets, and is limited to less than 64 KiB.
 pub(super) const PACKET_BYTES_MAX: u16 = 6400;
 
-/// How an endpoint behaves. The defaults suit a data centre.
+/// The settings of an endpoint. The defaults suit a data centre.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// This start of the agent; the peer learns it in the greeting.
+    /// This incarnation of the agent, which the greeting reports to the peer.
     pub boot: Boot,
-    /// A connection without a sign of life for this long is broken.
+    /// A connection is considered broken after this long without a packet from the peer.
     pub idle: Duration,
-    /// How often an idle connection gives one.
+    /// The interval between keep-alive packets on an idle connection.
     pub keep_alive: Duration,
-    /// How long a dial, its greeting included, may take.
+    /// The time limit for dialling, including the greeting.
     pub dial_within: Duration,
-    /// What is asked of the operating system for the socket, each way.
+    /// The requested size of the socket's send buffer and of its receive buffer.
     pub socket_buffer_bytes: usize,
-    /// The runtime that carries connections of large frames; the one that dials or accepts if there is none.
+    /// The runtime for connections of large frames. If it is `None`, they use the runtime that dials or accepts them.
     pub large: Option<runtime::Handle>,
-    /// Which recovery of the directory this agent goes by. Connections exist between agents that go by the same one only.
+    /// The recovery of the name directory that this agent uses. Agents connect only if they use the same one.
     pub recovery: GoesBy,
 }
 
 impl Settings {
-    /// The defaults.
+    /// Returns the default settings.
     #[must_use]
     pub fn new(boot: Boot) -> Self {
         Self {
@@ -53,24 +53,24 @@ impl Settings {
         }
     }
 
-    /// What this end says first on a connection.
+    /// Returns this end's greeting.
     pub(super) fn greeting(&self) -> ConnectionGreeting {
         ConnectionGreeting::new(self.boot, self.recovery.get())
     }
 
-    /// For connections that this process dials.
+    /// Returns the configuration for outgoing connections.
     pub(crate) fn transport(&self) -> Arc<TransportConfig> {
         Arc::new(self.transport_receiving(RECEIVE_WINDOW))
     }
 
-    /// For connections that it accepts: little room until the peer has shown a certificate.
-    pub(crate) fn transport_of_strangers(&self) -> Arc<TransportConfig> {
-        Arc::new(self.transport_receiving(STRANGERS_WINDOW))
+    /// Returns the configuration for incoming connections. The receive window stays small until the peer has presented a certificate.
+    pub(crate) fn unauthenticated_transport(&self) -> Arc<TransportConfig> {
+        Arc::new(self.transport_receiving(UNAUTHENTICATED_WINDOW))
     }
 
     fn transport_receiving(&self, window: VarInt) -> TransportConfig {
         let mut acks = AckFrequencyConfig::default();
-        // The tail-loss timer includes the peer's delay: 25 ms by default.
+        // The tail-loss timer includes the peer's acknowledgement delay, which is 25 ms by default.
         acks.max_ack_delay(Some(Duration::from_millis(5)));
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(PACKET_BYTES_MAX);
@@ -94,19 +94,19 @@ impl Settings {
     }
 }
 
-/// Why a socket does not become an endpoint.
+/// Why an endpoint could not be created.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EndpointError {
-    /// The operating system refuses something.
+    /// The operating system reported an error.
     #[error("the UDP socket cannot be used: {0}")]
     Socket(#[from] io::Error),
-    /// The certificate does not work.
+    /// The certificate is unusable.
     #[error(transparent)]
     Tls(#[from] crate::tls::TlsError),
 }
 
-/// Whether a handshake failed because the peer speaks no protocol that this process does.
+/// Returns whether a handshake failed because the two sides have no protocol in common.
 pub(crate) fn no_common_protocol(error: &ConnectionError) -> bool {
     let code = match error {
         ConnectionError::TransportError(error) => error.code,

@@ -26,10 +26,10 @@ use std::{
 };
 use tokio::sync::{oneshot, watch};
 
-/// No datagram is larger.
+/// The size limit of a datagram.
 pub(super) const DATAGRAM_MAX: usize = 1160;
 
-/// What the packets of all agents pass through. Clones are the same network.
+/// The network that carries the packets of all agents. Clones share the same network.
 #[derive(Clone, Default)]
 pub struct SimulatedNetwork(Arc<Mutex<NetworkState>>);
 
@@ -40,12 +40,12 @@ struct NetworkState {
     lines: u64,
 }
 
-/// Something on its way.
+/// A packet in flight.
 #[derive(Clone, Debug)]
 pub struct Packet {
     /// The sender's address.
     pub from: SocketAddr,
-    /// The receiver's.
+    /// The receiver's address.
     pub to: SocketAddr,
     line: u64,
     body: PacketBody,
@@ -66,13 +66,13 @@ enum PacketBody {
 }
 
 impl Packet {
-    /// Whether it is sent again until it arrives.
+    /// Returns whether the packet is retransmitted until it arrives.
     #[must_use]
     pub const fn is_reliable(&self) -> bool {
         !matches!(self.body, PacketBody::Datagram(_))
     }
 
-    /// Packets of the same stream arrive in order; others may overtake each other.
+    /// Returns the packet's stream. Packets of one stream arrive in order, and all others may be reordered.
     #[must_use]
     pub fn stream(&self) -> Option<(u64, u64)> {
         match &self.body {
@@ -80,7 +80,7 @@ impl Packet {
                 Some((self.line, *id))
             }
             PacketBody::Finished { id } | PacketBody::Gone { id } => Some((self.line, *id)),
-            // The highest numbers: the others count requests.
+            // Lanes use the highest numbers, because requests count up from the lowest.
             PacketBody::Carried { stream, .. } => Some((self.line, u64::MAX - stream)),
             _ => None,
         }
@@ -94,13 +94,13 @@ impl fmt::Debug for SimulatedNetwork {
 }
 
 impl SimulatedNetwork {
-    /// What was sent since the last time, in order.
+    /// Takes the packets that were sent since the last call, in order.
     #[must_use]
     pub fn take_sent(&self) -> VecDeque<Packet> {
         std::mem::take(&mut self.0.lock().sent)
     }
 
-    /// Brings a packet to its receiver; nothing happens where there is none any more.
+    /// Delivers a packet, or drops it if its receiver no longer exists.
     pub fn deliver(&self, packet: Packet) {
         let port = self.0.lock().ports.get(&packet.to).and_then(Weak::upgrade);
         if let Some(port) = port {
@@ -108,7 +108,8 @@ impl SimulatedNetwork {
         }
     }
 
-    /// The ends of connections that are open at an address: which connection, to whom, and whether its other end is there.
+    /// Lists the open connections at an address. Each entry has the connection's id, the peer's address, and whether the other end is still
+    /// open.
     #[must_use]
     pub fn ends(&self, at: SocketAddr) -> Vec<(u64, SocketAddr, bool)> {
         let port = |address| self.0.lock().ports.get(&address).and_then(Weak::upgrade);
@@ -118,7 +119,7 @@ impl SimulatedNetwork {
         ends.into_iter().map(|(line, of)| (line, of, other(line, of))).collect()
     }
 
-    /// Nothing was heard over a connection for too long: its end at that address breaks.
+    /// Closes the connection's end at this address, as an idle timeout would.
     pub fn time_out(&self, at: SocketAddr, line: u64) {
         let port = self.0.lock().ports.get(&at).and_then(Weak::upgrade);
         let end = port.and_then(|port| port.ends.lock().get(&line).cloned());
@@ -127,7 +128,7 @@ impl SimulatedNetwork {
         }
     }
 
-    /// The process at an address is gone: nothing that its remains say gets out.
+    /// Simulates the death of the process at an address. Packets from its remaining tasks are dropped.
     pub fn silence(&self, address: SocketAddr) {
         self.0.lock().ports.remove(&address);
     }
@@ -139,14 +140,14 @@ impl SimulatedNetwork {
         }
     }
 
-    fn new_line(&self) -> u64 {
+    fn new_connection_id(&self) -> u64 {
         let mut state = self.0.lock();
         state.lines += 1;
         state.lines
     }
 }
 
-/// An agent's port. Dropping the last clone is the end of its process: nobody answers there any more.
+/// An agent's port. Dropping the last clone simulates the exit of its process, after which the address no longer replies.
 #[derive(Clone)]
 pub struct Port(Arc<SimulatedPort>);
 
@@ -161,11 +162,11 @@ struct SimulatedPort {
     this: Weak<Self>,
 }
 
-/// A dial that is under way.
+/// A dial in progress.
 struct PendingDial {
-    /// Who waits for the answer, until it has come.
+    /// The channel to the dialler, or `None` once the reply has arrived.
     done: Option<oneshot::Sender<Result<Peer, ConnectionClosed>>>,
-    /// What came of the new connection before the dialler had it in hand.
+    /// The packets that arrived before the dialler had set up its end of the connection.
     early: Vec<PacketBody>,
 }
 
@@ -176,7 +177,7 @@ impl fmt::Debug for Port {
 }
 
 impl Port {
-    /// Opens a port; one that was at the address before is cut off from the network.
+    /// Opens a port. Any previous port at the address is disconnected from the network.
     #[must_use]
     pub fn open(network: &SimulatedNetwork, address: SocketAddr, identity: Arc<Identity>, boot: Boot) -> Self {
         let port = Arc::new_cyclic(|this| SimulatedPort {
@@ -222,7 +223,7 @@ impl Port {
         kind: ConnectionPurpose,
     ) -> Result<Connection, DialError> {
         let port = &self.0;
-        let line = port.network.new_line();
+        let line = port.network.new_connection_id();
         let (done, answer) = oneshot::channel();
         port.dials.lock().insert(line, PendingDial { done: Some(done), early: Vec::new() });
         port.send(address, line, PacketBody::Dial { kind, wants: node, peer: port.me() });
@@ -290,7 +291,7 @@ impl SimulatedPort {
             PacketBody::Accepted { peer } => {
                 let (dial, to) = (self.answered(line), peer.address);
                 if dial.is_none_or(|dial| dial.send(Ok(peer)).is_err()) {
-                    // The dial was given up.
+                    // The dial was cancelled.
                     self.send(
                         to,
                         line,
@@ -312,7 +313,7 @@ impl SimulatedPort {
                     end.end(closed);
                 }
             }
-            // A line that is not known here was the port's before.
+            // An unknown connection belonged to a previous port at this address.
             body => {
                 if let Some(dial) = self.dials.lock().get_mut(&line) {
                     return dial.early.push(body);
@@ -336,7 +337,7 @@ impl SimulatedPort {
         let Some(acceptor) = self.acceptor.lock().clone() else { return };
         let me = self.me();
         if peer.convention != me.convention || wants != me.node {
-            // The dialler looks at the certificate and goes.
+            // The dialler will check the certificate and disconnect.
             return self.send(to, line, PacketBody::Accepted { peer: me });
         }
         if wall_time().is_some_and(|since| SystemTime::UNIX_EPOCH + since > peer.not_after) {

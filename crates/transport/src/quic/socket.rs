@@ -14,20 +14,20 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// What the operating system gave for a UDP socket.
+/// The resources that the operating system granted to a UDP socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SocketFacts {
-    /// Bytes that may wait to be sent.
+    /// The size of the send buffer.
     pub send_bytes: usize,
-    /// Bytes that may wait to be read.
+    /// The size of the receive buffer.
     pub receive_bytes: usize,
-    /// What was asked for, each way.
+    /// The size that was requested for each buffer.
     pub wanted_bytes: usize,
-    /// Datagrams that one system call may send; 1 without segmentation offload.
+    /// The number of datagrams that one system call can send. It is 1 without segmentation offload.
     pub segments: usize,
 }
 
-/// An endpoint's socket, looked at from beside it.
+/// A view of an endpoint's socket that does not keep the socket open.
 #[derive(Debug)]
 pub(crate) struct SocketView {
     granted: SocketFacts,
@@ -35,23 +35,23 @@ pub(crate) struct SocketView {
 }
 
 impl SocketView {
-    /// Nothing once the endpoint is gone.
+    /// Returns `None` once the endpoint is gone.
     pub(crate) fn facts(&self) -> Option<SocketFacts> {
-        // Segmentation offload may end while the socket is in use.
+        // Segmentation offload can be disabled while the socket is in use.
         let segments = self.socket.upgrade()?.max_transmit_segments();
         Some(SocketFacts { segments, ..self.granted })
     }
 }
 
-/// What an agent's socket at that address would be given. Has to be called within a tokio runtime.
+/// Returns the resources that an agent's socket at this address would get. Must be called within a tokio runtime.
 ///
 /// # Errors
-/// The address is taken or not this host's.
+/// Fails if the address is in use or does not belong to this host.
 pub fn try_socket(address: SocketAddr) -> io::Result<SocketFacts> {
     open(UdpSocket::bind(address)?, &Settings::new(Boot(0))).map(|(_, granted)| granted)
 }
 
-/// An endpoint on that UDP socket, whose buffers are made large. Has to be called within a tokio runtime.
+/// Creates an endpoint on the socket, and enlarges the socket's buffers. Must be called within a tokio runtime.
 pub(crate) fn endpoint_on(
     socket: UdpSocket,
     settings: &Settings,

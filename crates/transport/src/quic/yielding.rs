@@ -11,35 +11,35 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The longest that it goes on without yielding, however long it was away.
-const GOES_ON_MAX: Duration = Duration::from_millis(5);
+/// The longest time that the thread runs without yielding, however long its last yield took.
+const YIELD_INTERVAL_MAX: Duration = Duration::from_millis(5);
 
 thread_local! {
-    /// From when this thread yields again; nothing if it never does.
+    /// The time from which this thread yields again, or `None` if it never yields.
     static YIELDS_FROM: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// From now on this thread lets others run after its sends, as long as that leaves it a third of its core.
+/// Makes this thread yield after its sends, as long as it keeps a third of its core.
 pub fn yield_after_sends() {
     YIELDS_FROM.set(Some(Instant::now()));
 }
 
-/// This thread has sent.
+/// Records a send by this thread, and yields if that is due.
 pub(super) fn sent() {
     if let Some(from) = YIELDS_FROM.get() {
         YIELDS_FROM.set(Some(yield_if_due(from, Instant::now, thread::yield_now)));
     }
 }
 
-/// Answers when the next yield is due.
-fn yield_if_due(due: Instant, now: impl Fn() -> Instant, give_way: impl FnOnce()) -> Instant {
+/// Yields if that is due, and returns when the next yield is due.
+fn yield_if_due(due: Instant, now: impl Fn() -> Instant, yield_core: impl FnOnce()) -> Instant {
     let began = now();
     if began < due {
         return due;
     }
-    give_way();
+    yield_core();
     let back = now();
-    back + GOES_ON_MAX.min((back - began) / 2)
+    back + YIELD_INTERVAL_MAX.min((back - began) / 2)
 }
 
 #[cfg(test)]
@@ -49,28 +49,28 @@ mod tests {
     const SEND: Duration = Duration::from_micros(50);
     const SENDS: u32 = 10_000;
 
-    /// The share of the time that goes to sends, and how often it yields, where each yield takes so long.
+    /// Returns the share of time spent sending and the number of yields, if each yield takes `away`.
     fn beside(away: Duration) -> (f64, u32) {
         let began = Instant::now();
         let (clock, mut due, mut yields) = (Cell::new(began), began, 0);
         for _ in 0..SENDS {
             clock.set(clock.get() + SEND);
-            let give_way = || {
+            let yield_core = || {
                 clock.set(clock.get() + away);
                 yields += 1;
             };
-            due = yield_if_due(due, || clock.get(), give_way);
+            due = yield_if_due(due, || clock.get(), yield_core);
         }
         ((SENDS * SEND).div_duration_f64(clock.get() - began), yields)
     }
 
     #[test]
-    fn it_yields_after_each_send_to_those_that_have_little_to_do() {
+    fn yields_after_every_send_if_yields_are_short() {
         assert_eq!([0, 20, 100].map(|micros| beside(Duration::from_micros(micros)).1), [SENDS; 3]);
     }
 
     #[test]
-    fn it_keeps_a_third_of_its_core_beside_one_that_computes() {
+    fn keeps_a_third_of_the_core_beside_a_cpu_bound_thread() {
         for millis in [1, 3, 10] {
             let (share, _) = beside(Duration::from_millis(millis));
             assert!((0.33..0.4).contains(&share), "{share} beside time slices of {millis} ms");
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn it_yields_soon_after_it_was_suspended() {
+    fn yields_again_soon_after_a_long_suspension() {
         assert_eq!(beside(Duration::from_secs(60)).1, SENDS / 100);
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     join::{JoinToken, TokenError},
     quic::{ConnectionClosed, Settings, endpoint_on, no_common_protocol},
     socket::Socket,
-    tls::{self, PinJudge},
+    tls::{self, PinVerifier},
 };
 use odeon_protocol::{Boot, control::decode, directory::Role, limits::JOIN_ANSWER_BYTES_MAX};
 use parking_lot::Mutex;
@@ -169,7 +169,7 @@ async fn dial(address: &str, token: &JoinToken) -> Result<Dialled, RemoteError> 
         |why: &dyn fmt::Display| RemoteError::Unreachable(format!("cannot reach an agent at {address}: {why}"));
     let mut attempts = JoinSet::new();
     for resolved in lookup_host(address).await.map_err(|error| unreachable(&error))? {
-        attempts.spawn(timeout(ATTEMPT_TIMEOUT, converse(resolved, token.clone())));
+        attempts.spawn(timeout(ATTEMPT_TIMEOUT, run_protocol(resolved, token.clone())));
     }
     let mut last = unreachable(&"the name has no IP address");
     while let Some(Ok(outcome)) = attempts.join_next().await {
@@ -184,16 +184,16 @@ async fn dial(address: &str, token: &JoinToken) -> Result<Dialled, RemoteError> 
     Err(last)
 }
 
-async fn converse(address: SocketAddr, token: JoinToken) -> Result<Dialled, BoxError> {
+async fn run_protocol(address: SocketAddr, token: JoinToken) -> Result<Dialled, BoxError> {
     let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let (settings, judge) = (Settings::new(Boot(0)), PinJudge::new(vec![token.pin]));
+    let (settings, verifier) = (Settings::new(Boot(0)), PinVerifier::new(vec![token.pin]));
     let (endpoint, _) = endpoint_on(UdpSocket::bind((any, 0))?, &settings, None)?;
-    let mut config = quinn::ClientConfig::new(Arc::new(tls::joiner(judge.clone(), PROTOCOL)?));
+    let mut config = quinn::ClientConfig::new(Arc::new(tls::joiner(verifier.clone(), PROTOCOL)?));
     config.transport_config(settings.transport());
     // The verifier checks the pinned root instead of the name.
     let connection = endpoint.connect_with(config, address, "client.internal")?.await.map_err(|error| -> BoxError {
         match error {
-            _ if judge.wrong().is_some() => {
+            _ if verifier.wrong().is_some() => {
                 RemoteError::Refused("belongs to a different cluster than the token".into()).into()
             }
             _ if no_common_protocol(&error) => "it does not accept remote clients. Upgrade Odeon on its host".into(),

@@ -50,7 +50,7 @@ pub struct ClientRefusal {
 /// A client's proof that it has a token. An agent without the tokens' secrets forwards it to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientProof {
-    /// The token's public name.
+    /// The token's public id.
     pub token: TokenId,
     tag: [u8; 32],
     binding: [u8; 32],

@@ -30,21 +30,21 @@ pub struct AdmittedClient {
 }
 
 /// Answers a client. If it is admitted, its link is relayed in the background.
-pub(crate) async fn admit(connection: Connection, desk: Option<Arc<dyn AdmitClient>>) {
+pub(crate) async fn admit(connection: Connection, handler: Option<Arc<dyn AdmitClient>>) {
     let from = connection.remote_address();
-    match timeout(ADMIT_TIMEOUT, converse(connection, desk)).await {
+    match timeout(ADMIT_TIMEOUT, run_protocol(connection, handler)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%from, %error, "a remote client disconnected before it was admitted"),
         Err(_) => tracing::debug!(%from, "the admission of a remote client timed out"),
     }
 }
 
-async fn converse(connection: Connection, desk: Option<Arc<dyn AdmitClient>>) -> Result<(), BoxError> {
+async fn run_protocol(connection: Connection, handler: Option<Arc<dyn AdmitClient>>) -> Result<(), BoxError> {
     let (mut send, mut receive) = connection.accept_bi().await?;
     let (token, mut tag) = (TokenId(receive.read_u64_le().await?), [0; 32]);
     receive.read_exact(&mut tag).await?;
     let (proof, from) = (ClientProof { token, tag, binding: binding(&connection)? }, connection.remote_address());
-    let admitted = desk.ok_or("this agent accepts no clients")?.admit(proof, from).await;
+    let admitted = handler.ok_or("this agent accepts no clients")?.admit(proof, from).await;
     let answer: Answer = admitted.as_ref().map(|admitted| admitted.hosts.clone()).map_err(Clone::clone);
     let answer = encode(&answer);
     send.write_u32_le(u32::try_from(answer.len())?).await?;

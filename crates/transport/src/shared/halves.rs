@@ -1,6 +1,6 @@
 //! The async read and write halves of a shared-memory link.
 
-use super::{BellState, SharedLink, hear_bell};
+use super::{BellState, SharedLink, drain_bell};
 use crate::{busy_poll, link_end::LinkEnd};
 use std::{
     io, mem,
@@ -19,15 +19,15 @@ struct TaskBell(AsyncFd<Arc<UnixStream>>);
 impl TaskBell {
     #[expect(unsafe_code, reason = "tokio's own stream would wake the task whenever the other side has heard its bell")]
     fn new(bell: &Arc<UnixStream>) -> io::Result<Self> {
-        // SAFETY: the stream owns its descriptor, and is kept for as long as it is registered.
+        // SAFETY: the stream owns its descriptor, and the `AsyncFd` keeps the stream alive for as long as it is registered.
         Ok(Self(unsafe { AsyncFd::register_with_interest(bell.clone(), Interest::READABLE) }?))
     }
 
-    /// Ready once the other side is gone; until then the next ring wakes the task.
+    /// Returns `Ready` once the peer is gone. Until then, the next ring of the bell wakes the task.
     fn poll_closed(&self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             let Ok(mut rung) = ready!(self.0.poll_read_ready(cx)) else { return Poll::Ready(()) };
-            match hear_bell(self.0.get_ref()) {
+            match drain_bell(self.0.get_ref()) {
                 BellState::Quiet => rung.clear_ready(),
                 BellState::Ringing => {}
                 BellState::Closed => return Poll::Ready(()),
@@ -36,12 +36,12 @@ impl TaskBell {
     }
 }
 
-/// The half that is read.
+/// The read half.
 #[derive(Debug)]
 pub(crate) struct SharedReader {
     link: Arc<SharedLink>,
     bell: TaskBell,
-    /// Other tasks have a turn before it reads again: a writer on another core may never leave the ring empty.
+    /// Whether to yield to other tasks before the next read. A writer on another core may keep the ring from ever being empty.
     has_read: bool,
 }
 
@@ -73,7 +73,7 @@ impl AsyncRead for SharedReader {
     }
 }
 
-/// The half that is written.
+/// The write half.
 #[derive(Debug)]
 pub(crate) struct SharedWriter {
     pub(crate) link: Arc<SharedLink>,
@@ -89,7 +89,7 @@ impl SharedWriter {
 impl AsyncWrite for SharedWriter {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         loop {
-            // Before it is written: what is not is known not to have been read (SM-2). A quiet bell takes no system call.
+            // Check before writing, because unwritten bytes are known not to have been read (SM-2). A quiet bell costs no system call.
             if self.room_bell.poll_closed(cx).is_ready() {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }

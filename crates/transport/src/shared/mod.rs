@@ -38,7 +38,7 @@ use std::{
     },
 };
 
-/// One side's part of it, for [`Socket::share`](crate::socket::Socket::share).
+/// One side's view of the shared memory, for [`Socket::share`](crate::socket::Socket::share).
 #[derive(Debug)]
 pub struct SharedMemory {
     incoming: Arc<RingReader>,
@@ -47,10 +47,11 @@ pub struct SharedMemory {
 }
 
 impl SharedMemory {
-    /// Takes the memory that a process has offered. Answers its bell for room, too, for [`MemoryOffer::taken`].
+    /// Accepts the memory that a process has offered. Also returns that process's end of the bell for free space, which it passes to
+    /// [`MemoryOffer::taken`].
     ///
     /// # Errors
-    /// It is not such memory, or cannot be mapped.
+    /// Fails if the descriptor is not the memory of a [`MemoryOffer`], or cannot be mapped.
     pub fn accept(offered: &OwnedFd) -> io::Result<(Self, OwnedFd)> {
         let (rings, (room_bell, theirs)) = (ring::map(offered, false)?, UnixStream::pair()?);
         Ok((Self::new(rings, room_bell), theirs.into()))
@@ -61,7 +62,8 @@ impl SharedMemory {
     }
 }
 
-/// Memory that a process offers its agent, as a descriptor. It is mapped before, so that nothing fails once the agent has taken it.
+/// Memory that a process offers to its agent as a descriptor. It is mapped in advance, so that nothing can fail after the agent has
+/// accepted it.
 #[derive(Debug)]
 pub struct MemoryOffer {
     file: OwnedFd,
@@ -69,16 +71,16 @@ pub struct MemoryOffer {
 }
 
 impl MemoryOffer {
-    /// New memory.
+    /// Creates and maps the memory.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Fails if the operating system cannot provide sealed memory, which is always the case on macOS.
     pub fn new() -> io::Result<Self> {
         let file = ring::create()?;
         Ok(Self { rings: ring::map(&file, true)?, file })
     }
 
-    /// The agent has taken it, and passed that bell.
+    /// Completes the offer after the agent has accepted it and sent `room_bell`.
     #[must_use]
     pub fn taken(self, room_bell: OwnedFd) -> SharedMemory {
         SharedMemory::new(self.rings, room_bell.into())
@@ -91,14 +93,14 @@ impl AsFd for MemoryOffer {
     }
 }
 
-/// One end of such a link.
+/// One end of a link through shared memory.
 #[derive(Debug)]
 pub(crate) struct SharedLink {
     memory: SharedMemory,
     bell: Arc<UnixStream>,
-    /// Nothing more will come than is in the ring.
+    /// Whether the bytes in the ring are the last ones.
     has_ended: AtomicBool,
-    /// The other side reads no more.
+    /// Whether the peer has stopped reading.
     is_broken: AtomicBool,
 }
 
@@ -107,13 +109,13 @@ impl SharedLink {
         Arc::new(Self { memory, bell: Arc::new(socket), has_ended: false.into(), is_broken: false.into() })
     }
 
-    /// As [`LinkEnd::read_now`].
+    /// Works like [`LinkEnd::read_now`].
     fn read_into(&self, into: &mut impl BufMut) -> io::Result<usize> {
-        // Before the ring is looked at (SM-1).
+        // Load the flag before reading the ring (SM-1).
         let has_ended = self.has_ended.load(Ordering::SeqCst);
         let (bytes, wakes) = self.memory.incoming.read(into)?;
         if wakes {
-            // A writer that is gone waits for nothing.
+            // A failure means that the writer is gone, and needs no wake-up.
             let _ = ring_bell(&self.memory.room_bell);
         }
         if bytes > 0 || has_ended { Ok(bytes) } else { Err(io::ErrorKind::WouldBlock.into()) }
@@ -126,7 +128,7 @@ impl LinkEnd for SharedLink {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         let (written, wakes) = self.memory.outgoing.write(bytes)?;
-        // These bytes may have been read all the same (SM-2).
+        // Even if the bell fails, the peer may have read these bytes (SM-2).
         if wakes && !ring_bell(&self.bell) {
             self.is_broken.store(true, Ordering::Relaxed);
         }
@@ -140,7 +142,7 @@ impl LinkEnd for SharedLink {
     fn sleep(&self) -> io::Result<()> {
         if self.memory.incoming.sleeps() {
             self.bell.sleep()?;
-            self.has_ended.fetch_or(hear_bell(&self.bell) == BellState::Closed, Ordering::SeqCst);
+            self.has_ended.fetch_or(drain_bell(&self.bell) == BellState::Closed, Ordering::SeqCst);
         }
         Ok(())
     }
@@ -148,32 +150,32 @@ impl LinkEnd for SharedLink {
     fn end_reading(&self) {
         self.has_ended.store(true, Ordering::SeqCst);
         self.bell.end_reading();
-        // It may have ended before.
+        // The socket may already be shut down.
         let _ = self.memory.room_bell.shutdown(Shutdown::Write);
     }
 }
 
-/// Wakes the other side; false if that is gone. Never waits, whatever that side has made of the socket.
+/// Wakes the peer, and returns `false` if it is gone. Never blocks, even if the peer has changed the socket's flags.
 fn ring_bell(bell: &UnixStream) -> bool {
-    // A full socket has woken it already.
+    // If the socket is full, a wake-up is already pending.
     matches!(retry_on_intr(|| send(bell, &[0], os::SEND_FLAGS | SendFlags::DONTWAIT)), Ok(_) | Err(Errno::AGAIN))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BellState {
     Quiet,
-    /// More is to be heard.
+    /// More wake-up bytes may be waiting.
     Ringing,
     Closed,
 }
 
-/// Takes what has rung.
-fn hear_bell(bell: &UnixStream) -> BellState {
+/// Consumes pending wake-up bytes.
+fn drain_bell(bell: &UnixStream) -> BellState {
     const AT_ONCE: usize = 64;
     match retry_on_intr(|| recv(bell, &mut [0; AT_ONCE], RecvFlags::DONTWAIT)) {
         Ok((AT_ONCE, _)) => BellState::Ringing,
         Ok((1.., _)) | Err(Errno::AGAIN) => BellState::Quiet,
-        // A process that ends before it has heard its bell resets the socket.
+        // A process that exits with unread wake-up bytes resets the socket.
         Ok((0, _)) | Err(_) => BellState::Closed,
     }
 }

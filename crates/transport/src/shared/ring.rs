@@ -31,7 +31,7 @@ use std::{
 const ENDS_BYTES: usize = 4096;
 const MEMORY_BYTES: usize = ENDS_BYTES + 2 * LINK_RING_BYTES;
 
-/// One side of a ring, on cache lines of its own.
+/// The shared state of a ring's writer or reader, on its own cache lines.
 #[repr(C, align(128))]
 struct RingEnd {
     position: AtomicU64,
@@ -40,28 +40,28 @@ struct RingEnd {
 
 const _: () = assert!(4 * size_of::<RingEnd>() <= ENDS_BYTES);
 
-/// The memory, mapped.
+/// The mapping of the shared memory.
 #[derive(Debug)]
 struct RingMemory(*mut u8);
 
-// SAFETY: it is touched by atomics, and by copies under a ring's lock.
+// SAFETY: the mapping belongs to no thread. It is accessed only through atomics, and through copies made while holding a ring's lock.
 unsafe impl Send for RingMemory {}
-// SAFETY: as above.
+// SAFETY: concurrent accesses are atomic or hold a ring's lock, as described for `Send`.
 unsafe impl Sync for RingMemory {}
 
 impl Drop for RingMemory {
     fn drop(&mut self) {
-        // SAFETY: it was mapped with this size, and no ring of it is left.
+        // SAFETY: `map` created the mapping with this size. Every ring holds an `Arc` of it, so no ring is left to access it.
         let _ = unsafe { munmap(self.0.cast(), MEMORY_BYTES) };
     }
 }
 
-/// Memory for two rings, whose size nobody can change.
+/// Creates the memory for two rings. No process can change its size.
 pub(super) fn create() -> io::Result<OwnedFd> {
     os::create_sealed_memory(MEMORY_BYTES as u64)
 }
 
-/// The ring that this side reads and the one that it writes, of memory as [`create`] makes it.
+/// Maps memory from [`create`], and returns the ring that this side reads and the ring that it writes.
 pub(super) fn map(file: &OwnedFd, is_creator: bool) -> io::Result<(RingReader, RingWriter)> {
     if os::sealed_size(file.as_fd())? != Some(MEMORY_BYTES as u64) {
         return Err(io::Error::new(
@@ -70,14 +70,15 @@ pub(super) fn map(file: &OwnedFd, is_creator: bool) -> io::Result<(RingReader, R
         ));
     }
     let access = ProtFlags::READ | ProtFlags::WRITE;
-    // SAFETY: a new mapping, wherever there is room; the file has this size for good.
+    // SAFETY: the kernel chooses the address, so no existing mapping is replaced. The file has exactly this size and is sealed against
+    // shrinking.
     let base = unsafe { mmap(ptr::null_mut(), MEMORY_BYTES, access, MapFlags::SHARED, file, 0) }?;
     let memory = Arc::new(RingMemory(base.cast()));
     let ring = |number: bool| ByteRing { memory: memory.clone(), number: number.into(), position: Mutex::new(0) };
     Ok((RingReader(ring(is_creator)), RingWriter(ring(!is_creator))))
 }
 
-/// One side's hold of a ring.
+/// One side's handle to a ring.
 #[derive(Debug)]
 struct ByteRing {
     memory: Arc<RingMemory>,
@@ -88,12 +89,13 @@ struct ByteRing {
 
 impl ByteRing {
     fn ends(&self) -> (&RingEnd, &RingEnd) {
-        // SAFETY: they lie at the beginning of the mapping, which is aligned to a page, and any bytes are a value of theirs.
+        // SAFETY: the ends are at the start of the mapping, which is page-aligned. They consist of atomic integers, so any bit pattern is
+        // valid.
         let [writer, reader] = &unsafe { &*self.memory.0.cast::<[[RingEnd; 2]; 2]>() }[self.number];
         (writer, reader)
     }
 
-    /// Where that position lies, and how many of so many bytes lie before the ring's end.
+    /// Returns the address of `position`, and how many of `bytes` fit before the ring wraps around.
     fn piece(&self, position: u64, bytes: usize) -> (*mut u8, usize) {
         let at = (position % LINK_RING_BYTES as u64) as usize;
         let place = self.memory.0.wrapping_add(ENDS_BYTES + self.number * LINK_RING_BYTES + at);
@@ -102,13 +104,13 @@ impl ByteRing {
 }
 
 impl RingEnd {
-    /// Whether this side is to be woken; true once for each time that it says that it sleeps.
-    fn take_sleep(&self) -> bool {
+    /// Clears the sleeping flag, and returns whether this side must be woken. Returns `true` once each time the flag was set.
+    fn take_sleeping_flag(&self) -> bool {
         self.sleeps.load(SeqCst) != 0 && self.sleeps.swap(0, SeqCst) != 0
     }
 }
 
-/// Bytes that are written and not read.
+/// Returns the number of bytes that have been written but not read.
 fn filled(written: u64, read: u64) -> io::Result<usize> {
     match usize::try_from(written.wrapping_sub(read)) {
         Ok(bytes) if bytes <= LINK_RING_BYTES => Ok(bytes),
@@ -116,27 +118,28 @@ fn filled(written: u64, read: u64) -> io::Result<usize> {
     }
 }
 
-/// The side that writes.
+/// The writing side of a ring.
 #[derive(Debug)]
 pub(super) struct RingWriter(ByteRing);
 
 impl RingWriter {
-    /// Writes as much as there is room for. Answers how much, and whether the reader is to be woken.
+    /// Writes as many bytes as fit. Returns their number, and whether the reader must be woken.
     pub(super) fn write(&self, bytes: &[u8]) -> io::Result<(usize, bool)> {
         let ((writer, reader), mut position) = (self.0.ends(), self.0.position.lock());
         let count = bytes.len().min(LINK_RING_BYTES - filled(*position, reader.position.load(SeqCst))?);
         let mut rest = &bytes[..count];
         while !rest.is_empty() {
             let (place, fitting) = self.0.piece(*position, rest.len());
-            // SAFETY: the piece lies within the ring, and the reader has left it.
+            // SAFETY: `piece` keeps the range inside the ring, and the reader has finished with that range. `fitting` is at most
+            // `rest.len()`.
             unsafe { ptr::copy_nonoverlapping(rest.as_ptr(), place, fitting) };
             (rest, *position) = (&rest[fitting..], *position + fitting as u64);
         }
         writer.position.store(*position, SeqCst);
-        Ok((count, count > 0 && reader.take_sleep()))
+        Ok((count, count > 0 && reader.take_sleeping_flag()))
     }
 
-    /// Asks to be woken when there is room. False if there is some by now.
+    /// Requests a wake-up for when there is free space. Returns `false` if there already is some.
     pub(super) fn sleeps(&self) -> bool {
         let (writer, reader) = self.0.ends();
         writer.sleeps.store(1, SeqCst);
@@ -144,12 +147,12 @@ impl RingWriter {
     }
 }
 
-/// The side that reads.
+/// The reading side of a ring.
 #[derive(Debug)]
 pub(crate) struct RingReader(ByteRing);
 
 impl RingReader {
-    /// Reads as much as there is and fits. Answers how much, and whether the writer is to be woken.
+    /// Reads as many bytes as are available and fit. Returns their number, and whether the writer must be woken.
     pub(super) fn read(&self, into: &mut impl BufMut) -> io::Result<(usize, bool)> {
         let ((writer, reader), mut position) = (self.0.ends(), self.0.position.lock());
         let count = into.remaining_mut().min(filled(writer.position.load(SeqCst), *position)?);
@@ -160,7 +163,8 @@ impl RingReader {
         while *position < end {
             let chunk = into.chunk_mut();
             let (place, fitting) = self.0.piece(*position, chunk.len().min((end - *position) as usize));
-            // SAFETY: the piece lies within the ring, and the writer has left it. It fits the chunk, and fills so much of it.
+            // SAFETY: `piece` keeps the range inside the ring, and the writer has finished with that range. `fitting` is at most the
+            // chunk's length, and the copy initializes that many bytes of the chunk.
             unsafe {
                 ptr::copy_nonoverlapping(place, chunk.as_mut_ptr(), fitting);
                 into.advance_mut(fitting);
@@ -168,15 +172,15 @@ impl RingReader {
             *position += fitting as u64;
         }
         reader.position.store(end, SeqCst);
-        Ok((count, writer.take_sleep()))
+        Ok((count, writer.take_sleeping_flag()))
     }
 
-    /// Whether there is something to read.
+    /// Returns whether there are bytes to read.
     pub(crate) fn is_ready(&self) -> bool {
         self.0.ends().0.position.load(SeqCst) != *self.0.position.lock()
     }
 
-    /// Asks to be woken when there is something to read. False if there is by now.
+    /// Requests a wake-up for when there are bytes to read. Returns `false` if there already are some.
     pub(crate) fn sleeps(&self) -> bool {
         self.0.ends().1.sleeps.store(1, SeqCst);
         !self.is_ready()
@@ -188,14 +192,14 @@ pub(crate) mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Both sides of one ring.
+    /// Returns both sides of one ring.
     fn ring() -> (RingWriter, RingReader) {
         let file = create().unwrap();
         (map(&file, true).unwrap().1, map(&file, false).unwrap().0)
     }
 
-    /// A reader, and what writes a byte for it and says whether it was to be woken.
-    pub(crate) fn fed() -> (impl Fn() -> bool, RingReader) {
+    /// Returns a reader, and a function that writes one byte to it and returns whether the reader must be woken.
+    pub(crate) fn ring_with_writer() -> (impl Fn() -> bool, RingReader) {
         let (writer, reader) = ring();
         (move || writer.write(&[1]).unwrap().1, reader)
     }
@@ -204,7 +208,7 @@ pub(crate) mod tests {
         #![proptest_config(ProptestConfig::with_cases(24))]
         #[test]
         #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-        fn bytes_come_out_as_they_went_in(turns in prop::collection::vec((0..400_000_usize, 0..400_000_usize), 1..12)) {
+        fn ring_preserves_the_byte_stream(turns in prop::collection::vec((0..400_000_usize, 0..400_000_usize), 1..12)) {
             let ((writer, reader), mut sent, mut got) = (ring(), Vec::<u8>::new(), Vec::<u8>::new());
             for (offered, wanted) in turns {
                 let bytes: Vec<_> = (sent.len()..sent.len() + offered).map(|at| (at % 251) as u8).collect();
@@ -221,7 +225,7 @@ pub(crate) mod tests {
 
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-    fn who_sleeps_is_woken_once_and_who_need_not_is_told_so() {
+    fn sleeper_is_woken_once_and_a_ready_ring_prevents_sleep() {
         let (writer, reader) = ring();
         assert!(reader.sleeps());
         assert_eq!([writer.write(b"a").unwrap(), writer.write(b"b").unwrap()], [(1, true), (1, false)]);
@@ -235,7 +239,7 @@ pub(crate) mod tests {
 
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
-    fn positions_that_cannot_be_are_errors() {
+    fn impossible_positions_are_errors() {
         for position in [LINK_RING_BYTES as u64 + 11, u64::MAX / 2, u64::MAX - LINK_RING_BYTES as u64] {
             let (writer, reader) = ring();
             writer.write(&[0; 10]).unwrap();

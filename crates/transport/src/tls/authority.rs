@@ -19,11 +19,11 @@ use time::OffsetDateTime;
 
 /// How long a leaf certificate is valid.
 ///
-/// With the Cargo feature `brief-certificates` a minute, for tests that see certificates run out.
+/// With the Cargo feature `brief-certificates` it is one minute, for tests in which certificates expire.
 pub const LEAF_LIFE: Duration = Duration::from_secs(if cfg!(feature = "brief-certificates") { 60 } else { 24 * 3600 });
-/// How far its start lies back, for hosts whose clocks are behind.
+/// How far a certificate is backdated, for hosts whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(if cfg!(feature = "brief-certificates") { 5 } else { 3600 });
-/// How long the authority is valid: a convention that outlives this rotates its root.
+/// How long the authority is valid. A cluster that runs for longer must rotate its root.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 
 /// The key and certificate that sign a convention's nodes.
@@ -34,10 +34,10 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes the authority of a new convention.
+    /// Creates the authority of a new cluster.
     ///
     /// # Errors
-    /// The system gives no randomness.
+    /// Fails if the operating system provides no random numbers.
     pub fn create(convention: ConventionId, now: SystemTime) -> Result<Self, TlsError> {
         let failed = TlsError::failed("cannot create a certificate authority");
         let pair = KeyPair::generate_for(&PKCS_ED25519).map_err(|why| failed(&why))?;
@@ -52,10 +52,10 @@ impl Authority {
         Ok(Self { convention, issuer: Issuer::new(params, pair), certificate })
     }
 
-    /// Reads what [`Self::to_pem`] wrote.
+    /// Parses the output of [`Self::to_pem`].
     ///
     /// # Errors
-    /// A part is missing or malformed.
+    /// Fails if the key or the certificate is missing or malformed.
     pub fn from_pem(pem: &str) -> Result<Self, TlsError> {
         let malformed = TlsError::malformed("certificate authority");
         let pair = KeyPair::from_pem(pem).map_err(|why| malformed(&why))?;
@@ -72,19 +72,19 @@ impl Authority {
         format!("{}{certificate}", self.issuer.key().serialize_pem())
     }
 
-    /// The convention that it signs for.
+    /// Returns the cluster that the authority signs for.
     #[must_use]
     pub fn convention(&self) -> ConventionId {
         self.convention
     }
 
-    /// Its certificate, public.
+    /// Returns the authority's certificate, which is public.
     #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// What a token pins of it.
+    /// Returns the hash that a token pins.
     #[must_use]
     pub fn pin(&self) -> Pin {
         Pin::of(&self.certificate)
@@ -93,7 +93,7 @@ impl Authority {
     /// Signs a leaf certificate for a node's key and its role, valid for [`LEAF_LIFE`] from `now`.
     ///
     /// # Errors
-    /// The cryptography refuses.
+    /// Fails if the cryptographic operation fails.
     pub fn issue(&self, key: &PublicKey, role: Role, now: SystemTime) -> Result<Certificate, TlsError> {
         let failed = TlsError::failed("cannot sign a certificate");
         let node = key.node();
@@ -113,7 +113,7 @@ impl Authority {
         Ok(certificate.der().clone())
     }
 
-    /// Signs bytes that are no certificate.
+    /// Signs bytes that are not a certificate.
     pub(super) fn sign(&self, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
         self.issuer.key().sign(bytes).map_err(|why| TlsError::failed("signing")(&why))
     }
@@ -147,7 +147,7 @@ mod tests {
     use odeon_protocol::NodeId;
 
     #[test]
-    fn an_authority_survives_its_file() {
+    fn authority_round_trips_through_pem() {
         let now = SystemTime::now();
         let authority = Authority::create(ConventionId(0xc0de), now).unwrap();
         let read = Authority::from_pem(&authority.to_pem()).unwrap();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_says_what_the_signer_says_and_lives_a_day() {
+    fn leaf_has_the_issued_identity_and_is_valid_for_a_day() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let authority = Authority::create(ConventionId(7), now).unwrap();
         let key = NodeKey::create().unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_request_asks_for_beyond_its_key_is_not_signed() {
+    fn only_the_key_of_a_request_is_signed() {
         let greedy_pair = KeyPair::generate_for(&PKCS_ED25519).unwrap();
         let mut greedy = CertificateParams::new(["leader.node.7.internal".to_owned()]).unwrap();
         greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

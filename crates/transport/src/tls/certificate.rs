@@ -32,7 +32,7 @@ pub(super) fn authority_uri(convention: ConventionId) -> String {
     format!("{URI_PREFIX}{convention}/authority")
 }
 
-/// Who a leaf certificate says its holder is. Worth something only after the certificate was verified.
+/// The identity that a leaf certificate claims. Trust it only after the certificate has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCertificate {
     /// The node.
@@ -43,9 +43,9 @@ pub struct PeerCertificate {
     pub role: Option<Role>,
     /// The node's public key.
     pub key: PublicKey,
-    /// From when the certificate is valid.
+    /// The time at which the certificate becomes valid.
     pub not_before: SystemTime,
-    /// Until when; the holder of a connection closes it then.
+    /// The time at which the certificate expires. The owner of a connection must close it then.
     pub not_after: SystemTime,
 }
 
@@ -53,7 +53,7 @@ impl PeerCertificate {
     /// Reads a leaf certificate.
     ///
     /// # Errors
-    /// It does not parse, names no node, or names another node than its key makes it.
+    /// Fails if the certificate cannot be parsed, names no node, or names a node that does not match its key.
     pub fn read(certificate: &[u8]) -> Result<Self, TlsError> {
         let malformed = TlsError::malformed("certificate");
         let (_, parsed) = parse_x509_certificate(certificate).map_err(|why| malformed(&why))?;
@@ -78,20 +78,20 @@ impl PeerCertificate {
     }
 }
 
-/// The key of an authority's certificate.
+/// Returns the key in an authority's certificate.
 pub(super) fn authority_key(certificate: &[u8]) -> Result<PublicKey, TlsError> {
     let malformed = TlsError::malformed("CA certificate");
     let (_, parsed) = parse_x509_certificate(certificate).map_err(|why| malformed(&why))?;
     PublicKey::from_spki(parsed.public_key().raw)
 }
 
-/// Whether an authority has signed a leaf certificate.
+/// Returns whether an authority has signed a leaf certificate.
 pub(super) fn is_signed_by(leaf: &[u8], authority: &[u8]) -> bool {
     let (Ok((_, leaf)), Ok(key)) = (parse_x509_certificate(leaf), authority_key(authority)) else { return false };
     key.verify(leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
 }
 
-/// The convention that an authority's certificate names.
+/// Returns the cluster that an authority's certificate names.
 pub(super) fn authority_convention(certificate: &[u8]) -> Result<ConventionId, TlsError> {
     let malformed = TlsError::malformed("CA certificate");
     let (_, parsed) = parse_x509_certificate(certificate).map_err(|why| malformed(&why))?;
@@ -111,12 +111,12 @@ fn parse_node(uri: &str) -> Option<(ConventionId, NodeId)> {
     Some((convention.parse().ok()?, node.parse().ok()?))
 }
 
-/// The hash of an authority's certificate: what a token pins.
+/// The hash of an authority's certificate, which a token pins.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Pin([u8; 32]);
 
 impl Pin {
-    /// The pin of an authority's certificate.
+    /// Returns the pin of an authority's certificate.
     #[must_use]
     pub fn of(authority: &Certificate) -> Self {
         Self(*blake3::hash(authority).as_bytes())

@@ -1,17 +1,17 @@
 //! The three TLS configurations: for a listening agent, a dialing agent and a joining host.
 
-use super::{Identity, Judge, PinJudge, TlsError, provider};
+use super::{Identity, PeerVerifier, PinVerifier, TlsError, provider};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::{client::Resumption, version::TLS13};
 use std::sync::Arc;
 
-/// For incoming connections; follows the identity's rotations by itself.
+/// Returns the configuration for incoming connections. It picks up the identity's rotated certificates automatically.
 pub(crate) fn server(identity: &Arc<Identity>, protocols: &[&[u8]]) -> Result<QuicServerConfig, TlsError> {
     let failed = TlsError::failed("cannot configure TLS");
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(|why| failed(&why))?
-        .with_client_cert_verifier(Judge::of_incoming(identity.clone()))
+        .with_client_cert_verifier(PeerVerifier::for_incoming(identity.clone()))
         .with_cert_resolver(identity.clone());
     tls.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     tls.send_tls13_tickets = 0;
@@ -19,10 +19,10 @@ pub(crate) fn server(identity: &Arc<Identity>, protocols: &[&[u8]]) -> Result<Qu
     QuicServerConfig::try_from(tls).map_err(|why| failed(&why))
 }
 
-/// For one dial by an agent; the judge can say afterwards whose convention was met.
+/// Returns the configuration for one dial by an agent. Afterwards, the verifier can report which cluster or node replied.
 pub(crate) fn client(
     identity: &Arc<Identity>,
-    judge: Arc<Judge>,
+    verifier: Arc<PeerVerifier>,
     protocol: &[u8],
 ) -> Result<QuicClientConfig, TlsError> {
     let failed = TlsError::failed("cannot configure TLS");
@@ -30,21 +30,21 @@ pub(crate) fn client(
         .with_protocol_versions(&[&TLS13])
         .map_err(|why| failed(&why))?
         .dangerous()
-        .with_custom_certificate_verifier(judge)
+        .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(identity.clone());
     tls.alpn_protocols = vec![protocol.to_vec()];
     tls.resumption = Resumption::disabled();
     QuicClientConfig::try_from(tls).map_err(|why| failed(&why))
 }
 
-/// For one dial by a joiner, who has no certificate yet.
-pub(crate) fn joiner(judge: Arc<PinJudge>, protocol: &[u8]) -> Result<QuicClientConfig, TlsError> {
+/// Returns the configuration for one dial by a joining host, which has no certificate yet.
+pub(crate) fn joiner(verifier: Arc<PinVerifier>, protocol: &[u8]) -> Result<QuicClientConfig, TlsError> {
     let failed = TlsError::failed("cannot configure TLS");
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(|why| failed(&why))?
         .dangerous()
-        .with_custom_certificate_verifier(judge)
+        .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     tls.alpn_protocols = vec![protocol.to_vec()];
     tls.resumption = Resumption::disabled();

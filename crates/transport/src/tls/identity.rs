@@ -23,7 +23,7 @@ pub struct Identity {
     current: ArcSwap<CurrentIdentity>,
 }
 
-/// What one rotation replaces at once.
+/// The parts of an identity that a rotation replaces atomically.
 #[derive(Debug)]
 pub(super) struct CurrentIdentity {
     pub(super) certified: Arc<CertifiedKey>,
@@ -34,19 +34,19 @@ pub(super) struct CurrentIdentity {
 }
 
 impl Identity {
-    /// An identity from a node's key, its leaf certificate and the convention's roots (the newest first).
+    /// Creates an identity from a node's key, its leaf certificate and the cluster's roots, newest first.
     ///
     /// # Errors
-    /// The leaf belongs to another key, or a certificate is malformed.
+    /// Fails if the leaf belongs to another key, or a certificate is malformed.
     pub fn new(key: NodeKey, leaf: Certificate, roots: Vec<Certificate>) -> Result<Arc<Self>, TlsError> {
         let current = CurrentIdentity::new(&key, leaf, roots)?;
         Ok(Arc::new(Self { key, convention: current.leaf.convention, current: ArcSwap::from_pointee(current) }))
     }
 
-    /// Takes a renewed leaf, and the roots to trust from now on. New connections use them; existing ones stay.
+    /// Replaces the leaf and the trusted roots. New connections use them, and existing connections stay open.
     ///
     /// # Errors
-    /// The leaf belongs to another key or convention, or a certificate is malformed.
+    /// Fails if the leaf belongs to another key or cluster, or a certificate is malformed.
     pub fn rotate(&self, leaf: Certificate, roots: Vec<Certificate>) -> Result<(), TlsError> {
         let current = CurrentIdentity::new(&self.key, leaf, roots)?;
         if current.leaf.convention != self.convention {
@@ -56,37 +56,37 @@ impl Identity {
         Ok(())
     }
 
-    /// The node.
+    /// Returns the node id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.key.node()
     }
 
-    /// Its convention.
+    /// Returns the cluster id.
     #[must_use]
     pub fn convention(&self) -> ConventionId {
         self.convention
     }
 
-    /// Its key.
+    /// Returns the node's key.
     #[must_use]
     pub fn key(&self) -> &NodeKey {
         &self.key
     }
 
-    /// The certificate now in use.
+    /// Returns the current certificate.
     #[must_use]
     pub fn certificate(&self) -> Certificate {
         self.current.load().certified.cert[0].clone()
     }
 
-    /// The roots now trusted.
+    /// Returns the currently trusted roots.
     #[must_use]
     pub fn roots(&self) -> Vec<Certificate> {
         self.current.load().roots.clone()
     }
 
-    /// The keys of the roots now trusted.
+    /// Returns the keys of the currently trusted roots.
     pub(super) fn authorities(&self) -> Vec<PublicKey> {
         self.current.load().roots.iter().filter_map(|root| authority_key(root).ok()).collect()
     }
@@ -97,19 +97,19 @@ impl Identity {
         self.current.load().leaf.role
     }
 
-    /// When the certificate ends.
+    /// Returns when the certificate expires.
     #[must_use]
     pub fn not_after(&self) -> SystemTime {
         self.current.load().leaf.not_after
     }
 
-    /// When the certificate begins.
+    /// Returns when the certificate becomes valid.
     #[must_use]
     pub fn not_before(&self) -> SystemTime {
         self.current.load().leaf.not_before
     }
 
-    /// When it is to be renewed: at two thirds of its life.
+    /// Returns when the certificate is due for renewal, which is after two thirds of its lifetime.
     #[must_use]
     pub fn renew_at(&self) -> SystemTime {
         let current = self.current.load();
@@ -124,15 +124,15 @@ impl Identity {
 
 impl CurrentIdentity {
     fn new(key: &NodeKey, leaf: Certificate, roots: Vec<Certificate>) -> Result<Self, TlsError> {
-        let says = PeerCertificate::read(&leaf)?;
-        if says.node != key.node() {
-            return Err(TlsError::OtherKey { has: says.node, wants: key.node() });
+        let claims = PeerCertificate::read(&leaf)?;
+        if claims.node != key.node() {
+            return Err(TlsError::OtherKey { has: claims.node, wants: key.node() });
         }
         let newest = roots.first().ok_or(TlsError::NoRoots)?.clone();
         for root in &roots {
             let convention = authority_convention(root)?;
-            if convention != says.convention {
-                return Err(TlsError::OtherConvention { has: convention, wants: says.convention });
+            if convention != claims.convention {
+                return Err(TlsError::OtherConvention { has: convention, wants: claims.convention });
             }
         }
         if !roots.iter().any(|root| is_signed_by(&leaf, root)) {
@@ -147,7 +147,7 @@ impl CurrentIdentity {
             WebPkiClientVerifier::builder_with_provider(store, provider()).allow_unauthenticated().build();
         Ok(Self {
             certified: Arc::new(certified),
-            leaf: says,
+            leaf: claims,
             roots,
             server_verifier: server_verifier.map_err(|why| failed(&why))?,
             client_verifier: client_verifier.map_err(|why| failed(&why))?,

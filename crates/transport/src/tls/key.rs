@@ -17,20 +17,20 @@ pub struct NodeKey {
 }
 
 impl NodeKey {
-    /// Makes a new key from the system's randomness.
+    /// Generates a key from the system's random number generator.
     ///
     /// # Errors
-    /// The system gives no randomness.
+    /// Fails if the operating system provides no random numbers.
     pub fn create() -> Result<Self, TlsError> {
         let pair =
             KeyPair::generate_for(&PKCS_ED25519).map_err(|why| TlsError::failed("cannot generate a key")(&why))?;
         Self::of(pair)
     }
 
-    /// Reads what [`Self::to_pem`] wrote.
+    /// Parses the output of [`Self::to_pem`].
     ///
     /// # Errors
-    /// It is no Ed25519 key in PKCS #8 PEM.
+    /// Fails if the text is not an Ed25519 key in PKCS #8 PEM.
     pub fn from_pem(pem: &str) -> Result<Self, TlsError> {
         let pair = KeyPair::from_pkcs8_pem_and_sign_algo(pem, &PKCS_ED25519)
             .map_err(|why| TlsError::malformed("node key")(&why))?;
@@ -42,28 +42,28 @@ impl NodeKey {
         Ok(Self { pair: Arc::new(pair), public })
     }
 
-    /// The secret key as text, for a file that only this user may read.
+    /// Returns the private key as PEM. Store it in a file that only its owner can read.
     #[must_use]
     pub fn to_pem(&self) -> String {
         self.pair.serialize_pem()
     }
 
-    /// The id that follows from the key.
+    /// Returns the node id that is derived from the key.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.public.node()
     }
 
-    /// The public half.
+    /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> &PublicKey {
         &self.public
     }
 
-    /// A certificate request (DER): the public key, signed by itself; it asks for nothing else.
+    /// Creates a self-signed certificate request in DER, which contains only the public key.
     ///
     /// # Errors
-    /// The cryptography refuses.
+    /// Fails if the cryptographic operation fails.
     pub fn request(&self) -> Result<Vec<u8>, TlsError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -76,7 +76,7 @@ impl NodeKey {
     /// Signs bytes, to be checked by [`PublicKey::verify`].
     ///
     /// # Errors
-    /// The cryptography refuses.
+    /// Fails if the cryptographic operation fails.
     pub fn sign(&self, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
         self.pair.sign(bytes).map_err(|why| TlsError::failed("signing")(&why))
     }
@@ -105,7 +105,7 @@ impl PublicKey {
     /// Reads a `SubjectPublicKeyInfo` in DER.
     ///
     /// # Errors
-    /// It is none, or not of an Ed25519 key.
+    /// Fails if the bytes cannot be parsed, or the key is not Ed25519.
     pub fn from_spki(spki: &[u8]) -> Result<Self, TlsError> {
         let malformed = TlsError::malformed("public key");
         let info = rcgen::SubjectPublicKeyInfo::from_der(spki).map_err(|why| malformed(&why))?;
@@ -115,10 +115,10 @@ impl PublicKey {
         Ok(Self { spki: spki.to_vec(), raw: info.der_bytes().to_vec() })
     }
 
-    /// Takes the public key, and nothing else, out of a certificate request whose own signature is right.
+    /// Verifies a certificate request's self-signature, and extracts only its public key.
     ///
     /// # Errors
-    /// It is no certificate request, its signature is wrong, or its key is not Ed25519.
+    /// Fails if the request cannot be parsed, its signature is wrong, or its key is not Ed25519.
     pub fn from_request(request: &[u8]) -> Result<Self, TlsError> {
         let malformed = TlsError::malformed("certificate request");
         let parsed = CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(request))
@@ -126,13 +126,13 @@ impl PublicKey {
         Self::from_spki(&parsed.public_key.subject_public_key_info())
     }
 
-    /// The key as `SubjectPublicKeyInfo` in DER.
+    /// Returns the key as `SubjectPublicKeyInfo` in DER.
     #[must_use]
     pub fn spki(&self) -> &[u8] {
         &self.spki
     }
 
-    /// The node id that follows from the key: the first eight bytes of its hash.
+    /// Returns the node id, which is the first eight bytes of the key's hash.
     #[must_use]
     pub fn node(&self) -> NodeId {
         let hash = self.hash();
@@ -141,13 +141,13 @@ impl PublicKey {
         NodeId(u64::from_be_bytes(first))
     }
 
-    /// The whole hash, by which the directory knows the key.
+    /// Returns the whole hash, which identifies the key in the name directory.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         *blake3::hash(&self.spki).as_bytes()
     }
 
-    /// Whether `signature` is this key's over `bytes`.
+    /// Returns whether `signature` is this key's signature of `bytes`.
     #[must_use]
     pub fn verify(&self, bytes: &[u8], signature: &[u8]) -> bool {
         let ed25519 = rustls::pki_types::alg_id::ED25519;
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_its_file_and_keeps_its_node_id() {
+    fn key_keeps_its_node_id_through_pem() {
         let key = NodeKey::create().unwrap();
         let read = NodeKey::from_pem(&key.to_pem()).unwrap();
         assert_eq!(read.node(), key.node());

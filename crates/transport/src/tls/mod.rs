@@ -24,7 +24,7 @@ pub(crate) use config::{client, joiner, server};
 pub use identity::Identity;
 pub use key::{NodeKey, PublicKey};
 pub use recovery::{GoesBy, Recovery};
-pub(crate) use verify::{Judge, PinJudge};
+pub(crate) use verify::{PeerVerifier, PinVerifier};
 
 use rustls::crypto::CryptoProvider;
 use std::sync::{Arc, LazyLock};
@@ -32,10 +32,10 @@ use std::sync::{Arc, LazyLock};
 /// A certificate in DER form.
 pub type Certificate = rustls::pki_types::CertificateDer<'static>;
 
-/// The one place that names the cryptography in use.
+/// Returns the cryptography provider. No other code chooses one.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
-    // One shared table of function pointers without state: not a singleton that agents could disturb each other by.
+    // The provider is a stateless table of function pointers, so agents in one process cannot affect each other through it.
     static PROVIDER: LazyLock<Arc<CryptoProvider>> =
         LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
     PROVIDER.clone()
@@ -45,15 +45,15 @@ pub fn provider() -> Arc<CryptoProvider> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A key, certificate or request does not parse, or its signature is wrong.
+    /// A key, certificate or request cannot be parsed, or its signature is wrong.
     #[error("the {what} is malformed: {why}")]
     Malformed {
-        /// Which thing.
+        /// The kind of object.
         what: &'static str,
-        /// What the parser said.
+        /// The parser's error.
         why: String,
     },
-    /// A leaf certificate of another key.
+    /// The leaf certificate belongs to another key.
     #[error("the certificate belongs to node {has}, but the key belongs to node {wants}")]
     OtherKey {
         /// The certificate's node.
@@ -61,7 +61,7 @@ pub enum TlsError {
         /// The key's node.
         wants: odeon_protocol::NodeId,
     },
-    /// A certificate of another convention.
+    /// The certificate belongs to another cluster.
     #[error("the certificate belongs to cluster {has}, but this agent belongs to cluster {wants}")]
     OtherConvention {
         /// The certificate's convention.
@@ -72,12 +72,12 @@ pub enum TlsError {
     /// No certificate authority was given.
     #[error("no CA certificate was provided")]
     NoRoots,
-    /// The cryptography refused.
+    /// A cryptographic operation failed.
     #[error("{doing}: {why}")]
     Failed {
-        /// What was being done.
+        /// The operation.
         doing: &'static str,
-        /// What the library said.
+        /// The library's error.
         why: String,
     },
 }

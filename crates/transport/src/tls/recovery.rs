@@ -8,13 +8,13 @@ use odeon_protocol::ConventionId;
 use parking_lot::RwLock;
 use std::sync::Arc;
 
-/// What is signed begins so: no certificate does.
-const SAYS: &[u8] = b"odeon recovery";
+/// The prefix of the signed bytes. No certificate starts with it, so the signature cannot be misused as a certificate's.
+const SIGNED_PREFIX: &[u8] = b"odeon recovery";
 
-/// A recovery of the directory; the default is none.
+/// A recovery of the name directory. The default value means that there has been none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// Later ones have higher numbers; 0 for none.
+    /// Later recoveries have higher numbers, and 0 means none.
     pub number: u64,
     /// The authority's signature.
     pub proof: Vec<u8>,
@@ -24,50 +24,50 @@ impl Recovery {
     /// A value that no agent uses. A peer that greets with it is never admitted, but learns which recovery the other end uses.
     pub const ASKS: Self = Self { number: u64::MAX, proof: Vec::new() };
 
-    /// Proves a recovery.
+    /// Signs a recovery's number.
     ///
     /// # Errors
-    /// The cryptography refuses.
+    /// Fails if the cryptographic operation fails.
     pub fn sign(number: u64, authority: &Authority) -> Result<Self, TlsError> {
-        Ok(Self { number, proof: authority.sign(&said(authority.convention(), number))? })
+        Ok(Self { number, proof: authority.sign(&signed_bytes(authority.convention(), number))? })
     }
 
-    /// Whether an authority that the agent trusts has signed it.
+    /// Returns whether an authority that the agent trusts has signed the recovery.
     #[must_use]
     pub fn is_proven(&self, to: &Identity) -> bool {
-        let said = said(to.convention(), self.number);
-        to.authorities().iter().any(|key| key.verify(&said, &self.proof))
+        let signed_bytes = signed_bytes(to.convention(), self.number);
+        to.authorities().iter().any(|key| key.verify(&signed_bytes, &self.proof))
     }
 }
 
-fn said(convention: ConventionId, number: u64) -> Vec<u8> {
-    [SAYS, &convention.0.to_be_bytes(), &number.to_be_bytes()].concat()
+fn signed_bytes(convention: ConventionId, number: u64) -> Vec<u8> {
+    [SIGNED_PREFIX, &convention.0.to_be_bytes(), &number.to_be_bytes()].concat()
 }
 
-/// The recovery that an agent goes by; it only rises. Clones are the same one.
+/// The recovery that an agent uses. Its number only increases. Clones share the same value.
 #[derive(Clone, Debug, Default)]
 pub struct GoesBy(Arc<RwLock<Recovery>>);
 
 impl GoesBy {
-    /// Begins with one.
+    /// Starts with the given recovery.
     #[must_use]
     pub fn new(recovery: Recovery) -> Self {
         Self(Arc::new(RwLock::new(recovery)))
     }
 
-    /// Its number; 0 for none.
+    /// Returns the recovery's number, or 0 for none.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.0.read().number
     }
 
-    /// The recovery, with its proof.
+    /// Returns the recovery with its proof.
     #[must_use]
     pub fn get(&self) -> Recovery {
         self.0.read().clone()
     }
 
-    /// Goes by a later one from now on, if it is one; answers that.
+    /// Adopts `later` if its number is higher, and returns whether it was.
     pub fn rise(&self, later: Recovery) -> bool {
         let mut now = self.0.write();
         let rises = later.number > now.number;
@@ -85,7 +85,7 @@ mod tests {
     use std::time::SystemTime;
 
     #[test]
-    fn only_the_own_authority_proves_a_recovery() {
+    fn only_the_clusters_authority_can_sign_a_recovery() {
         let now = SystemTime::now();
         let [own, other] = [7, 8].map(|convention| Authority::create(ConventionId(convention), now).unwrap());
         let impostor = Authority::create(ConventionId(7), now).unwrap();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn it_only_rises() {
+    fn recovery_number_only_increases() {
         let goes_by = GoesBy::default();
         let number = |number| Recovery { number, proof: Vec::new() };
         assert_eq!([5, 4, 5, 6].map(|next| goes_by.rise(number(next))), [true, false, false, true]);

@@ -20,37 +20,37 @@ use rustls::{
 use std::sync::Arc;
 use time::OffsetDateTime;
 
-/// Judges peers by an agent's identity, on both sides of a handshake.
+/// Verifies peers against an agent's identity, on either side of a handshake.
 ///
-/// As the server's verifier it admits a peer without certificate, for the join protocol; the accept path closes such a
-/// connection on any other protocol.
+/// On the server side it accepts a peer without a certificate, because the join protocol needs that. The endpoint closes such a connection
+/// if it uses a protocol for members.
 #[derive(Debug)]
-pub(crate) struct Judge {
+pub(crate) struct PeerVerifier {
     identity: Arc<Identity>,
-    /// The node that is dialled, where this is the judge of a dial.
+    /// The node that is being dialled, or `None` for incoming connections.
     wants: Option<NodeId>,
-    /// Why a dial failed, where it was the convention or the node.
+    /// The error, if the dial reached the wrong cluster or node.
     other: Mutex<Option<TlsError>>,
 }
 
-impl Judge {
-    /// For all that is accepted.
-    pub(crate) fn of_incoming(identity: Arc<Identity>) -> Arc<Self> {
+impl PeerVerifier {
+    /// Creates the verifier for all incoming connections.
+    pub(crate) fn for_incoming(identity: Arc<Identity>) -> Arc<Self> {
         Arc::new(Self { identity, wants: None, other: Mutex::new(None) })
     }
 
-    /// For one dial of `node`.
-    pub(crate) fn of_dial(identity: Arc<Identity>, node: NodeId) -> Arc<Self> {
+    /// Creates the verifier for one dial of `node`.
+    pub(crate) fn for_dial(identity: Arc<Identity>, node: NodeId) -> Arc<Self> {
         Arc::new(Self { identity, wants: Some(node), other: Mutex::new(None) })
     }
 
-    /// Whom the dial met instead, if that is why the handshake failed.
+    /// Takes the error if the handshake failed because it reached the wrong cluster or node.
     pub(crate) fn found(&self) -> Option<TlsError> {
         self.other.lock().take()
     }
 
-    /// Names conventions and nodes before the chain is verified: "unknown issuer" helps nobody. The error's text
-    /// travels to the peer as the connection's closing reason.
+    /// Checks the cluster and the node before the chain, because that gives a more useful error than "unknown issuer". The error's text is
+    /// sent to the peer as the close reason.
     fn expected(&self, end_entity: &CertificateDer<'_>) -> Result<(), Error> {
         let convention = self.identity.convention();
         let Ok(peer) = PeerCertificate::read(end_entity) else { return Err(CertificateError::BadEncoding.into()) };
@@ -67,7 +67,7 @@ impl Judge {
     }
 }
 
-impl ServerCertVerifier for Judge {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -78,8 +78,8 @@ impl ServerCertVerifier for Judge {
     ) -> Result<ServerCertVerified, Error> {
         self.expected(end_entity)?;
         let verifier: Arc<WebPkiServerVerifier> = self.identity.current().server_verifier.clone();
-        // A leaf is signed by a root directly; what else was sent is for joiners.
-        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now).map_err(in_words)
+        // A root signs each leaf directly. The rest of the chain is only for joining hosts.
+        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now).map_err(explain_validity)
     }
 
     fn verify_tls12_signature(
@@ -88,7 +88,7 @@ impl ServerCertVerifier for Judge {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(only_13())
+        Err(tls13_required())
     }
 
     fn verify_tls13_signature(
@@ -105,7 +105,7 @@ impl ServerCertVerifier for Judge {
     }
 }
 
-impl ClientCertVerifier for Judge {
+impl ClientCertVerifier for PeerVerifier {
     fn client_auth_mandatory(&self) -> bool {
         false
     }
@@ -122,7 +122,7 @@ impl ClientCertVerifier for Judge {
     ) -> Result<ClientCertVerified, Error> {
         self.expected(end_entity)?;
         let verifier = self.identity.current().client_verifier.clone();
-        verifier.verify_client_cert(end_entity, &[], now).map_err(in_words)
+        verifier.verify_client_cert(end_entity, &[], now).map_err(explain_validity)
     }
 
     fn verify_tls12_signature(
@@ -131,7 +131,7 @@ impl ClientCertVerifier for Judge {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(only_13())
+        Err(tls13_required())
     }
 
     fn verify_tls13_signature(
@@ -148,9 +148,9 @@ impl ClientCertVerifier for Judge {
     }
 }
 
-/// Judges the agent that a joiner dials: its root must be a pinned one, its leaf signed by that root.
+/// Verifies the agent that a joining host dials. Its root must be pinned, and must have signed its leaf.
 #[derive(Debug)]
-pub(crate) struct PinJudge {
+pub(crate) struct PinVerifier {
     pins: Vec<Pin>,
     found: Mutex<FoundCertificate>,
 }
@@ -161,23 +161,23 @@ struct FoundCertificate {
     root: Option<Certificate>,
 }
 
-impl PinJudge {
+impl PinVerifier {
     pub(crate) fn new(pins: Vec<Pin>) -> Arc<Self> {
         Arc::new(Self { pins, found: Mutex::default() })
     }
 
-    /// The pin that the agent showed instead, if that is why the handshake failed.
+    /// Returns the pin of the agent's root, if the handshake failed because that root is not pinned.
     pub(crate) fn wrong(&self) -> Option<Pin> {
         self.found.lock().wrong
     }
 
-    /// The pinned root, once the agent proved that it belongs to it.
+    /// Returns the pinned root, once the agent's leaf has been verified against it.
     pub(crate) fn root(&self) -> Option<Certificate> {
         self.found.lock().root.clone()
     }
 }
 
-impl ServerCertVerifier for PinJudge {
+impl ServerCertVerifier for PinVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -196,7 +196,7 @@ impl ServerCertVerifier for PinJudge {
         let roots = store(std::slice::from_ref(&root)).map_err(bad)?;
         let leaf = ParsedCertificate::try_from(end_entity)?;
         let algorithms = provider().signature_verification_algorithms;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, &[], now, algorithms.all).map_err(in_words)?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, &[], now, algorithms.all).map_err(explain_validity)?;
         let convention = authority_convention(&root).map_err(bad)?;
         if PeerCertificate::read(end_entity).map_err(bad)?.convention != convention {
             return Err(CertificateError::NotValidForName.into());
@@ -211,7 +211,7 @@ impl ServerCertVerifier for PinJudge {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(only_13())
+        Err(tls13_required())
     }
 
     fn verify_tls13_signature(
@@ -228,8 +228,8 @@ impl ServerCertVerifier for PinJudge {
     }
 }
 
-/// Where a clock is wrong, what it says and what it should. The error's text is read on both hosts.
-fn in_words(error: Error) -> Error {
+/// Adds both times to an error about a certificate's validity period, because a clock may be wrong. The text is shown on both hosts.
+fn explain_validity(error: Error) -> Error {
     let (bound, limit, now, or) = match error {
         Error::InvalidCertificate(CertificateError::NotValidYetContext { time, not_before }) => {
             ("is not valid before", not_before, time, "")
@@ -254,7 +254,7 @@ fn moment(at: UnixTime) -> String {
     )
 }
 
-fn only_13() -> Error {
+fn tls13_required() -> Error {
     Error::PeerIncompatible(rustls::PeerIncompatible::Tls13RequiredForQuic)
 }
 
@@ -264,11 +264,11 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_wrong_clock_is_said_with_both_times() {
+    fn validity_errors_show_both_times() {
         let at = |secs| UnixTime::since_unix_epoch(Duration::from_secs(secs));
         let early = CertificateError::NotValidYetContext { time: at(1_795_603_606), not_before: at(1_795_862_494) };
         let late = CertificateError::ExpiredContext { time: at(1_796_122_018), not_after: at(1_795_949_194) };
-        let (early, late) = (in_words(early.into()).to_string(), in_words(late.into()).to_string());
+        let (early, late) = (explain_validity(early.into()).to_string(), explain_validity(late.into()).to_string());
         assert!(
             early.contains(
                 "not valid before 2026-11-28 10:41:34 UTC, and the verifying host's clock shows 2026-11-25 10:46:46 UTC"
@@ -277,7 +277,7 @@ mod tests {
         );
         assert!(late.contains("expired at 2026-11-29 10:46:34 UTC") && late.contains("not renewed"), "{late}");
         let other = Error::from(CertificateError::UnknownIssuer);
-        assert_eq!(in_words(other.clone()), other);
+        assert_eq!(explain_validity(other.clone()), other);
         assert_eq!(moment(at(u64::MAX)), "after the year 9999");
     }
 }

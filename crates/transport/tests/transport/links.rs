@@ -51,12 +51,12 @@ fn correlation(frame: &BytesMut) -> u64 {
     Header::read(frame).unwrap().0.correlation
 }
 
-/// For a link in whose other direction nothing goes.
+/// Returns an inlet for a link that sends nothing in the other direction.
 fn alone() -> Inlet {
     Inlet::new(Outbox::default(), FrameGate::default())
 }
 
-/// A message of a flow.
+/// Returns a message of a flow.
 fn message(flow: u32, sequence: u32, body: usize) -> Frame {
     Frame::new(Header { flow, sequence, ..Header::new(Kind::Tell) }, &[], &vec![sequence as u8; body])
 }
@@ -66,7 +66,7 @@ fn numbers(frame: &BytesMut) -> (u32, u32) {
     (header.flow, header.sequence)
 }
 
-/// Frames between two outboxes, each end reading for the other, until all of `wanted` have come.
+/// Sends the frames of `there` over the link, returns credits in the other direction, and collects `wanted` frames.
 async fn carry((left, right): (Socket, Socket), there: &Outbox, gate: FrameGate, wanted: usize) -> Vec<BytesMut> {
     let back = Outbox::default();
     let ((reader, writer), (far_reader, far_writer)) = (left.split().unwrap(), right.split().unwrap());
@@ -81,7 +81,7 @@ async fn carry((left, right): (Socket, Socket), there: &Outbox, gate: FrameGate,
         }),
         tokio::spawn({
             let inlet = Inlet::new(there.clone(), FrameGate::default());
-            async move { drop(read_frames(reader, inlet, |_| panic!("nothing comes back but credits")).await) }
+            async move { drop(read_frames(reader, inlet, |_| panic!("only credits are expected")).await) }
         }),
     ];
     let (send, mut receive) = tokio::sync::mpsc::channel(wanted.max(1));
@@ -97,7 +97,7 @@ async fn carry((left, right): (Socket, Socket), there: &Outbox, gate: FrameGate,
     got
 }
 
-/// The peer has taken whatever was sent, and says more than that.
+/// Simulates a peer that credits more chunks than were sent.
 fn credit(inlet: &mut Inlet) {
     let credit = Header { correlation: u64::MAX, ..Header::new(Kind::Credit) };
     inlet.take(&mut vec![BytesMut::from(&Frame::new(credit, &[], b"").bytes()[..])]).unwrap();
@@ -121,17 +121,17 @@ over_all!(
     frames: [
         frames_of_many_threads_arrive_whole_and_in_order,
         good_frames_before_garbage_are_delivered,
-        an_end_within_a_frame_is_an_error,
-        a_peer_that_is_gone_leaves_the_unsent,
+        truncated_frame_is_an_error,
+        unsent_frames_are_returned_after_the_peer_disconnects,
         nothing_counts_as_sent_once_the_peer_is_seen_to_be_gone,
-        closing_sends_what_is_queued,
-        small_frames_pass_a_large_one_and_its_own_flow_does_not,
+        closing_flushes_the_queue,
+        only_other_flows_overtake_a_large_frame,
         the_largest_frame_travels_whole
     ],
-    threads: [no_wake_is_lost_between_a_thread_and_a_router, a_thread_reads_what_has_come_before_its_guard_went]
+    threads: [no_wake_is_lost_between_a_thread_and_a_router, blocking_reader_drains_the_link_after_its_guard_is_dropped]
 );
 
-/// A thread sends frames one at a time or in heaps, with pauses about as long as polling lasts; a polling runtime sends them back.
+/// A thread sends frames singly or in bursts, with pauses of about the polling window. A polling runtime echoes them.
 async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, Socket)) {
     let (there, back) = (Outbox::default(), Outbox::default());
     let router = LendingRuntime::start("test-router").unwrap();
@@ -167,7 +167,7 @@ async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, S
             }
         }
         sending.close();
-        assert!(!frames.read(|| {}, |_| panic!("all has come")).unwrap());
+        assert!(!frames.read(|| {}, |_| panic!("no more frames are expected")).unwrap());
     });
     let all = async { tokio::join!(asking, echoing, write_frames(&there, writer)) };
     let (asked, echoed, written) = timeout(3 * LONG, all).await.unwrap();
@@ -175,7 +175,7 @@ async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, S
     assert!(asked.is_ok() && echoed.is_ok() && written.is_ok(), "{asked:?} {echoed:?} {written:?}");
 }
 
-async fn a_thread_reads_what_has_come_before_its_guard_went((left, right): (Socket, Socket)) {
+async fn blocking_reader_drains_the_link_after_its_guard_is_dropped((left, right): (Socket, Socket)) {
     let ((_reader, mut writer), (mut frames, _writer)) =
         (left.split().unwrap(), right.split_blocking(alone()).unwrap());
     writer.write_all(frame(7, 9).bytes()).await.unwrap();
@@ -187,7 +187,7 @@ async fn a_thread_reads_what_has_come_before_its_guard_went((left, right): (Sock
     assert_eq!(more.unwrap_err().kind(), ErrorKind::BrokenPipe);
 }
 
-async fn small_frames_pass_a_large_one_and_its_own_flow_does_not(sockets: (Socket, Socket)) {
+async fn only_other_flows_overtake_a_large_frame(sockets: (Socket, Socket)) {
     let outbox = Outbox::default();
     outbox.try_push_bytes(Class::Normal, message(1, 0, 10).bytes()).unwrap();
     outbox.try_push_bytes(Class::Normal, message(1, 1, LARGE_FRAME_BYTES).bytes()).unwrap();
@@ -215,13 +215,13 @@ async fn the_largest_frame_travels_whole(sockets: (Socket, Socket)) {
     let got = carry(sockets, &outbox, FrameGate::default(), 2).await;
     assert_eq!(numbers(&got[0]), (2, 0));
     assert!(got[1] == frame.bytes());
-    // The last credits may be on their way.
+    // The last credits may still be in flight.
     let ((left, credited), chunks) = (outbox.large(), frame.bytes().len().div_ceil(CHUNK_BYTES) as u64);
     assert!(left == 0 && credited <= chunks && credited + u64::from(CHUNKS_AHEAD) >= chunks, "{credited} of {chunks}");
 }
 
 #[tokio::test]
-async fn no_more_is_under_way_than_was_credited() {
+async fn chunks_in_flight_are_limited_by_credits() {
     let outbox = Outbox::default();
     outbox.try_push_large(Class::Normal, message(1, 0, 20 * CHUNK_BYTES).bytes().clone()).unwrap();
     let mut inlet = Inlet::new(outbox.clone(), FrameGate::default());
@@ -237,7 +237,7 @@ async fn no_more_is_under_way_than_was_credited() {
         chunks += take(usize::MAX);
     }
     assert_eq!(chunks, CHUNKS_AHEAD);
-    // A credit for more than was sent is one for what was sent.
+    // An excessive credit counts only for the chunks that were sent.
     credit(&mut inlet);
     for _ in 0..10 {
         chunks += take(usize::MAX);
@@ -246,7 +246,7 @@ async fn no_more_is_under_way_than_was_credited() {
 }
 
 #[tokio::test]
-async fn a_shut_gate_holds_large_frames_back_and_no_others() {
+async fn closed_gate_holds_back_only_large_frames() {
     let (outbox, gate) = (Outbox::default(), FrameGate::default());
     gate.set(false);
     outbox.try_push_large(Class::Normal, message(1, 0, 20 * CHUNK_BYTES).bytes().clone()).unwrap();
@@ -272,7 +272,7 @@ async fn a_shut_gate_holds_large_frames_back_and_no_others() {
 }
 
 #[tokio::test]
-async fn a_large_frame_of_which_the_peer_has_a_part_is_unsent() {
+async fn partly_written_large_frame_counts_as_unsent() {
     let outbox = Outbox::default();
     let sizes = [10, LARGE_FRAME_BYTES, 2 * LARGE_FRAME_BYTES, 10];
     for (sequence, size) in sizes.into_iter().enumerate() {
@@ -288,13 +288,13 @@ async fn a_large_frame_of_which_the_peer_has_a_part_is_unsent() {
 }
 
 #[test]
-fn chunks_that_are_no_frames_are_refused() {
+fn chunks_with_invalid_frames_are_refused() {
     let chunk = |body: &[u8]| BytesMut::from(&Frame::new(Header::new(Kind::Chunk), &[], body).bytes()[..]);
     let mut inlet = alone();
     let mut frames = vec![BytesMut::from(&message(1, 0, 1).bytes()[..]), chunk(&[0xff; 50]), chunk(b"")];
     inlet.take(&mut frames).unwrap_err();
     assert_eq!(frames.iter().map(numbers).collect::<Vec<_>>(), [(1, 0)]);
-    // A part is no frame, and a frame may be cut anywhere.
+    // A frame may be split anywhere, and is delivered only when it is complete.
     let (mut inlet, whole) = (alone(), message(1, 0, LARGE_FRAME_BYTES));
     let mut frames = whole.bytes().chunks(997).map(chunk).collect::<Vec<_>>();
     let last = frames.pop().unwrap();
@@ -306,7 +306,7 @@ fn chunks_that_are_no_frames_are_refused() {
 }
 
 #[tokio::test]
-async fn who_waits_with_a_large_frame_gets_in() {
+async fn waiting_senders_of_large_frames_make_progress() {
     let outbox = Outbox::default();
     outbox.try_push_large(Class::Normal, message(0, 0, LARGE_QUEUE_BYTES).bytes().clone()).unwrap();
     let waiting: Vec<_> = (1..4)
@@ -409,7 +409,7 @@ async fn good_frames_before_garbage_are_delivered((left, right): (Socket, Socket
     assert_eq!(got, [7]);
 }
 
-async fn an_end_within_a_frame_is_an_error((left, right): (Socket, Socket)) {
+async fn truncated_frame_is_an_error((left, right): (Socket, Socket)) {
     let (reader, mut writer) = left.split().unwrap();
     let whole = frame(7, 100);
     writer.write_all(&whole.bytes()[..150]).await.unwrap();
@@ -418,7 +418,7 @@ async fn an_end_within_a_frame_is_an_error((left, right): (Socket, Socket)) {
     assert!(matches!(end, Err(ReadError::Cut { bytes: 150 })), "{end:?}");
 }
 
-async fn a_peer_that_is_gone_leaves_the_unsent((left, right): (Socket, Socket)) {
+async fn unsent_frames_are_returned_after_the_peer_disconnects((left, right): (Socket, Socket)) {
     let outbox = Outbox::new(64 << 20);
     for number in 0..200 {
         outbox.try_push_bytes(Class::Normal, frame(number, 50_000).bytes()).unwrap();
@@ -437,7 +437,7 @@ async fn a_peer_that_is_gone_leaves_the_unsent((left, right): (Socket, Socket)) 
     timeout(LONG, writing).await.unwrap().unwrap().unwrap_err();
     assert_eq!(outbox.try_push_bytes(Class::Urgent, frame(0, 0).bytes()), Err(PushError::Closed));
     let unsent: Vec<_> = outbox.take_unsent().iter().map(correlation).collect();
-    // Every frame that the writer did not hand over whole is there, up to the last; none twice.
+    // Every frame that was not completely written is returned exactly once.
     assert!(unsent.len() > 50 && unsent[0] > 0, "{unsent:?}");
     assert!(unsent.iter().copied().eq(unsent[0]..200));
 }
@@ -451,7 +451,7 @@ async fn nothing_counts_as_sent_once_the_peer_is_seen_to_be_gone((left, right): 
     assert_eq!(outbox.take_unsent().iter().map(correlation).collect::<Vec<_>>(), [7]);
 }
 
-async fn closing_sends_what_is_queued((left, right): (Socket, Socket)) {
+async fn closing_flushes_the_queue((left, right): (Socket, Socket)) {
     let outbox = Outbox::default();
     (0..100).for_each(|number| outbox.try_push_bytes(Class::Normal, frame(number, 10).bytes()).unwrap());
     outbox.close();
@@ -467,7 +467,7 @@ async fn closing_sends_what_is_queued((left, right): (Socket, Socket)) {
 }
 
 #[tokio::test]
-async fn the_bound_holds_and_waiters_get_in() {
+async fn queue_limit_holds_and_waiting_senders_make_progress() {
     let outbox = Outbox::new(1000);
     let mut pushed = 0u64;
     while outbox.try_push_bytes(Class::Normal, frame(pushed, 88).bytes()) == Ok(()) {
@@ -513,7 +513,7 @@ async fn closing_frees_waiters() {
 }
 
 #[tokio::test]
-async fn a_left_socket_is_replaced_and_a_living_one_is_not() {
+async fn stale_socket_is_replaced_and_a_live_one_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.sock");
     drop(unix::listen(&path).unwrap());
@@ -521,7 +521,7 @@ async fn a_left_socket_is_replaced_and_a_living_one_is_not() {
     let listener = unix::listen(&path).unwrap();
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o660);
     assert_eq!(unix::listen(&path).unwrap_err().kind(), ErrorKind::AddrInUse);
-    // The probe above made a connection of its own; ours is the next.
+    // The second `listen` connected to check the socket, so ours is the second connection.
     let _ours = unix::connect(&path).await.unwrap();
     for _ in 0..2 {
         timeout(LONG, listener.accept()).await.unwrap().unwrap();

@@ -1,7 +1,7 @@
 //! The serving side of a control connection.
 
 use super::{
-    ANSWER, Publisher, REQUEST, RequestRoom, SUBSCRIBE, ServePeer, Subscriber, URGENT, URGENT_PRIORITY, Urgency,
+    ANSWER, Publisher, REQUEST, RequestPermits, SUBSCRIBE, ServePeer, Subscriber, URGENT, URGENT_PRIORITY, Urgency,
 };
 use crate::quic::{
     connection::{CloseCode, Peer},
@@ -10,10 +10,10 @@ use crate::quic::{
 use odeon_protocol::limits::CONTROL_BYTES_MAX;
 use std::{io, sync::Arc};
 
-/// Takes streams as long as the connection lives; each is answered in a task of its own. QUIC bounds how many wait here for
-/// room, which those of a peer that keeps QC-1 do not.
+/// Accepts streams until the connection closes, and serves each one in its own task. QUIC's stream limit bounds the number of tasks that
+/// wait for a permit. The requests of a peer that obeys QC-1 never wait.
 pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
-    let (room, peer) = (Arc::<RequestRoom>::default(), Arc::new(peer));
+    let (room, peer) = (Arc::<RequestPermits>::default(), Arc::new(peer));
     while let Ok((send, receive)) = connection.accept_bi().await {
         let (connection, peer, serve, room) = (connection.clone(), peer.clone(), serve.clone(), room.clone());
         tokio::spawn(async move {
@@ -32,7 +32,7 @@ async fn answer(
     peer: &Peer,
     serve: &dyn ServePeer,
     (mut send, mut receive): (quinn::SendStream, quinn::RecvStream),
-    room: &RequestRoom,
+    room: &RequestPermits,
 ) -> io::Result<()> {
     let garbage = |text: String| Err(io::Error::new(io::ErrorKind::InvalidData, text));
     let Some((kind, bytes)) = message::begin(&mut receive, CONTROL_BYTES_MAX).await? else {
@@ -60,7 +60,7 @@ async fn answer(
             drop(permit);
             let gone = send.stopped();
             let serving = serve.subscribe(peer, body, Publisher { subscriber: Subscriber::Quic(send) });
-            // Dropping the publisher finishes the stream: the subscriber sees the end.
+            // Dropping the publisher finishes the stream, so the subscriber sees its end.
             tokio::select! {
                 () = serving => {}
                 _ = gone => {}
@@ -71,7 +71,7 @@ async fn answer(
     }
 }
 
-pub(super) async fn take_datagrams(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
+pub(super) async fn receive_datagrams(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
     while let Ok(body) = connection.read_datagram().await {
         serve.datagram(&peer, body);
     }

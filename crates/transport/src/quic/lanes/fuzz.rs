@@ -8,27 +8,27 @@ use odeon_protocol::{
 };
 use std::task::Waker;
 
-/// Each byte is something that happens to a lane; what the peer says is followed by its number.
+/// Each byte selects an event on a lane. An event from the peer is followed by its number.
 pub(crate) fn lanes(mut bytes: &[u8]) {
     resume(bytes);
     let (mut out, mut inbound, mut received, mut large) = (Outbound::default(), Inbound::default(), 0, 0);
     inbound.begin(1);
-    while let Some((&what, rest)) = bytes.split_first() {
+    while let Some((&event, rest)) = bytes.split_first() {
         bytes = rest;
-        match what % 8 {
+        match event % 8 {
             0 => drop(out.push(frame(10, Class::Normal))),
-            // No more of them than a test has memory for.
+            // Limit the number of large frames, to bound the test's memory.
             1 if large == 100 => {}
             1 => {
                 large += 1;
                 drop(out.push(frame(40 << 10, Class::Urgent)));
             }
             2 | 3 => drop(out.take(Waker::noop())),
-            // An error closes the connection; the next one resumes.
+            // An error would close the connection, and the next connection would resume.
             4 => drop(out.acknowledge(number(&mut bytes))),
             5 => drop(out.resume(Some(number(&mut bytes)).filter(|number| number % 2 == 0))),
             6 => {
-                let (session, first) = (u64::from(what >> 7), number(&mut bytes));
+                let (session, first) = (u64::from(event >> 7), number(&mut bytes));
                 let fresh = inbound.fresh(session, first, vec![BytesMut::new(); 3]);
                 assert!(fresh.len() <= 3 && (session == 1 || fresh.is_empty()));
                 assert!(inbound.received() >= received, "a received frame stays received");
@@ -40,10 +40,10 @@ pub(crate) fn lanes(mut bytes: &[u8]) {
     }
 }
 
-/// What each end says first is read as it was written.
+/// Checks that a resume message survives a round trip.
 fn resume(bytes: &[u8]) {
-    if let Some(said) = bytes.get(..Resume::BYTES) {
-        assert_eq!(Resume::read(said).write()[1..], *said);
+    if let Some(message) = bytes.get(..Resume::BYTES) {
+        assert_eq!(Resume::read(message).write()[1..], *message);
     }
 }
 

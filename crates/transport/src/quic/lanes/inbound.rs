@@ -8,14 +8,14 @@ use odeon_protocol::{
 
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
-    /// Whose numbering it is.
+    /// The peer's session that the count refers to.
     session: u64,
-    /// Frames before this one have been taken.
+    /// All frames before this number have been received.
     received: u64,
 }
 
 impl Inbound {
-    /// Whose numbering it is; 0 if nobody's.
+    /// Returns the peer's session, or 0 if there is none yet.
     pub(super) fn session(&self) -> u64 {
         self.session
     }
@@ -24,15 +24,16 @@ impl Inbound {
         self.received
     }
 
-    /// Goes on with a session, or begins one: the lanes of the peer are new ones then, and their numbering another.
+    /// Continues a session or starts a new one. A new session means that the peer has new lanes, whose numbering starts again.
     pub(super) fn begin(&mut self, session: u64) {
         if self.session != session {
             *self = Self { session, received: 0 };
         }
     }
 
-    /// What of `frames`, numbered from `first` on, has not been received before. Numbers that the sender skips it has
-    /// given up, and what it took back stands for nothing. Nothing of another session is taken: its reader is a late one of an earlier connection.
+    /// Returns the frames that have not been received before. `first` is the number of the first one. A gap means that the sender has
+    /// abandoned frames, and void frames are dropped. Frames of another session are dropped too, because they come from a late reader of an
+    /// earlier connection.
     pub(super) fn fresh(&mut self, session: u64, first: u64, mut frames: Vec<BytesMut>) -> Vec<BytesMut> {
         if session != self.session {
             return Vec::new();
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_received_before_is_dropped_and_gaps_are_the_senders() {
+    fn duplicates_are_dropped_and_gaps_are_accepted() {
         let mut lane = Inbound::default();
         lane.begin(1);
         assert_eq!(lane.fresh(1, 0, frames(&["a", "b"])), frames(&["a", "b"]));

@@ -2,7 +2,7 @@
 
 use super::{
     LanesInner, Undelivered, lane_of,
-    outbound::{LanePosition, Outbound, Overstated},
+    outbound::{ExcessiveAck, LanePosition, Outbound},
 };
 use bytes::Bytes;
 use odeon_protocol::limits::{CHUNK_BYTES, LARGE_FRAME_BYTES, LARGE_LANE};
@@ -15,19 +15,19 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// Bytes of large frames on their way at any time: what others may find before them in the network's queues.
-const UNDER_WAY_BYTES: u64 = 16 * CHUNK_BYTES as u64;
-/// On a long way more, so that this much passes in a second.
-const BYTES_A_SECOND: u64 = 128 << 20;
-/// Orders that are remembered beyond those in the lane.
+/// The number of bytes of large frames that may be in flight. It bounds the delay that they cause in the network's queues.
+const IN_FLIGHT_BYTES: u64 = 16 * CHUNK_BYTES as u64;
+/// On a path with high latency, the window grows to allow this throughput.
+const BYTES_PER_SECOND: u64 = 128 << 20;
+/// When more ordering keys than this are recorded, those without frames in the lane are removed.
 const ORDERS_KEPT: usize = 1024;
 
-/// Which orders have frames in the lane.
+/// The ordering keys that have frames in the lane of large frames.
 #[derive(Debug, Default)]
 pub(super) struct LargeOrders {
-    /// Whether there may be any: a look at this costs nothing.
+    /// Whether there may be any such keys. It can be read without a lock.
     busy: AtomicBool,
-    /// The number after the last frame of each order.
+    /// For each ordering key, the number that follows its last frame.
     orders: Mutex<HashMap<u64, u64>>,
 }
 
@@ -36,19 +36,19 @@ pub(super) fn outbound(lane: usize) -> Outbound {
 }
 
 impl LargeOrders {
-    /// Whether there may be large frames that the peer has not received.
+    /// Returns whether there may be large frames that the peer has not received.
     pub(super) fn may_have(&self) -> bool {
         self.busy.load(Ordering::Acquire)
     }
 }
 
 impl LanesInner {
-    /// Whether there are large frames that the peer has not received.
+    /// Returns whether there are large frames that the peer has not received.
     pub(super) fn has_large(&self) -> bool {
         self.outbound[LARGE_LANE].lock().bytes() > 0
     }
 
-    /// Whether a frame takes the lane of large frames: it is one, or must not overtake one.
+    /// Returns whether a frame uses the lane of large frames, because it is large or must not overtake a large frame.
     pub(super) fn takes_large_lane(&self, order: u64, frame: &[u8]) -> bool {
         if frame.len() > LARGE_FRAME_BYTES {
             return true;
@@ -66,7 +66,7 @@ impl LanesInner {
         orders.get(&order).is_some_and(|end| *end > lane.outstanding_from())
     }
 
-    /// Queues a frame for which [`LanesInner::takes_large_lane`].
+    /// Queues a frame for which [`LanesInner::takes_large_lane`] returned `true`.
     pub(super) fn push_large(&self, order: u64, frame: Bytes) -> Result<Option<Waker>, Bytes> {
         let mut orders = self.large.orders.lock();
         let lane = lane_of(order);
@@ -82,12 +82,12 @@ impl LanesInner {
         Ok(writer)
     }
 
-    /// The next batch of a lane for the current connection, or nothing until the writer is woken.
+    /// Returns a lane's next batch for the current connection. If there is none, it registers the writer for a wake-up.
     pub(super) fn take_batch(&self, lane: usize, writer: &Waker) -> Option<Bytes> {
         if lane == LARGE_LANE {
             let after = {
                 let mut large = self.outbound[lane].lock();
-                // Registered before the look at the other lane.
+                // Register before checking the other lane, so that no wake-up is lost.
                 large.wait(writer);
                 large.next_after()
             };
@@ -100,8 +100,9 @@ impl LanesInner {
         self.outbound[lane].lock().take(writer)
     }
 
-    /// The same while the peer is heard: if it is gone, what it was not handed can go to others. A large frame may take long.
-    pub(super) fn take_batch_if_heard(&self, lane: usize, writer: &Waker) -> Option<Bytes> {
+    /// Works like [`Self::take_batch`], but holds frames back from a silent peer, so that they can go to other hosts if it is gone. The
+    /// lane of large frames is exempt, because one frame may take long.
+    pub(super) fn take_batch_if_responsive(&self, lane: usize, writer: &Waker) -> Option<Bytes> {
         if lane != LARGE_LANE {
             let mut outbound = self.outbound[lane].lock();
             if outbound.is_silent() {
@@ -112,8 +113,8 @@ impl LanesInner {
         self.take_batch(lane, writer)
     }
 
-    /// The peer has received all frames of a lane before this one.
-    pub(super) fn acknowledge(&self, lane: usize, received: u64) -> Result<(), Overstated> {
+    /// Records that the peer has received all frames of the lane before `received`.
+    pub(super) fn acknowledge(&self, lane: usize, received: u64) -> Result<(), ExcessiveAck> {
         let writer = {
             let mut outbound = self.outbound[lane].lock();
             let was_silent = outbound.is_silent();
@@ -125,8 +126,8 @@ impl LanesInner {
         Ok(())
     }
 
-    /// Takes frames out of a lane. Numbers that no connection has seen are used again: no large frame waits for more of them
-    /// than there are.
+    /// Takes frames out of a lane. Numbers that were never sent are reused, so large frames must stop waiting for numbers beyond the lane's
+    /// new end.
     pub(super) fn take_out(&self, lane: usize, take: impl Fn(&mut Outbound) -> Undelivered) -> Undelivered {
         // Holding the lock prevents a large frame from being queued behind an outdated frame number.
         let _orders = self.large.orders.lock();
@@ -138,7 +139,7 @@ impl LanesInner {
         taken
     }
 
-    /// A lane's frames were acknowledged or taken back: a large one may have waited for that.
+    /// Wakes the writer of large frames, which may be waiting for frames that have now been acknowledged or taken back.
     pub(super) fn wake_large(&self) {
         if self.large.may_have()
             && let Some(writer) = { self.outbound[LARGE_LANE].lock().writer() }
@@ -148,25 +149,25 @@ impl LanesInner {
     }
 }
 
-/// How much of the lane one connection has taken to the peer.
+/// How many bytes of the lane of large frames the peer has read on one connection.
 #[derive(Debug, Default)]
 pub(super) struct LargeProgress {
     taken: AtomicU64,
-    heard: Notify,
+    acknowledged: Notify,
 }
 
 impl LargeProgress {
-    /// The peer has read so many bytes of the lane.
+    /// Records the total number of bytes that the peer has read from the lane.
     pub(super) fn taken(&self, bytes: u64) {
         self.taken.fetch_max(bytes, Ordering::AcqRel);
-        self.heard.notify_one();
+        self.acknowledged.notify_one();
     }
 
-    /// Waits until there is room for more than the `sent` bytes that were sent; `rtt` is the shortest round trip so far.
+    /// Waits until the window has room for more than the `sent` bytes. `rtt` is the shortest round-trip time so far.
     pub(super) async fn room(&self, sent: u64, rtt: Duration) {
-        let far = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX).saturating_mul(BYTES_A_SECOND / 1_000_000);
-        while sent.saturating_sub(self.taken.load(Ordering::Acquire)) >= UNDER_WAY_BYTES.saturating_add(far) {
-            self.heard.notified().await;
+        let far = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX).saturating_mul(BYTES_PER_SECOND / 1_000_000);
+        while sent.saturating_sub(self.taken.load(Ordering::Acquire)) >= IN_FLIGHT_BYTES.saturating_add(far) {
+            self.acknowledged.notified().await;
         }
     }
 }
@@ -182,16 +183,16 @@ mod tests {
     };
     use std::sync::Arc;
 
-    struct Nobody;
+    struct Ignore;
 
-    impl Receive for Nobody {
+    impl Receive for Ignore {
         fn frames(&self, _: NodeId, _: Vec<BytesMut>) {}
         fn detached(&self, _: NodeId, _: ConnectionPurpose, _: ConnectionClosed) {}
     }
 
     #[test]
-    fn a_large_frame_does_not_wait_for_what_was_taken_back_before_it() {
-        let lanes = Lanes::new(NodeId(1), Boot(1), Arc::new(Nobody));
+    fn large_frame_does_not_wait_for_frames_that_were_taken_back() {
+        let lanes = Lanes::new(NodeId(1), Boot(1), Arc::new(Ignore));
         let frame = |correlation, bytes| {
             let header = Header { correlation, ..Header::new(frame::Kind::Tell) };
             Frame::new(header, &[], &vec![0; bytes]).bytes().clone()

@@ -25,50 +25,50 @@ use std::{
 };
 use tokio::{io::AsyncReadExt, sync::Notify, task::JoinSet, time::timeout};
 
-/// What a stream begins with.
+/// The first byte of a stream gives its kind.
 const RESUME_STREAM: u8 = 0;
 const LANE_STREAM: u8 = 1;
 const RESUME_BYTES: usize = 8 + 8 + LANES * 8;
 const ACK_BYTES: usize = 1 + 8;
-/// In the place of a lane, in an acknowledgement: the number is that of bytes read of the lane of large frames.
+/// Replaces the lane in an acknowledgement whose number counts the bytes read from the lane of large frames.
 const LARGE_READ: u8 = 0xff;
-/// Received bytes after which the peer is told at once.
+/// An acknowledgement is sent immediately after this many received bytes.
 const ACK_AFTER_BYTES: usize = 256 << 10;
-/// The same of large frames: little of them is under way.
+/// The same threshold for large frames. It must suit their small window.
 const ACK_LARGE_AFTER_BYTES: usize = 4 * CHUNK_BYTES;
-/// How long it waits otherwise, so that a busy link acknowledges rarely.
+/// Below the threshold, an acknowledgement is delayed by this long, so that a busy link sends few of them.
 pub(super) const ACK_AFTER: Duration = Duration::from_millis(20);
-/// Bytes asked of a stream at once.
+/// The number of bytes to request in one read.
 const READ_BYTES: usize = 128 << 10;
-/// How long the peer may take to say where to go on.
+/// The time limit for the peer's resume message.
 pub(super) const RESUME_WITHIN: Duration = Duration::from_secs(5);
-/// Batches handed to a stream with one call.
+/// The maximum number of batches in one write to a stream.
 const BATCHES: usize = 16;
 
-/// What readers tell the writer of acknowledgements.
+/// The signals from the readers to the task that writes acknowledgements.
 #[derive(Debug, Default)]
 pub(super) struct Acks {
-    unsaid: AtomicUsize,
+    unacked: AtomicUsize,
     some: Notify,
     many: Notify,
 }
 
-/// One connection, as its tasks know it.
+/// The state that the tasks of one connection share.
 #[derive(Clone)]
-struct Carried {
+struct ConnectionState {
     shared: Arc<LanesInner>,
     connection: quinn::Connection,
     kind: ConnectionPurpose,
-    /// How much of the lane of large frames the peer has read over it, and this end.
+    /// How many bytes of the lane of large frames the peer has read on this connection. `read` is the same count for this end.
     progress: Arc<LargeProgress>,
     read: Arc<AtomicU64>,
 }
 
-/// What each end says first.
+/// The first message of each end, which gives the positions at which to resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Resume {
     session: u64,
-    /// The session that the counts are about; 0 for none.
+    /// The session that the counts refer to, or 0 for none.
     known: u64,
     received: [u64; LANES],
 }
@@ -96,7 +96,7 @@ impl Resume {
     }
 }
 
-/// Puts a connection in the place of the one before.
+/// Replaces the previous connection of the same kind.
 pub(super) fn attach(shared: &Arc<LanesInner>, connection: Connection) {
     let carrier = shared.carrier(connection.kind());
     let mut link = carrier.link.lock();
@@ -108,12 +108,12 @@ pub(super) fn attach(shared: &Arc<LanesInner>, connection: Connection) {
     }
     link.generation += 1;
     carrier.connected.store(false, Ordering::Release);
-    // The tasks must not keep the lanes alive; the guard of the last handle ends them.
+    // The tasks must not keep the lanes alive. The guard aborts them when the last handle is dropped.
     link.task = Some(tokio::spawn(run(shared.clone(), connection, link.generation)).abort_handle());
 }
 
 async fn run(shared: Arc<LanesInner>, connection: Connection, generation: u64) {
-    // Dropped with this task, which ends every other task of the connection.
+    // Dropping the set with this task aborts all other tasks of the connection.
     let mut tasks = JoinSet::new();
     let outcome = carry(&shared, &connection, generation, &mut tasks).await;
     if let Err(why) = outcome {
@@ -151,7 +151,7 @@ async fn carry(
         ConnectionInner::Simulated(end) => return simulation::carry(shared, &end.0, (kind, generation)).await,
     };
     let mut acks_out = inner.open_uni().await?;
-    // Heard and said before anything else: the rest of a busy stream must not delay them.
+    // Acknowledgements have priority, so that busy lanes do not delay them.
     let _ = acks_out.set_priority(10);
     acks_out.write_chunk(resume(shared, lanes_of(kind).start).write()).await?;
     let late = |_| garbage("timed out waiting for the peer's resume position");
@@ -161,15 +161,15 @@ async fn carry(
         return Ok(());
     }
     let (progress, read) = Default::default();
-    let carried = Carried { shared: shared.clone(), connection: inner, kind, progress, read };
+    let state = ConnectionState { shared: shared.clone(), connection: inner, kind, progress, read };
     for lane in lanes_of(kind) {
-        tasks.spawn(write_lane(carried.clone(), lane, firsts[lane]));
+        tasks.spawn(write_lane(state.clone(), lane, firsts[lane]));
     }
-    tasks.spawn(read_acks(carried.clone(), acks_in));
-    tasks.spawn(write_acks(carried.clone(), acks_out));
-    tasks.spawn(accept_lanes(carried, peer.session, early));
+    tasks.spawn(read_acks(state.clone(), acks_in));
+    tasks.spawn(write_acks(state.clone(), acks_out));
+    tasks.spawn(accept_lanes(state, peer.session, early));
     shared.carrier(kind).connected.store(true, Ordering::Release);
-    // The first task to end ends the connection.
+    // The connection closes as soon as any task finishes.
     match tasks.join_next().await {
         Some(Ok(outcome)) => outcome,
         Some(Err(error)) => Err(io::Error::other(error)),
@@ -177,14 +177,14 @@ async fn carry(
     }
 }
 
-/// What this end says first over a connection; `lane` is one of those that it carries.
+/// Returns this end's resume message. `lane` is any lane that the connection carries.
 pub(super) fn resume(shared: &LanesInner, lane: usize) -> Resume {
     let received = std::array::from_fn(|lane| shared.inbound[lane].lock().received());
     Resume { session: shared.session, known: shared.inbound[lane].lock().session(), received }
 }
 
 impl LanesInner {
-    /// Agrees with the peer on where to go on with these lanes; returns each one's first number.
+    /// Applies the peer's resume message to these lanes, and returns the number of the first frame to send on each.
     pub(super) fn resume(&self, peer: Resume, lanes: Range<usize>) -> io::Result<[u64; LANES]> {
         let mut firsts = [0; LANES];
         for lane in lanes {
@@ -194,14 +194,14 @@ impl LanesInner {
             self.wake_room(lane);
         }
         self.wake_large();
-        self.heard.notify_waiters();
+        self.acknowledged.notify_waiters();
         Ok(firsts)
     }
 }
 
 type Early = Vec<quinn::RecvStream>;
 
-/// The peer's streams may come in any order; those before the resume stream are kept.
+/// Finds the peer's resume stream. Streams may arrive in any order, so it also returns the lane streams that arrived earlier.
 async fn find_resume(connection: &quinn::Connection) -> io::Result<(quinn::RecvStream, Early, Resume)> {
     let mut early = Vec::new();
     loop {
@@ -221,28 +221,28 @@ async fn find_resume(connection: &quinn::Connection) -> io::Result<(quinn::RecvS
     }
 }
 
-/// Takes the peer's lanes, each in a task of its own, until the first of them ends.
-async fn accept_lanes(carried: Carried, session: u64, early: Early) -> io::Result<()> {
+/// Accepts the peer's lanes and reads each in its own task, until one of them finishes.
+async fn accept_lanes(state: ConnectionState, session: u64, early: Early) -> io::Result<()> {
     let opened = Arc::<[AtomicBool; LANES]>::default();
     let mut readers = JoinSet::new();
     for stream in early {
-        readers.spawn(open_lane(carried.clone(), session, opened.clone(), stream));
+        readers.spawn(open_lane(state.clone(), session, opened.clone(), stream));
     }
     loop {
-        // Accepting takes nothing from a stream, so it may be left off.
+        // Accepting reads nothing from a stream, so it is cancel safe.
         let stream = tokio::select! {
             biased;
             Some(ended) = readers.join_next() => return ended.map_err(io::Error::other)?,
-            stream = carried.connection.accept_uni() => stream?,
+            stream = state.connection.accept_uni() => stream?,
         };
         if readers.len() == LANES {
             return Err(garbage("more data streams than there are lanes"));
         }
-        let (carried, opened) = (carried.clone(), opened.clone());
+        let (state, opened) = (state.clone(), opened.clone());
         readers.spawn(async move {
             let mut stream = stream;
             match stream.read_u8().await? {
-                LANE_STREAM => open_lane(carried, session, opened, stream).await,
+                LANE_STREAM => open_lane(state, session, opened, stream).await,
                 kind => Err(garbage(format!("a data stream of unknown kind {kind}"))),
             }
         });
@@ -250,26 +250,26 @@ async fn accept_lanes(carried: Carried, session: u64, early: Early) -> io::Resul
 }
 
 async fn open_lane(
-    carried: Carried,
+    state: ConnectionState,
     session: u64,
     opened: Arc<[AtomicBool; LANES]>,
     mut stream: quinn::RecvStream,
 ) -> io::Result<()> {
     let (lane, first) = (usize::from(stream.read_u8().await?), stream.read_u64_le().await?);
-    let opened = opened.get(lane).filter(|_| lanes_of(carried.kind).contains(&lane));
-    let opened = opened.ok_or_else(|| no_lane(lane, carried.kind))?;
+    let opened = opened.get(lane).filter(|_| lanes_of(state.kind).contains(&lane));
+    let opened = opened.ok_or_else(|| no_lane(lane, state.kind))?;
     if opened.swap(true, Ordering::AcqRel) {
         return Err(garbage(format!("lane {lane} was opened twice")));
     }
-    read_lane(carried, (session, lane, first), stream).await
+    read_lane(state, (session, lane, first), stream).await
 }
 
 async fn read_lane(
-    carried: Carried,
+    state: ConnectionState,
     (session, lane, mut next): (u64, usize, u64),
     mut stream: quinn::RecvStream,
 ) -> io::Result<()> {
-    let Carried { shared, kind, .. } = &carried;
+    let ConnectionState { shared, kind, .. } = &state;
     let acks = &shared.carrier(*kind).acks;
     let gate = (*kind == ConnectionPurpose::Large).then(|| shared.receive.gate());
     let mut splitter = Splitter::with_memory(memory);
@@ -277,7 +277,7 @@ async fn read_lane(
         if let Some(gate) = &gate {
             gate.opened().await;
             if splitter.buffer().is_empty() {
-                // The memory is the last frames' alone.
+                // Release the buffer, so that only the previous frames own its memory.
                 *splitter.buffer() = BytesMut::new();
             }
         }
@@ -287,7 +287,7 @@ async fn read_lane(
             return Err(garbage(format!("lane {lane} ended")));
         }
         if gate.is_some() {
-            carried.read.fetch_add(count as u64, Ordering::AcqRel);
+            state.read.fetch_add(count as u64, Ordering::AcqRel);
             acks.received(count, ACK_LARGE_AFTER_BYTES);
         }
         let (mut frames, mut bytes) = (Vec::new(), 0);
@@ -316,7 +316,7 @@ async fn read_lane(
 }
 
 impl LanesInner {
-    /// Hands frames on. Under the lane's lock: a reader of an older connection may be at work still.
+    /// Delivers frames. It holds the lane's lock, because a reader of an older connection may still be running.
     pub(super) fn take(&self, (session, lane, first): (u64, usize, u64), frames: Vec<BytesMut>) {
         let mut inbound = self.inbound[lane].lock();
         let fresh = inbound.fresh(session, first, frames);
@@ -326,22 +326,22 @@ impl LanesInner {
     }
 }
 
-async fn write_lane(carried: Carried, lane: usize, first: u64) -> io::Result<()> {
-    let mut stream = carried.connection.open_uni().await?;
+async fn write_lane(state: ConnectionState, lane: usize, first: u64) -> io::Result<()> {
+    let mut stream = state.connection.open_uni().await?;
     let mut head = BytesMut::with_capacity(10);
     head.put_u8(LANE_STREAM);
     head.put_u8(lane as u8);
     head.put_u64_le(first);
     stream.write_chunk(head.freeze()).await?;
     if lane == LARGE_LANE {
-        return write_large(&carried, stream).await;
+        return write_large(&state, stream).await;
     }
-    let shared = &carried.shared;
+    let shared = &state.shared;
     let mut batches = Vec::with_capacity(BATCHES);
     loop {
         poll_fn(|context| {
             while batches.len() < BATCHES
-                && let Some(batch) = shared.take_batch_if_heard(lane, context.waker())
+                && let Some(batch) = shared.take_batch_if_responsive(lane, context.waker())
             {
                 batches.push(batch);
             }
@@ -354,9 +354,9 @@ async fn write_lane(carried: Carried, lane: usize, first: u64) -> io::Result<()>
     }
 }
 
-/// The lane of large frames goes in pieces, as the peer reads.
-async fn write_large(carried: &Carried, mut stream: quinn::SendStream) -> io::Result<()> {
-    let Carried { shared, connection, progress, .. } = carried;
+/// Writes the lane of large frames in pieces, at the pace at which the peer reads.
+async fn write_large(state: &ConnectionState, mut stream: quinn::SendStream) -> io::Result<()> {
+    let ConnectionState { shared, connection, progress, .. } = state;
     let (mut sent, mut rtt) = (0, connection.rtt());
     loop {
         let mut batch =
@@ -374,36 +374,36 @@ async fn write_large(carried: &Carried, mut stream: quinn::SendStream) -> io::Re
 
 impl Acks {
     fn received(&self, bytes: usize, many: usize) {
-        let unsaid = self.unsaid.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        let unacked = self.unacked.fetch_add(bytes, Ordering::AcqRel) + bytes;
         self.some.notify_one();
-        if unsaid >= many {
+        if unacked >= many {
             self.many.notify_one();
         }
     }
 }
 
-async fn write_acks(carried: Carried, mut stream: quinn::SendStream) -> io::Result<()> {
-    let Carried { shared, kind, read, .. } = carried;
+async fn write_acks(state: ConnectionState, mut stream: quinn::SendStream) -> io::Result<()> {
+    let ConnectionState { shared, kind, read, .. } = state;
     let acks = &shared.carrier(kind).acks;
     let many = if kind == ConnectionPurpose::Large { ACK_LARGE_AFTER_BYTES } else { ACK_AFTER_BYTES };
-    let (mut said, mut said_read) = ([0; LANES], 0);
+    let (mut acked, mut acked_read) = ([0; LANES], 0);
     loop {
         acks.some.notified().await;
-        if acks.unsaid.load(Ordering::Acquire) < many {
-            // Timing out is the other half of the rule, not a failure.
+        if acks.unacked.load(Ordering::Acquire) < many {
+            // A timeout is not a failure. It means that the delayed acknowledgement is due.
             let _ = timeout(ACK_AFTER, acks.many.notified()).await;
         }
-        acks.unsaid.store(0, Ordering::Release);
+        acks.unacked.store(0, Ordering::Release);
         let mut bytes = BytesMut::with_capacity((LANES + 1) * ACK_BYTES);
         for lane in lanes_of(kind) {
             let received = shared.inbound[lane].lock().received();
-            if std::mem::replace(&mut said[lane], received) != received {
+            if std::mem::replace(&mut acked[lane], received) != received {
                 bytes.put_u8(lane as u8);
                 bytes.put_u64_le(received);
             }
         }
         let read = read.load(Ordering::Acquire);
-        if std::mem::replace(&mut said_read, read) != read {
+        if std::mem::replace(&mut acked_read, read) != read {
             bytes.put_u8(LARGE_READ);
             bytes.put_u64_le(read);
         }
@@ -413,8 +413,8 @@ async fn write_acks(carried: Carried, mut stream: quinn::SendStream) -> io::Resu
     }
 }
 
-async fn read_acks(carried: Carried, mut stream: quinn::RecvStream) -> io::Result<()> {
-    let Carried { shared, kind, progress, .. } = carried;
+async fn read_acks(state: ConnectionState, mut stream: quinn::RecvStream) -> io::Result<()> {
+    let ConnectionState { shared, kind, progress, .. } = state;
     let mut bytes = [0; ACK_BYTES];
     loop {
         read_exact(&mut stream, &mut bytes).await?;
@@ -428,7 +428,7 @@ async fn read_acks(carried: Carried, mut stream: quinn::RecvStream) -> io::Resul
         }
         shared.acknowledge(lane, count.get_u64_le()).map_err(garbage)?;
         shared.wake_large();
-        shared.heard.notify_waiters();
+        shared.acknowledged.notify_waiters();
     }
 }
 
@@ -443,7 +443,7 @@ fn no_lane(lane: usize, kind: ConnectionPurpose) -> io::Error {
     garbage(format!("a {kind} connection has no lane {lane}"))
 }
 
-/// The peer's fault, by its kind.
+/// Returns an error whose kind marks it as a protocol violation by the peer.
 pub(super) fn garbage(why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }

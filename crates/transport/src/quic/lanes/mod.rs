@@ -57,42 +57,40 @@ use tokio::{sync::Notify, task::AbortHandle};
 
 /// Receives the frames of a peer.
 pub trait Receive: Send + Sync + 'static {
-    /// Takes frames, in order per lane; they count as received when this returns. Must not block, nor wait for the
-    /// same lanes.
+    /// Handles frames, in order within each lane. They count as received when this returns. It must not block or wait for the same lanes.
     fn frames(&self, from: NodeId, frames: Vec<BytesMut>);
 
-    /// The attached connection of that kind has ended, and no other was attached in its place. Frames are kept for the
-    /// next.
+    /// Called when the attached connection of this kind has closed and has not been replaced. Frames are kept for the next connection.
     fn detached(&self, from: NodeId, kind: ConnectionPurpose, why: ConnectionClosed);
 
-    /// While this is shut no large frames are read.
+    /// Returns the gate for large frames. None are read while it is closed.
     fn gate(&self) -> FrameGate {
         FrameGate::default()
     }
 }
 
-/// The lanes to one boot of one peer. Clones are the same lanes; when the last one goes, they end.
+/// The lanes to one incarnation of one peer. Clones share the same lanes, which stop when the last clone is dropped.
 #[derive(Clone)]
 pub struct Lanes {
     shared: Arc<LanesInner>,
-    /// Ends the link's tasks with the last handle.
+    /// Aborts the connections' tasks when the last handle is dropped.
     _guard: Arc<LanesGuard>,
 }
 
 pub(super) struct LanesInner {
     node: NodeId,
     boot: Boot,
-    /// Chosen at random for these lanes: tells the peer whether its counts are about the same numbering.
+    /// A random id of these lanes. It lets each side check that the other's counts refer to the same numbering.
     session: u64,
     receive: Arc<dyn Receive>,
     outbound: [Mutex<Outbound>; LANES],
     inbound: [Mutex<Inbound>; LANES],
     wakers: [Mutex<Vec<Waker>>; LANES],
     large: LargeOrders,
-    /// What carries the other lanes, and that of large frames.
+    /// The carrier of the ordinary lanes, and the carrier of the lane of large frames.
     carriers: [Carrier; 2],
-    /// The peer acknowledged something, or frames were taken back.
-    heard: Notify,
+    /// Notified when the peer acknowledges frames or frames are taken back.
+    acknowledged: Notify,
 }
 
 /// The connection that carries some of the lanes.
@@ -122,22 +120,22 @@ impl Drop for LanesGuard {
     }
 }
 
-/// Why a frame was not taken; it is given back.
+/// The error for a full lane. It contains the refused frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the lane is full")]
 pub struct SendError(pub Bytes);
 
-/// Frames that were given up.
+/// Frames that the sender has abandoned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Undelivered {
-    /// Never handed to any connection: the peer has not received them.
+    /// Frames that were never written to a connection, so the peer has not received them.
     pub unsent: Vec<Bytes>,
-    /// Handed to a connection and not acknowledged: the peer may have received them.
+    /// Frames that were written to a connection but not acknowledged, so the peer may have received them.
     pub unknown: Vec<Bytes>,
 }
 
 impl Lanes {
-    /// Lanes to a peer's boot, not connected yet.
+    /// Creates unconnected lanes to an incarnation of a peer.
     #[must_use]
     pub fn new(node: NodeId, boot: Boot, receive: Arc<dyn Receive>) -> Self {
         let shared = Arc::new(LanesInner {
@@ -150,25 +148,25 @@ impl Lanes {
             wakers: Default::default(),
             large: LargeOrders::default(),
             carriers: Default::default(),
-            heard: Notify::new(),
+            acknowledged: Notify::new(),
         });
         Self { _guard: Arc::new(LanesGuard(shared.clone())), shared }
     }
 
-    /// The peer.
+    /// Returns the peer's node id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.shared.node
     }
 
-    /// Its boot.
+    /// Returns the peer's incarnation.
     #[must_use]
     pub fn boot(&self) -> Boot {
         self.shared.boot
     }
 
-    /// Carries on over this connection of frames or of large frames, in tasks on the current runtime; an earlier one of
-    /// its kind is closed. Its peer has to be the same boot of the same node.
+    /// Resumes over this data or large-frame connection, in tasks on the current runtime. Closes any earlier connection of the same kind.
+    /// The peer must be the same incarnation of the same node.
     pub fn attach(&self, connection: Connection) {
         let peer = connection.peer();
         debug_assert!(connection.kind() != ConnectionPurpose::Control, "control connections have no lanes");
@@ -176,19 +174,19 @@ impl Lanes {
         link::attach(&self.shared, connection);
     }
 
-    /// The attached connection of that kind, if it is open.
+    /// Returns the attached connection of this kind, if it is open.
     #[must_use]
     pub fn connection(&self, kind: ConnectionPurpose) -> Option<Connection> {
         self.shared.carrier(kind).link.lock().connection.clone().filter(Connection::is_open)
     }
 
-    /// Whether frames flow: a connection is attached and both ends know where to go on.
+    /// Returns whether a data connection is attached and both ends have agreed where to resume.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.shared.carrier(ConnectionPurpose::Data).is_connected()
     }
 
-    /// Whether large frames wait, and there is no connection for them.
+    /// Returns whether large frames are waiting and have no connection.
     #[must_use]
     pub fn wants_large(&self) -> bool {
         self.shared.large.may_have()
@@ -199,7 +197,7 @@ impl Lanes {
     /// Queues a whole frame. `order` is any number that is the same for all frames that must keep order.
     ///
     /// # Errors
-    /// The lane is full, and the frame not of class urgent; see [`Self::room`].
+    /// Fails if the lane is full. Urgent frames have a higher limit. See [`Self::room`].
     pub fn send(&self, order: u64, frame: Bytes) -> Result<(), SendError> {
         let shared = &self.shared;
         let writer = if shared.takes_large_lane(order, &frame) {
@@ -213,7 +211,8 @@ impl Lanes {
         Ok(())
     }
 
-    /// Queues small frames of one order: all of them, or none where the lane is full or they have to follow a large one.
+    /// Queues small frames with the same ordering key. Queues none and returns `false` if the lane is full or they must follow a large
+    /// frame.
     #[must_use]
     pub fn send_run(&self, order: u64, run: &[BytesMut]) -> bool {
         if self.shared.takes_large_lane(order, &[]) {
@@ -224,12 +223,12 @@ impl Lanes {
         true
     }
 
-    /// Waits until the lane that such a frame takes has room. Others may take it first: send again in a loop.
+    /// Waits until the lane for such a frame has room. Another sender may take it first, so send in a loop.
     pub async fn room(&self, order: u64, like: &[u8]) {
         let shared = &self.shared;
         let lane = if shared.takes_large_lane(order, like) { LARGE_LANE } else { lane_of(order) };
         poll_fn(|context| {
-            // Registered first: room made between the look and the registration must wake.
+            // Lock the wakers first, so that no wake-up is lost between the check and the registration.
             let mut wakers = shared.wakers[lane].lock();
             if shared.outbound[lane].lock().has_room() {
                 return Poll::Ready(());
@@ -242,34 +241,33 @@ impl Lanes {
         .await;
     }
 
-    /// Bytes queued or not acknowledged, on all lanes.
+    /// Returns the number of unsent or unacknowledged bytes on all lanes.
     #[must_use]
     pub fn queued(&self) -> usize {
         self.shared.outbound.iter().map(|lane| lane.lock().bytes()).sum()
     }
 
-    /// Waits until the peer has received everything; for ever, if it never does.
+    /// Waits until the peer has received every frame. It has no timeout.
     pub async fn drained(&self) {
         loop {
-            // Listening before looking: an acknowledgement in between must not be missed.
-            let mut heard = pin!(self.shared.heard.notified());
-            heard.as_mut().enable();
+            // Register before checking, so that an acknowledgement in between is not missed.
+            let mut acknowledged = pin!(self.shared.acknowledged.notified());
+            acknowledged.as_mut().enable();
             if self.queued() == 0 {
                 return;
             }
-            heard.await;
+            acknowledged.await;
         }
     }
 
-    /// Takes back whatever the peer has not acknowledged. The lanes stay usable: later frames are numbered on, and
-    /// the peer, if it comes back, is told to skip what was given up.
+    /// Takes back all unacknowledged frames. The lanes stay usable: the numbering continues, and a peer that reconnects skips the abandoned
+    /// frames.
     #[must_use]
     pub fn give_up(&self) -> Undelivered {
         self.take(Outbound::give_up)
     }
 
-    /// Takes back the frames that fit, of those that the peer has not acknowledged. All others stay, and are received
-    /// exactly once.
+    /// Takes back the unacknowledged frames for which `fits` returns `true`. All others stay queued, and are received exactly once.
     #[must_use]
     pub fn take_back(&self, fits: impl Fn(&[u8]) -> bool) -> Undelivered {
         self.take(|lane| lane.take_back(&fits))
@@ -284,7 +282,7 @@ impl Lanes {
             self.shared.wake_room(lane);
         }
         self.shared.wake_large();
-        self.shared.heard.notify_waiters();
+        self.shared.acknowledged.notify_waiters();
         all
     }
 }
@@ -306,12 +304,13 @@ impl LanesInner {
     }
 }
 
-/// The lanes that a connection carries.
+/// Returns the lanes that a connection of this kind carries.
 fn lanes_of(kind: ConnectionPurpose) -> Range<usize> {
     if kind == ConnectionPurpose::Large { LARGE_LANE..LANES } else { 0..LARGE_LANE }
 }
 
-/// The lane of an order, for all but large frames. Both halves count: callers hash in different ways.
+/// Returns the lane for an ordering key, unless the frame is large. It mixes both halves of the key, because callers hash in different
+/// ways.
 #[must_use]
 pub fn lane_of(order: u64) -> usize {
     ((order ^ (order >> 32)) % LARGE_LANE as u64) as usize

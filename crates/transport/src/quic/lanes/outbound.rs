@@ -14,17 +14,17 @@ use odeon_protocol::{
 use std::{collections::VecDeque, task::Waker, time::Duration};
 use tokio::time::Instant;
 
-/// A frame of this size is a batch of its own, not copied.
+/// A frame of at least this size becomes its own batch, which avoids a copy.
 const OWN_BATCH_BYTES: usize = 32 << 10;
-/// A peer that has acknowledged nothing for so long is handed no more: if it is gone, what it was not handed can go to others.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// A peer that has acknowledged nothing for this long is sent no more frames. If it is gone, the unsent frames can then go to other hosts.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How much a lane takes.
+/// The limits of a lane, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     unsent: usize,
     kept: usize,
-    /// Both together, for urgent frames.
+    /// The limit of unsent and unacknowledged bytes together, which applies to urgent frames too.
     all: usize,
 }
 
@@ -33,18 +33,18 @@ pub(super) struct Outbound {
     limits: Limits,
     /// Unacknowledged and unsent batches, the oldest first.
     batches: VecDeque<LaneBatch>,
-    /// The first batch that the current connection has not been handed.
+    /// The index of the first batch that has not been written to the current connection.
     cursor: usize,
-    /// The first batch that no connection has been handed.
+    /// The index of the first batch that has not been written to any connection.
     fresh: usize,
     gathering: BytesMut,
     gathered: u64,
     /// The number of the next batch's first frame.
     next: u64,
-    /// Bytes of batches before `fresh`; after it, with what is gathering.
+    /// The size of the batches before `fresh`. `unsent_bytes` is the size of the remaining batches and of `gathering`.
     kept_bytes: usize,
     unsent_bytes: usize,
-    /// Since when the peer owes the connection an acknowledgement.
+    /// The time since which an acknowledgement has been outstanding on the current connection.
     owed: Option<Instant>,
     writer: Option<Waker>,
 }
@@ -54,11 +54,11 @@ struct LaneBatch {
     first: u64,
     count: u64,
     bytes: Bytes,
-    /// The frame of another lane before which it must not leave: the first number that its peer need not have received.
+    /// The batch must not be sent until the peer has received all frames before this position in another lane.
     after: Option<LanePosition>,
 }
 
-/// A place in another lane.
+/// A position in another lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LanePosition {
     pub(super) lane: usize,
@@ -94,12 +94,12 @@ impl Outbound {
         }
     }
 
-    /// The lane of large frames.
+    /// Creates the lane of large frames.
     pub(super) fn of_large() -> Self {
         Self::new(Limits { unsent: LARGE_LANE_BYTES, kept: LARGE_LANE_BYTES, all: LARGE_LANE_BYTES_MAX })
     }
 
-    /// Queues a frame; returns the writer to wake.
+    /// Queues a frame, and returns the writer to wake.
     pub(super) fn push(&mut self, frame: Bytes) -> Result<Option<Waker>, Bytes> {
         if !is_urgent(&frame) && !self.has_room() || self.bytes() >= self.limits.all {
             return Err(frame);
@@ -108,7 +108,7 @@ impl Outbound {
         Ok(self.writer.take())
     }
 
-    /// Queues small frames, if there is room; returns the writer to wake.
+    /// Queues small frames if there is room, and returns the writer to wake.
     pub(super) fn push_run(&mut self, run: &[BytesMut]) -> Option<Option<Waker>> {
         if !self.has_room() || self.bytes() >= self.limits.all {
             return None;
@@ -121,7 +121,7 @@ impl Outbound {
         Some(self.writer.take())
     }
 
-    /// Queues a large frame, or a small one that follows large ones and has always room.
+    /// Queues a large frame, or a small frame that must follow one. A small frame is never refused.
     pub(super) fn push_large(&mut self, frame: Bytes, after: LanePosition) -> Result<Option<Waker>, Bytes> {
         let small = frame.len() <= LARGE_FRAME_BYTES;
         let room = is_urgent(&frame) && self.bytes() < self.limits.all || self.has_room();
@@ -135,34 +135,34 @@ impl Outbound {
         Ok(self.writer.take())
     }
 
-    /// The number after the last frame. What comes later is in another batch.
+    /// Returns the number that follows the last frame. Later frames start a new batch.
     pub(super) fn end(&mut self) -> u64 {
         self.seal();
         self.next
     }
 
-    /// The peer has acknowledged all frames before this one.
+    /// Returns the number of the first unacknowledged frame.
     pub(super) fn outstanding_from(&self) -> u64 {
         self.batches.front().map_or(self.next, |batch| batch.first)
     }
 
-    /// Before what the next batch for the connection must not leave.
+    /// Returns the position in another lane that the next batch waits for.
     pub(super) fn next_after(&self) -> Option<LanePosition> {
         self.batches.get(self.cursor)?.after
     }
 
-    /// That lane ends there: large frames wait for no later number of it.
+    /// Records that another lane now ends at `end`, so that large frames do not wait for later numbers in it.
     pub(super) fn follow_at_most(&mut self, end: LanePosition) {
         let afters = self.batches.iter_mut().filter_map(|batch| batch.after.as_mut());
         afters.filter(|after| after.lane == end.lane).for_each(|after| after.number = after.number.min(end.number));
     }
 
-    /// Registers the writer, as [`Outbound::take`] does where there is nothing to take.
+    /// Registers the writer's waker, as [`Outbound::take`] does when there is no batch.
     pub(super) fn wait(&mut self, writer: &Waker) {
         self.writer = Some(writer.clone());
     }
 
-    /// The writer, to be woken.
+    /// Takes the writer's waker.
     pub(super) fn writer(&mut self) -> Option<Waker> {
         self.writer.take()
     }
@@ -186,7 +186,7 @@ impl Outbound {
         self.kept_bytes + self.unsent_bytes
     }
 
-    /// Makes a batch of what has gathered.
+    /// Turns the accumulated frames into a batch.
     fn seal(&mut self) {
         if self.gathered > 0 {
             let (bytes, count) = (self.gathering.split().freeze(), std::mem::take(&mut self.gathered));
@@ -199,9 +199,9 @@ impl Outbound {
         self.next += count;
     }
 
-    /// Begins a new connection, whose peer has received all before `received`, or knows nothing of this numbering.
-    /// Returns the number of the first frame that will follow.
-    pub(super) fn resume(&mut self, received: Option<u64>) -> Result<u64, Overstated> {
+    /// Starts a new connection. The peer has received all frames before `received`, which is `None` if it does not know this numbering.
+    /// Returns the number of the first frame that will be sent.
+    pub(super) fn resume(&mut self, received: Option<u64>) -> Result<u64, ExcessiveAck> {
         if let Some(received) = received {
             self.acknowledge(received)?;
         }
@@ -209,11 +209,11 @@ impl Outbound {
         Ok(self.batches.front().map_or(self.next, |batch| batch.first))
     }
 
-    /// The peer has received all frames before `received`.
-    pub(super) fn acknowledge(&mut self, received: u64) -> Result<(), Overstated> {
+    /// Records that the peer has received all frames before `received`.
+    pub(super) fn acknowledge(&mut self, received: u64) -> Result<(), ExcessiveAck> {
         let handed = self.batches.get(self.fresh).map_or(self.next, |batch| batch.first);
         if received > handed {
-            return Err(Overstated { received, handed });
+            return Err(ExcessiveAck { received, handed });
         }
         while self.batches.front().is_some_and(|batch| batch.end() <= received) {
             if let Some(batch) = self.batches.pop_front() {
@@ -226,12 +226,12 @@ impl Outbound {
         Ok(())
     }
 
-    /// Whether the peer may be gone, as it acknowledges nothing.
+    /// Returns whether an acknowledgement is so overdue that the peer may be gone.
     pub(super) fn is_silent(&self) -> bool {
-        self.owed.is_some_and(|since| since.elapsed() > PATIENCE)
+        self.owed.is_some_and(|since| since.elapsed() > SILENCE_TIMEOUT)
     }
 
-    /// The next batch for the current connection, or nothing until the writer is woken.
+    /// Returns the next batch for the current connection. If there is none, it registers the writer for a wake-up.
     pub(super) fn take(&mut self, writer: &Waker) -> Option<Bytes> {
         if self.cursor == self.batches.len() {
             self.seal();
@@ -250,7 +250,7 @@ impl Outbound {
         Some(batch.bytes.clone())
     }
 
-    /// Forgets and returns all that is not acknowledged. Numbers that no connection has seen are used again.
+    /// Removes and returns all unacknowledged frames. Numbers that were never sent are reused.
     pub(super) fn give_up(&mut self) -> Undelivered {
         self.seal();
         let mut unsent = self.batches.split_off(self.fresh);
@@ -263,8 +263,8 @@ impl Outbound {
         Undelivered { unsent: frames(unsent.make_contiguous()), unknown: frames(unknown.make_contiguous()) }
     }
 
-    /// Takes back the frames that fit, of those not acknowledged; the others stay, in order. In the place of one that a
-    /// connection was handed stands an empty one, so that its number is not another's: the peer may have it.
+    /// Takes back the unacknowledged frames for which `fits` returns `true`, and keeps the others in order. A frame that was already sent
+    /// is replaced by a void frame. The peer may have received the original, so its number must not be reused.
     pub(super) fn take_back(&mut self, fits: impl Fn(&[u8]) -> bool) -> Undelivered {
         self.seal();
         let unsent = self.batches.split_off(self.fresh);
@@ -309,10 +309,10 @@ impl Outbound {
     }
 }
 
-/// The peer claims to have received what was never sent.
+/// The peer has acknowledged frames that were never sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the peer acknowledged more frames than were sent: {received} of {handed}")]
-pub(super) struct Overstated {
+pub(super) struct ExcessiveAck {
     received: u64,
     handed: u64,
 }
@@ -321,7 +321,7 @@ fn frames(batches: &[LaneBatch]) -> Vec<Bytes> {
     let mut frames = Vec::new();
     for batch in batches {
         let mut rest = batch.bytes.clone();
-        // Every frame was whole when it was pushed: its length is its first field.
+        // Only whole frames are pushed, and each one starts with its length.
         while let Some(head) = rest.first_chunk::<4>() {
             let length = u32::from_le_bytes(*head) as usize + 4;
             frames.push(rest.split_to(length.min(rest.len())));
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn many_frames_are_one_batch_and_a_large_one_keeps_its_turn() {
+    fn small_frames_are_batched_and_a_large_one_keeps_its_position() {
         let mut out = Outbound::default();
         for (number, size) in [(0, 10), (1, 10), (2, OWN_BATCH_BYTES), (3, 10)] {
             out.push(frame(number, size, Class::Normal)).unwrap();
@@ -409,31 +409,31 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_is_silent_while_it_owes_an_acknowledgement_for_long() {
+    async fn peer_is_silent_while_an_acknowledgement_is_overdue() {
         let mut out = Outbound::default();
         let wait = async |out: &mut Outbound| {
-            tokio::time::advance(PATIENCE + Duration::from_millis(1)).await;
+            tokio::time::advance(SILENCE_TIMEOUT + Duration::from_millis(1)).await;
             out.is_silent()
         };
-        assert!(!wait(&mut out).await, "it was handed nothing");
+        assert!(!wait(&mut out).await, "nothing was sent");
         for number in 0..2 {
             out.push(frame(number, 10, Class::Normal)).unwrap();
             take_all(&mut out);
         }
         assert!(!out.is_silent() && wait(&mut out).await);
         out.acknowledge(1).unwrap();
-        assert!(!out.is_silent() && wait(&mut out).await, "it owes another one");
+        assert!(!out.is_silent() && wait(&mut out).await, "a second frame is unacknowledged");
         out.acknowledge(2).unwrap();
         assert!(!wait(&mut out).await);
         out.push(frame(2, 10, Class::Normal)).unwrap();
         take_all(&mut out);
         assert!(wait(&mut out).await);
         out.resume(Some(2)).unwrap();
-        assert!(!out.is_silent(), "the next connection was handed nothing yet");
+        assert!(!out.is_silent(), "nothing was sent on the new connection");
     }
 
     #[test]
-    fn what_was_not_acknowledged_is_sent_again() {
+    fn unacknowledged_frames_are_retransmitted() {
         let mut out = Outbound::default();
         for number in 0..3 {
             out.push(frame(number, 10, Class::Normal)).unwrap();
@@ -450,17 +450,17 @@ mod tests {
     }
 
     #[test]
-    fn the_peer_cannot_acknowledge_what_it_was_not_sent() {
+    fn peer_cannot_acknowledge_unsent_frames() {
         let mut out = Outbound::default();
         out.push(frame(0, 10, Class::Normal)).unwrap();
-        assert_eq!(out.acknowledge(1), Err(Overstated { received: 1, handed: 0 }));
+        assert_eq!(out.acknowledge(1), Err(ExcessiveAck { received: 1, handed: 0 }));
         take_all(&mut out);
         assert_eq!(out.acknowledge(1), Ok(()));
         assert!(out.acknowledge(u64::MAX).is_err());
     }
 
     #[test]
-    fn what_is_given_up_is_told_apart_and_unseen_numbers_are_used_again() {
+    fn abandoned_frames_are_classified_and_unsent_numbers_are_reused() {
         let mut out = Outbound::default();
         for number in 0..2 {
             out.push(frame(number, 10, Class::Normal)).unwrap();
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_back_leaves_its_number() {
+    fn sent_frame_that_is_taken_back_is_replaced_by_a_void_frame() {
         let mut out = Outbound::default();
         for number in 0..6 {
             out.push(frame(number, 10, Class::Normal)).unwrap();
@@ -508,7 +508,7 @@ mod tests {
     proptest! {
         /// Any order of pushing, writing, acknowledging and reconnecting delivers each frame once, in order.
         #[test]
-        fn nothing_is_lost_or_doubled(steps in proptest::collection::vec((0u8..5, 0usize..40_000), 1..200)) {
+        fn no_frame_is_lost_or_duplicated(steps in proptest::collection::vec((0u8..5, 0usize..40_000), 1..200)) {
             let (mut out, mut pushed) = (Outbound::default(), 0u64);
             let (mut received, mut stream_at) = (0u64, 0u64);
             for (step, size) in steps {
@@ -522,7 +522,7 @@ mod tests {
                         }
                     },
                     3 => out.acknowledge(received).unwrap(),
-                    // A connection breaks: what the peer got of it is unknown, but what it counts is true.
+                    // The connection breaks. The sender does not know what arrived, but the peer's count is accurate.
                     _ => stream_at = out.resume(Some(received)).unwrap(),
                 }
             }

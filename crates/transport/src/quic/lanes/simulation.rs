@@ -17,14 +17,14 @@ use std::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// The stream of what each end says first, and of acknowledgements.
-const WORDS: usize = LANES;
+/// The stream for the resume message and the acknowledgements.
+const ACK_STREAM: usize = LANES;
 
-/// What one end of a connection says first, and from then on as acknowledgement.
+/// The resume message, which each end of a connection sends first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LanesGreeting(Resume);
 
-/// Lanes as a simulation drives them.
+/// The interface through which a simulation drives lanes.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLanes<'a>(&'a Lanes);
 
@@ -37,21 +37,21 @@ impl Lanes {
 }
 
 impl SimulatedLanes<'_> {
-    /// What this end says first.
+    /// Returns this end's resume message.
     #[must_use]
     pub fn greeting(&self) -> LanesGreeting {
         LanesGreeting(resume(&self.0.shared, 0))
     }
 
-    /// A connection is up, and that is what its other end said first. Answers each lane's first number.
+    /// Starts a connection with the peer's resume message. Returns the number of the first frame to send on each lane.
     ///
     /// # Errors
-    /// The peer claims what cannot be.
+    /// Fails if the peer acknowledges frames that were never sent.
     pub fn connect(&self, peer: LanesGreeting) -> io::Result<[u64; LANES]> {
         self.0.shared.resume(peer.0, 0..LANES)
     }
 
-    /// The next batch of a lane for the connection.
+    /// Returns the next batch to send on a lane.
     #[must_use]
     pub fn take(&self, lane: usize) -> Option<Bytes> {
         let batch = self.0.shared.take_batch(lane, Waker::noop());
@@ -59,17 +59,17 @@ impl SimulatedLanes<'_> {
         batch
     }
 
-    /// Whether large frames are unsent or not acknowledged.
+    /// Returns whether any large frame is unsent or unacknowledged.
     #[must_use]
     pub fn has_large(&self) -> bool {
         self.0.shared.has_large()
     }
 
-    /// A batch has arrived over a connection whose other end greeted so; `first` is its first frame's number. Answers the
-    /// number after its last.
+    /// Receives a batch on the connection that started with the resume message `peer`. `first` is the number of its first frame. Returns
+    /// the number that follows its last frame.
     ///
     /// # Errors
-    /// The bytes are no whole frames.
+    /// Fails if the bytes are not whole frames.
     pub fn receive(&self, peer: LanesGreeting, lane: usize, first: u64, batch: &Bytes) -> io::Result<u64> {
         let frames = cut(batch)?;
         let next = first + frames.len() as u64;
@@ -77,16 +77,16 @@ impl SimulatedLanes<'_> {
         Ok(next)
     }
 
-    /// What was received so far, for the other end's [`SimulatedLanes::acknowledge`].
+    /// Returns the number of frames received on each lane, for the other end's [`SimulatedLanes::acknowledge`].
     #[must_use]
     pub fn received(&self) -> [u64; LANES] {
         std::array::from_fn(|lane| self.0.shared.inbound[lane].lock().received())
     }
 
-    /// The other end has received so many frames of each lane.
+    /// Records how many frames the other end has received on each lane.
     ///
     /// # Errors
-    /// It claims to have received what it was not sent.
+    /// Fails if the peer acknowledges frames that were never sent.
     pub fn acknowledge(&self, received: [u64; LANES]) -> io::Result<()> {
         for (lane, count) in received.into_iter().enumerate() {
             self.0.shared.acknowledge(lane, count).map_err(io::Error::other)?;
@@ -110,9 +110,9 @@ pub(super) async fn carry(
     end: &ConnectionEnd,
     (kind, generation): (ConnectionPurpose, u64),
 ) -> io::Result<()> {
-    end.carry(WORDS, resume(shared, lanes_of(kind).start).write());
+    end.carry(ACK_STREAM, resume(shared, lanes_of(kind).start).write());
     let late = |_| garbage("the peer did not send its resume position");
-    let (peer, early) = timeout(RESUME_WITHIN, first_words(end)).await.map_err(late)??;
+    let (peer, early) = timeout(RESUME_WITHIN, receive_resume(end)).await.map_err(late)??;
     let mut firsts = shared.resume(peer, lanes_of(kind))?;
     let carrier = shared.carrier(kind);
     if carrier.link.lock().generation != generation {
@@ -121,7 +121,7 @@ pub(super) async fn carry(
     carrier.connected.store(true, Ordering::Release);
     let mut acknowledge = None;
     let take = |(stream, piece): (usize, Bytes), acknowledge: &mut Option<Instant>| match stream {
-        WORDS => acknowledged(shared, kind, &piece),
+        ACK_STREAM => apply_acks(shared, kind, &piece),
         lane => {
             acknowledge.get_or_insert_with(|| Instant::now() + ACK_AFTER);
             let mut piece = &piece[..];
@@ -150,38 +150,39 @@ pub(super) async fn carry(
             }
             () = due => {
                 acknowledge = None;
-                let mut words = BytesMut::new();
-                lanes_of(kind).for_each(|lane| words.put_u64_le(shared.inbound[lane].lock().received()));
-                end.carry(WORDS, words.freeze());
+                let mut message = BytesMut::new();
+                lanes_of(kind).for_each(|lane| message.put_u64_le(shared.inbound[lane].lock().received()));
+                end.carry(ACK_STREAM, message.freeze());
             }
         }
     }
 }
 
-/// What the peer says first, and what of its lanes came before.
-async fn first_words(end: &ConnectionEnd) -> io::Result<(Resume, Vec<(usize, Bytes)>)> {
+/// Returns the peer's resume message, and the lane data that arrived before it.
+async fn receive_resume(end: &ConnectionEnd) -> io::Result<(Resume, Vec<(usize, Bytes)>)> {
     let mut early = Vec::new();
     loop {
         match end.carried().await? {
-            (WORDS, words) => return Ok((Resume::read(&words[1..]), early)),
+            (ACK_STREAM, message) => return Ok((Resume::read(&message[1..]), early)),
             piece => early.push(piece),
         }
     }
 }
 
-fn acknowledged(shared: &LanesInner, kind: ConnectionPurpose, mut counts: &[u8]) -> io::Result<()> {
+fn apply_acks(shared: &LanesInner, kind: ConnectionPurpose, mut counts: &[u8]) -> io::Result<()> {
     for lane in lanes_of(kind) {
         shared.acknowledge(lane, counts.get_u64_le()).map_err(garbage)?;
     }
     shared.wake_large();
-    shared.heard.notify_waiters();
+    shared.acknowledged.notify_waiters();
     Ok(())
 }
 
-/// The next batch of any lane of such connections.
+/// Waits for the next batch on any lane that a connection of this kind carries.
 async fn next_batch(shared: &LanesInner, kind: ConnectionPurpose) -> (usize, Bytes) {
     poll_fn(|context| {
-        let batch = lanes_of(kind).find_map(|lane| Some((lane, shared.take_batch_if_heard(lane, context.waker())?)));
+        let batch =
+            lanes_of(kind).find_map(|lane| Some((lane, shared.take_batch_if_responsive(lane, context.waker())?)));
         batch.map_or(Poll::Pending, Poll::Ready)
     })
     .await

@@ -22,11 +22,11 @@ pub(in crate::quic) struct ConnectionEnd {
     pub(super) next: Mutex<u64>,
     pub(super) serve: Mutex<Option<Arc<dyn ServePeer>>>,
     pub(super) early: Mutex<Vec<PacketBody>>,
-    /// What lanes send, each behind its stream's number.
+    /// The data received from lanes, with the number of each piece's stream.
     pub(super) carried: StreamInbox<(u64, Bytes)>,
 }
 
-/// What this end waits for, or serves.
+/// A request that this end waits for or serves.
 pub(super) enum EndStream {
     Answer(oneshot::Sender<Bytes>),
     Subscription(Arc<StreamInbox>),
@@ -34,13 +34,13 @@ pub(super) enum EndStream {
 }
 
 pub(super) struct StreamInbox<T = Bytes> {
-    came: Notify,
+    arrived: Notify,
     bodies: Mutex<(VecDeque<T>, bool)>,
 }
 
 impl<T> Default for StreamInbox<T> {
     fn default() -> Self {
-        Self { came: Notify::new(), bodies: Mutex::default() }
+        Self { arrived: Notify::new(), bodies: Mutex::default() }
     }
 }
 
@@ -50,7 +50,7 @@ impl fmt::Debug for ConnectionEnd {
     }
 }
 
-/// A connection that was not taken into use closes with its last handle.
+/// Closes the connection when its last handle is dropped, unless it is being served.
 #[derive(Debug)]
 pub(in crate::quic) struct HeldEnd(pub(in crate::quic) Arc<ConnectionEnd>);
 
@@ -90,7 +90,7 @@ impl ConnectionEnd {
         }
     }
 
-    /// Everything that waits fails.
+    /// Marks the connection as closed, and fails all pending operations.
     pub(super) fn end(&self, why: ConnectionClosed) {
         self.closed.send_if_modified(|closed| {
             let first = closed.is_none();
@@ -100,18 +100,18 @@ impl ConnectionEnd {
         for stream in std::mem::take(&mut *self.streams.lock()).into_values() {
             match stream {
                 EndStream::Answer(_) => {}
-                EndStream::Subscription(inbox) => inbox.came.notify_one(),
+                EndStream::Subscription(inbox) => inbox.arrived.notify_one(),
                 EndStream::Served(gone) => gone.notify_one(),
             }
         }
-        self.carried.came.notify_one();
+        self.carried.arrived.notify_one();
         *self.serve.lock() = None;
         if let Some(port) = self.port.upgrade() {
             port.ends.lock().remove(&self.line);
         }
     }
 
-    /// Begins to answer the peer; what came before is answered now.
+    /// Starts to serve the peer, beginning with the requests that have already arrived.
     pub(in crate::quic) fn serve(self: &Arc<Self>, serve: Arc<dyn ServePeer>) {
         if self.is_open() {
             *self.serve.lock() = Some(serve);
@@ -131,7 +131,7 @@ impl ConnectionEnd {
             }
             PacketBody::Answer { id, body } => {
                 if let Some(EndStream::Answer(wait)) = self.streams.lock().remove(&id) {
-                    // It may have been given up.
+                    // The caller may have stopped waiting.
                     drop(wait.send(body));
                 }
             }
@@ -144,7 +144,7 @@ impl ConnectionEnd {
             }
             PacketBody::Carried { stream, body } => {
                 self.carried.bodies.lock().0.push_back((stream, body));
-                self.carried.came.notify_one();
+                self.carried.arrived.notify_one();
             }
             PacketBody::Dial { .. } | PacketBody::Accepted { .. } | PacketBody::Close { .. } => {}
         }
@@ -157,7 +157,7 @@ impl ConnectionEnd {
                 bodies.1 |= body.is_none();
                 bodies.0.extend(body);
             }
-            inbox.came.notify_one();
+            inbox.arrived.notify_one();
         }
     }
 
@@ -174,7 +174,7 @@ impl ConnectionEnd {
             }
             PacketBody::Request { id, body, .. } => {
                 let gone = Arc::new(Notify::new());
-                // The asker's numbers are its own: those of what is served here are told apart.
+                // The peer chose this id. It cannot collide with this end's ids, which have the other parity.
                 self.streams.lock().insert(id, EndStream::Served(gone.clone()));
                 let serving = serve.subscribe(&self.peer, body, Publisher::simulated(end.clone(), id));
                 tokio::spawn(async move {
@@ -194,7 +194,7 @@ impl ConnectionEnd {
         let id = {
             let mut next = self.next.lock();
             *next += 1;
-            // Both ends number streams, the lower node's are odd.
+            // Both ends number streams. The lower node uses the odd numbers.
             let me = self.port.upgrade().map_or(NodeId(0), |port| port.identity.node());
             *next * 2 + u64::from(me < self.peer.node)
         };
@@ -234,12 +234,12 @@ impl ConnectionEnd {
         Ok(())
     }
 
-    /// Sends a piece of a lane's stream; the pieces of one arrive in order.
+    /// Sends a piece of a lane's stream. The pieces of one stream arrive in order.
     pub(in crate::quic) fn carry(&self, stream: usize, body: Bytes) {
         self.send(PacketBody::Carried { stream: stream as u64, body });
     }
 
-    /// The next piece of any stream that the peer sends.
+    /// Waits for the peer's next piece on any stream.
     pub(in crate::quic) async fn carried(&self) -> io::Result<(usize, Bytes)> {
         loop {
             if let Some((stream, body)) = self.carried.bodies.lock().0.pop_front() {
@@ -248,7 +248,7 @@ impl ConnectionEnd {
             if !self.is_open() {
                 return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the connection was lost"));
             }
-            self.carried.came.notified().await;
+            self.carried.arrived.notified().await;
         }
     }
 
@@ -286,7 +286,7 @@ impl Subscribed {
             if !self.end.is_open() {
                 return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the connection was lost"));
             }
-            self.inbox.came.notified().await;
+            self.inbox.arrived.notified().await;
         }
     }
 }

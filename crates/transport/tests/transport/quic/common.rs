@@ -16,16 +16,16 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Waits for what must come.
+/// Waits for a future, and panics on a timeout.
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("it did not happen in time")
+    tokio::time::timeout(TIMEOUT, what).await.expect("it did not happen in time")
 }
 
 /// Polls until `condition` holds.
 pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !condition() {
         assert!(tokio::time::Instant::now() < deadline, "{what} did not happen in time");
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -41,16 +41,16 @@ pub(crate) fn identity(authority: &Authority, key: &NodeKey, issued: SystemTime)
     Identity::new(key.clone(), leaf, vec![authority.certificate().clone()]).unwrap()
 }
 
-pub(crate) struct TestDoor {
+pub(crate) struct TestAcceptor {
     sender: mpsc::Sender<Connection>,
     pub(crate) refusal: Mutex<Option<String>>,
     pub(crate) admit: Option<Arc<dyn Admit>>,
-    /// Whether this agent follows a later recovery that a peer goes by.
+    /// Whether this agent adopts a peer's later recovery.
     pub(crate) follows: AtomicBool,
     pub(crate) recovery: GoesBy,
 }
 
-impl Acceptor for TestDoor {
+impl Acceptor for TestAcceptor {
     fn admits(&self, _: &Peer, _: ConnectionPurpose) -> Result<(), String> {
         self.refusal.lock().unwrap().clone().map_or(Ok(()), Err)
     }
@@ -73,7 +73,7 @@ impl Acceptor for TestDoor {
 pub(crate) struct Agent {
     pub(crate) endpoint: Endpoint,
     pub(crate) address: SocketAddr,
-    pub(crate) acceptor: Arc<TestDoor>,
+    pub(crate) acceptor: Arc<TestAcceptor>,
     pub(crate) accepted: mpsc::Receiver<Connection>,
 }
 
@@ -91,7 +91,7 @@ impl Agent {
         let endpoint = Endpoint::on(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), identity, settings).unwrap();
         let (sender, accepted) = mpsc::channel(16);
         let (refusal, follows) = (Mutex::default(), AtomicBool::default());
-        let acceptor = Arc::new(TestDoor { sender, refusal, admit, follows, recovery });
+        let acceptor = Arc::new(TestAcceptor { sender, refusal, admit, follows, recovery });
         endpoint.listen(acceptor.clone());
         Self { address: endpoint.local_address().unwrap(), endpoint, acceptor, accepted }
     }
@@ -100,14 +100,14 @@ impl Agent {
         self.endpoint.identity().node()
     }
 
-    /// A connection as both ends have it.
+    /// Dials `other`, and returns both ends of the connection.
     pub(crate) async fn dial(&self, other: &mut Self, kind: ConnectionPurpose) -> (Connection, Connection) {
         let dialled = soon(self.endpoint.dial(other.address, other.node(), kind)).await.unwrap();
         (dialled, soon(other.accepted.recv()).await.unwrap())
     }
 }
 
-/// A QUIC client without any certificate, that believes everybody: what an attacker has.
+/// Returns a QUIC client without a certificate. With `stranger_config`, it trusts every server.
 pub(crate) fn stranger() -> quinn::Endpoint {
     quinn::Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).unwrap()
 }
@@ -117,13 +117,13 @@ pub(crate) fn stranger_config(protocol: &str) -> quinn::ClientConfig {
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(credulous())
+        .with_custom_certificate_verifier(accept_any_server())
         .with_no_client_auth();
     tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
     quinn::ClientConfig::new(Arc::new(quinn::crypto::rustls::QuicClientConfig::try_from(tls).unwrap()))
 }
 
-/// A QUIC server with any certificates and any protocol.
+/// Starts a QUIC server with the given certificates and protocol.
 pub(crate) fn server(chain: Vec<Certificate>, key: &NodeKey, protocol: &[u8]) -> (quinn::Endpoint, SocketAddr) {
     let mut tls = rustls::ServerConfig::builder_with_provider(odeon_transport::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -139,8 +139,8 @@ pub(crate) fn server(chain: Vec<Certificate>, key: &NodeKey, protocol: &[u8]) ->
     (server, address)
 }
 
-pub(crate) fn credulous() -> Arc<dyn rustls::client::danger::ServerCertVerifier> {
-    Arc::new(Credulous)
+pub(crate) fn accept_any_server() -> Arc<dyn rustls::client::danger::ServerCertVerifier> {
+    Arc::new(AcceptAnyServer)
 }
 
 pub(crate) fn private(key: &NodeKey) -> rustls::pki_types::PrivateKeyDer<'static> {
@@ -148,9 +148,9 @@ pub(crate) fn private(key: &NodeKey) -> rustls::pki_types::PrivateKeyDer<'static
 }
 
 #[derive(Debug)]
-struct Credulous;
+struct AcceptAnyServer;
 
-impl rustls::client::danger::ServerCertVerifier for Credulous {
+impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &rustls::pki_types::CertificateDer<'_>,

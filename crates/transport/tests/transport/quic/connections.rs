@@ -14,7 +14,7 @@ use std::{
 };
 
 #[tokio::test]
-async fn two_agents_know_each_other_by_certificate() {
+async fn agents_identify_each_other_by_certificate() {
     let authority = authority(7);
     let a = Agent::start(&authority);
     let mut b = Agent::with(identity(&authority, &NodeKey::create().unwrap(), SystemTime::now()), 42, None);
@@ -32,7 +32,7 @@ async fn two_agents_know_each_other_by_certificate() {
 }
 
 #[tokio::test]
-async fn another_convention_is_refused_by_name() {
+async fn dialler_refuses_and_names_another_cluster() {
     let (ours, theirs) = (authority(0xaaaa), authority(0xbbbb));
     let (a, b) = (Agent::start(&ours), Agent::start(&theirs));
     let error = soon(a.endpoint.dial(b.address, b.node(), ConnectionPurpose::Control)).await.unwrap_err();
@@ -43,16 +43,16 @@ async fn another_convention_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_convention_is_refused_by_name_by_the_acceptor_too() {
+async fn acceptor_refuses_and_names_another_cluster() {
     let (ours, theirs) = (authority(0xaaaa), authority(0xbbbb));
     let (key, a) = (NodeKey::create().unwrap(), Agent::start(&ours));
-    // A dialler that does not mind whom it meets still shows its certificate.
+    // A dialler that accepts any server still presents its own certificate.
     let leaf = theirs.issue(key.public(), Role::Voter, SystemTime::now()).unwrap();
     let mut tls = rustls::ClientConfig::builder_with_provider(odeon_transport::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(super::common::credulous())
+        .with_custom_certificate_verifier(super::common::accept_any_server())
         .with_client_auth_cert(vec![leaf], super::common::private(&key))
         .unwrap();
     tls.alpn_protocols = vec![b"odeon/1".to_vec()];
@@ -65,7 +65,7 @@ async fn a_certificate_of_another_convention_is_refused_by_name_by_the_acceptor_
 }
 
 #[tokio::test]
-async fn without_certificate_there_is_only_joining() {
+async fn peer_without_a_certificate_cannot_use_member_protocols() {
     let mut a = Agent::start(&authority(7));
     let stranger = stranger();
     for protocol in ["odeon/1", "odeon-data/1"] {
@@ -81,7 +81,7 @@ async fn without_certificate_there_is_only_joining() {
 }
 
 #[tokio::test]
-async fn an_address_that_was_given_to_another_host_is_said() {
+async fn reassigned_address_is_reported() {
     let authority = authority(7);
     let (a, b) = (Agent::start(&authority), Agent::start(&authority));
     let error = soon(a.endpoint.dial(b.address, NodeId(1), ConnectionPurpose::Data)).await.unwrap_err();
@@ -101,7 +101,7 @@ async fn an_expired_certificate_is_refused_at_both_ends() {
 }
 
 #[tokio::test]
-async fn the_doors_refusal_reaches_the_dialler() {
+async fn acceptors_refusal_reaches_the_dialler() {
     let authority = authority(7);
     let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
     *b.acceptor.refusal.lock().unwrap() = Some("the host was evicted".into());
@@ -113,7 +113,7 @@ async fn the_doors_refusal_reaches_the_dialler() {
 }
 
 #[tokio::test]
-async fn another_protocol_version_is_said() {
+async fn protocol_version_mismatch_is_reported() {
     let authority = authority(7);
     let a = Agent::start(&authority);
     // Dialled by a later version.
@@ -141,14 +141,14 @@ async fn another_protocol_version_is_said() {
         boot: Boot(1),
         witness: false,
         details: Vec::new(),
-        within: super::common::PATIENCE,
+        within: super::common::TIMEOUT,
     };
     assert_eq!(soon(join(address, ask)).await.unwrap_err(), JoinError::OtherVersion { address });
     serving.abort();
 }
 
 #[tokio::test]
-async fn what_is_from_before_a_recovery_does_not_meet_what_is_from_after_it() {
+async fn agents_with_different_recoveries_do_not_connect() {
     let authority = authority(7);
     let (mut old, mut new) = (Agent::start(&authority), Agent::start(&authority));
     // A peer that claims a recovery without a valid proof is rejected, whether it dials or is dialled.
@@ -168,7 +168,7 @@ async fn what_is_from_before_a_recovery_does_not_meet_what_is_from_after_it() {
     assert_eq!(ahead, DialError::OtherRecovery { address: on, has: recovery, wants: 0 });
     let behind = soon(new.endpoint.dial(back, old.node(), ConnectionPurpose::Data)).await.unwrap_err();
     assert_eq!(behind, DialError::OtherRecovery { address: back, has: Recovery::default(), wants: 5 });
-    assert!(old.accepted.try_recv().is_err() && new.accepted.try_recv().is_err(), "no door let anything in");
+    assert!(old.accepted.try_recv().is_err() && new.accepted.try_recv().is_err(), "no connection was accepted");
     // A refused peer cannot make the agent adopt its recovery.
     old.acceptor.follows.store(true, Ordering::Relaxed);
     *old.acceptor.refusal.lock().unwrap() = Some("this host was evicted".into());
@@ -182,7 +182,7 @@ async fn what_is_from_before_a_recovery_does_not_meet_what_is_from_after_it() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unreachable() {
+async fn silent_address_is_unreachable() {
     let authority = authority(7);
     let key = NodeKey::create().unwrap();
     let mut settings = Settings::new(Boot(1));
@@ -246,7 +246,7 @@ async fn a_closed_endpoint_leaves_no_tasks() {
 }
 
 #[tokio::test]
-async fn a_knock_tells_whether_a_node_is_reached_and_leaves_its_connections_alone() {
+async fn knock_checks_reachability_without_affecting_connections() {
     let authority = authority(7);
     let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
     let (dialled, _accepted) = a.dial(&mut b, ConnectionPurpose::Control).await;
@@ -254,16 +254,16 @@ async fn a_knock_tells_whether_a_node_is_reached_and_leaves_its_connections_alon
     soon(knock(b.node())).await.unwrap().unwrap();
     let error = soon(knock(NodeId(1))).await.unwrap().unwrap_err();
     assert_eq!(error, DialError::OtherNode { address: b.address, has: b.node(), wants: NodeId(1) });
-    // Whatever the door is handed after the knocks is this.
+    // The first connection that the acceptor receives after the knocks must be this one.
     let (_later, accepted) = a.dial(&mut b, ConnectionPurpose::Data).await;
     assert_eq!(accepted.kind(), ConnectionPurpose::Data);
     assert!(dialled.is_open());
 }
 
 #[tokio::test]
-async fn a_knock_comes_from_a_new_port_and_says_so_where_nobody_answers() {
+async fn knock_uses_a_new_port_and_reports_a_silent_address() {
     let a = Agent::start(&authority(7));
-    // Bound, so that nobody else takes it, and silent.
+    // The socket is bound so that no other test takes its port, and it never replies.
     let nobody = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let within = Duration::from_millis(300);
     let knocked = soon(a.endpoint.knock(nobody.local_addr().unwrap(), NodeId(1), within)).await.unwrap();
@@ -274,7 +274,7 @@ async fn a_knock_comes_from_a_new_port_and_says_so_where_nobody_answers() {
 }
 
 #[tokio::test]
-async fn an_endpoint_knows_what_its_socket_was_granted() {
+async fn endpoint_reports_its_socket_buffer_sizes() {
     let a = Agent::start(&authority(7));
     let has = a.endpoint.socket().unwrap();
     assert_eq!(has.wanted_bytes, Settings::new(Boot(1)).socket_buffer_bytes);

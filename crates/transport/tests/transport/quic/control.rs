@@ -96,7 +96,7 @@ async fn pair() -> Pair {
 const WITHIN: Duration = Duration::from_secs(10);
 
 #[tokio::test]
-async fn both_ends_ask_and_are_answered() {
+async fn both_ends_can_send_requests() {
     let pair = pair().await;
     let big = Bytes::from(vec![7; 3 << 20]);
     for (control, body) in [(&pair.client, Bytes::from_static(b"")), (&pair.client, big.clone()), (&pair.server, big)] {
@@ -120,7 +120,7 @@ async fn requests_do_not_wait_for_each_other_and_time_out_alone() {
 }
 
 #[tokio::test]
-async fn too_many_requests_wait_at_the_asker() {
+async fn excess_requests_wait_at_the_caller() {
     let pair = pair().await;
     let mut asked = tokio::task::JoinSet::new();
     for _ in 0..REQUESTS_MAX + 50 {
@@ -128,7 +128,7 @@ async fn too_many_requests_wait_at_the_asker() {
         asked.spawn(async move { client.request(Bytes::from_static(b"hang"), WITHIN * 2, Ordinary).await });
     }
     super::common::until("as many requests as may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
-    // All that were taken are let go; then the others come in.
+    // Release the accepted requests, which lets the waiting ones in.
     while !asked.is_empty() {
         pair.release.notify_waiters();
         if let Ok(Some(answer)) = tokio::time::timeout(Duration::from_millis(5), asked.join_next()).await {
@@ -138,9 +138,9 @@ async fn too_many_requests_wait_at_the_asker() {
     assert_eq!(pair.running.load(Ordering::SeqCst), REQUESTS_MAX + 50);
 }
 
-/// Others may be waiting for what an urgent request brings about: the directory's log for the places that names ask for.
+/// Ordinary requests may depend on an urgent one. For example, a request to place a name waits for the name directory's log.
 #[tokio::test]
-async fn an_urgent_request_does_not_wait_for_others_even_if_nobody_waits_for_those() {
+async fn urgent_request_does_not_wait_for_abandoned_requests() {
     let pair = pair().await;
     let given_up = Duration::from_millis(50);
     let mut asked = tokio::task::JoinSet::new();
@@ -150,7 +150,7 @@ async fn an_urgent_request_does_not_wait_for_others_even_if_nobody_waits_for_tho
     }
     let outcomes = asked.join_all().await;
     let not_sent = outcomes.iter().filter(|outcome| **outcome == Err(RequestError::Busy(given_up))).count();
-    assert_eq!(not_sent, 2 * REQUESTS_MAX, "the peer is still at the others");
+    assert_eq!(not_sent, 2 * REQUESTS_MAX, "the peer is still handling the others");
     super::common::until("all that may run", || pair.running.load(Ordering::SeqCst) == REQUESTS_MAX).await;
     let late = pair.client.request(Bytes::from_static(b"late"), given_up, Ordinary).await.unwrap_err();
     assert!(late == RequestError::Busy(given_up) && !late.may_have_run());
@@ -160,7 +160,7 @@ async fn an_urgent_request_does_not_wait_for_others_even_if_nobody_waits_for_tho
 }
 
 #[tokio::test]
-async fn what_is_too_big_is_refused_on_either_side() {
+async fn oversized_requests_and_replies_are_refused() {
     let pair = pair().await;
     let body = Bytes::from(vec![0; CONTROL_BYTES_MAX + 1]);
     let error = pair.client.request(body, WITHIN, Ordinary).await.unwrap_err();
@@ -171,7 +171,7 @@ async fn what_is_too_big_is_refused_on_either_side() {
 }
 
 #[tokio::test]
-async fn a_subscription_comes_in_order_and_ends() {
+async fn subscription_delivers_in_order_and_ends() {
     let pair = pair().await;
     let mut subscription = pair.client.subscribe(Bytes::from_static(b"")).await.unwrap();
     for number in 0..1000u32 {
@@ -181,7 +181,7 @@ async fn a_subscription_comes_in_order_and_ends() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_goes_ends_the_publisher() {
+async fn dropping_a_subscription_stops_its_publisher() {
     let pair = pair().await;
     let mut subscription = pair.client.subscribe(Bytes::from_static(b"endless")).await.unwrap();
     soon(subscription.next()).await.unwrap();
@@ -192,7 +192,7 @@ async fn a_subscriber_that_goes_ends_the_publisher() {
 }
 
 #[tokio::test]
-async fn packets_grow_beyond_ethernets_where_the_way_carries_them() {
+async fn packets_exceed_the_ethernet_mtu_if_the_path_allows_it() {
     let pair = pair().await;
     super::common::until("large packets on loopback", || pair.client.datagram_max() > 6000).await;
     let large = Bytes::from(vec![7; 1 << 20]);
@@ -213,7 +213,7 @@ async fn datagrams_go_both_ways_up_to_the_limit() {
 }
 
 #[tokio::test]
-async fn a_lost_connection_fails_what_is_under_way() {
+async fn lost_connection_fails_requests_in_flight() {
     let pair = pair().await;
     let client = pair.client.clone();
     let asked = tokio::spawn(async move { client.request(Bytes::from_static(b"hang"), WITHIN, Ordinary).await });

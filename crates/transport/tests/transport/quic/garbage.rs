@@ -33,7 +33,7 @@ async fn random_datagrams_on_the_port_harm_nothing() {
     for seed in 1..2000 {
         let mut bytes = noise(seed, 1 + (seed as usize * 7) % 1400);
         if seed % 3 == 0 {
-            // The look of a first QUIC packet.
+            // Make it resemble an initial QUIC packet.
             bytes[0] |= 0xc0;
             if let Some(version) = bytes.get_mut(1..5) {
                 version.copy_from_slice(&[0, 0, 0, 1]);
@@ -46,16 +46,16 @@ async fn random_datagrams_on_the_port_harm_nothing() {
     pair.connect().await;
 }
 
-/// A member that speaks raw QUIC: certified, and up to no good.
+/// A member with a valid certificate that uses raw QUIC to violate the protocol.
 pub(crate) struct Rogue {
     pub(crate) connection: quinn::Connection,
-    /// Kept open: a stream that ends is a fault of its own.
+    /// The streams are kept open, because closing one would be a separate violation.
     pub(crate) streams: Vec<quinn::SendStream>,
     _endpoint: quinn::Endpoint,
 }
 
 impl Rogue {
-    /// Dials, shows its certificate, greets as it should.
+    /// Dials, presents its certificate and sends a valid greeting.
     pub(crate) async fn dial(
         authority: &odeon_transport::tls::Authority,
         agent: &mut Agent,
@@ -67,7 +67,7 @@ impl Rogue {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(super::common::credulous())
+            .with_custom_certificate_verifier(super::common::accept_any_server())
             .with_client_auth_cert(vec![leaf], super::common::private(&key))
             .unwrap();
         tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
@@ -92,7 +92,7 @@ impl Rogue {
         self.streams.push(stream);
     }
 
-    /// The code and text with which the agent closed.
+    /// Returns the code and the text with which the agent closed the connection.
     async fn closed(&self) -> (u32, String) {
         match soon(self.connection.closed()).await {
             quinn::ConnectionError::ApplicationClosed(close) => (
@@ -165,8 +165,8 @@ async fn garbage_on_a_data_connection_closes_only_that_one() {
 
 #[tokio::test]
 async fn garbage_on_a_control_connection_closes_only_that_one() {
-    struct Nobody;
-    impl odeon_transport::quic::ServePeer for Nobody {
+    struct Ignore;
+    impl odeon_transport::quic::ServePeer for Ignore {
         fn request(
             &self,
             _: &odeon_transport::quic::Peer,
@@ -190,7 +190,7 @@ async fn garbage_on_a_control_connection_closes_only_that_one() {
     oversized.extend((CONTROL_BYTES_MAX as u32 + 1).to_le_bytes());
     for (words, bytes) in [("exceeds the limit", oversized), ("unknown kind 9", vec![9, 0, 0, 0, 0])] {
         let (rogue, accepted) = Rogue::dial(&authority, &mut agent, "odeon/1").await;
-        let _control = odeon_transport::quic::Control::start(accepted, Arc::new(Nobody));
+        let _control = odeon_transport::quic::Control::start(accepted, Arc::new(Ignore));
         let (mut send, _receive) = rogue.connection.open_bi().await.unwrap();
         send.write_all(&bytes).await.unwrap();
         let (code, text) = rogue.closed().await;
@@ -201,7 +201,7 @@ async fn garbage_on_a_control_connection_closes_only_that_one() {
 }
 
 #[tokio::test]
-async fn a_request_that_was_cut_off_is_never_answered() {
+async fn truncated_request_is_never_handled() {
     let authority = authority(7);
     let mut agent = Agent::start(&authority);
     let (rogue, accepted) = Rogue::dial(&authority, &mut agent, "odeon/1").await;
@@ -258,14 +258,14 @@ async fn an_oversized_or_random_join_request_is_refused() {
 }
 
 #[tokio::test]
-async fn a_stranger_can_fill_no_memory() {
+async fn unauthenticated_peer_cannot_exhaust_memory() {
     let agent = Agent::start(&authority(7));
     let stranger = stranger();
     let connecting = stranger.connect_with(stranger_config("odeon-join/1"), agent.address, "any.internal").unwrap();
     let connection = soon(connecting).await.unwrap();
     let mut written = 0;
     let mut streams = Vec::new();
-    // Streams that nobody reads: together they hold no more than the window.
+    // The agent reads none of these streams, and buffers at most one receive window for all of them.
     while streams.len() < 64 {
         let mut stream = soon(connection.open_uni()).await.unwrap();
         let more = tokio::time::timeout(std::time::Duration::from_millis(100), stream.write(&[0; 64 << 10])).await;

@@ -14,7 +14,7 @@ use odeon_protocol::{
 use odeon_transport::quic::Lanes;
 use std::sync::Arc;
 
-/// Two others still reach each other.
+/// Checks that two other agents can still exchange a frame.
 async fn is_undisturbed(pair: &Pair, number: u32) {
     pair.to_b.send(0, frame(0, number, 10)).unwrap();
     until("the frame", || pair.at_b.count() == u64::from(number) + 1).await;
@@ -55,14 +55,14 @@ async fn a_peer_that_stops_reading_fills_its_own_lanes_only() {
             Class::Urgent => (LANE_BYTES_MAX, LARGE_LANE_BYTES_MAX),
             _ => (LANE_KEPT_BYTES + LANE_QUEUE_BYTES, 2 * LARGE_LANE_BYTES),
         };
-        // Each of the two limits may be passed by one frame.
+        // Each of the two limits may be exceeded by one frame.
         let most = LARGE_LANE * (small + (400 << 10)) + large + (10 << 20);
         assert!(lanes.queued() <= most, "{} bytes wait", lanes.queued());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_from_a_peer_is_taken_and_disturbs_nobody() {
+async fn flood_is_received_without_disturbing_other_peers() {
     let authority = authority(7);
     let mut agent = Agent::start(&authority);
     let mut pair = Pair::new();

@@ -22,7 +22,7 @@ use std::{
 
 type Stored = (StoredSecret, Role, Option<Denied>);
 
-/// A directory of tokens and members, as small as can be.
+/// A minimal registry of tokens and members.
 struct Registry {
     authority: Arc<Authority>,
     tokens: Mutex<HashMap<TokenId, Stored>>,
@@ -130,7 +130,7 @@ impl Setup {
 }
 
 #[tokio::test]
-async fn a_token_makes_a_member() {
+async fn valid_token_admits_a_member() {
     let mut setup = setup();
     let joined = setup.try_token(&setup.token(Role::Voter, None)).await.unwrap();
     assert_eq!(joined.convention, setup.authority.convention());
@@ -158,7 +158,7 @@ async fn each_bad_token_is_refused_with_its_reason() {
     let (good, mut forged) = (setup.token(Role::Member, None), setup.token(Role::Member, None));
     forged.id = good.id;
     assert_eq!(setup.try_token(&forged).await.unwrap_err(), setup.refused(Refused::NotProven));
-    // A client's token with the word changed to "voter": the role is proven, and the directory knows better.
+    // A client token whose role was changed to "voter". The proof covers the role, but the registry has the real one.
     let mut client = setup.token(Role::Client, None);
     client.role = Role::Voter;
     let denied = Denied::TokenRole { token: client.id, has: Role::Client, wanted: Role::Voter };
@@ -167,7 +167,7 @@ async fn each_bad_token_is_refused_with_its_reason() {
 }
 
 #[tokio::test]
-async fn the_joiner_says_nothing_to_another_convention() {
+async fn joiner_sends_no_request_to_another_cluster() {
     let setup = setup();
     let elsewhere = authority(0xbad);
     let token = JoinToken::create(Role::Member, elsewhere.pin()).unwrap();
@@ -179,10 +179,10 @@ async fn the_joiner_says_nothing_to_another_convention() {
 }
 
 #[tokio::test]
-async fn a_root_alone_does_not_make_an_agent_of_the_convention() {
+async fn impostor_with_the_public_root_is_refused() {
     let setup = setup();
     let token = setup.token(Role::Member, None);
-    // An impostor: a leaf of its own authority, and the public root of the one it pretends to belong to.
+    // The impostor has a leaf from its own authority, and the public root of the cluster that it claims to belong to.
     let own = authority(0xc0de);
     let key = NodeKey::create().unwrap();
     let chain =
@@ -198,7 +198,7 @@ async fn a_root_alone_does_not_make_an_agent_of_the_convention() {
 }
 
 #[tokio::test]
-async fn a_member_whose_certificate_ran_out_proves_its_key() {
+async fn member_with_an_expired_certificate_rejoins_with_its_key() {
     let setup = setup();
     let by_key = || Credentials::Key { pins: vec![setup.authority.pin()], role: Role::Member };
     let stranger = soon(join(setup.agent.address, setup.ask(by_key()))).await.unwrap_err();
@@ -209,7 +209,7 @@ async fn a_member_whose_certificate_ran_out_proves_its_key() {
 }
 
 #[tokio::test]
-async fn a_proof_is_worth_nothing_on_another_connection() {
+async fn proof_cannot_be_replayed_on_another_connection() {
     let setup = setup();
     let token = setup.token(Role::Member, None);
     setup.try_token(&token).await.unwrap();
@@ -223,7 +223,7 @@ async fn a_proof_is_worth_nothing_on_another_connection() {
 }
 
 #[tokio::test]
-async fn an_agent_that_admits_nobody_says_so() {
+async fn agent_without_a_join_handler_refuses_requests() {
     let authority = authority(7);
     let agent = Agent::start(&authority);
     let token = JoinToken::create(Role::Member, authority.pin()).unwrap();
@@ -233,7 +233,7 @@ async fn an_agent_that_admits_nobody_says_so() {
 }
 
 #[tokio::test]
-async fn nobody_there_and_other_versions_are_told_apart() {
+async fn unreachable_agent_and_version_mismatch_give_different_errors() {
     let setup = setup();
     let token = setup.token(Role::Member, None);
     let free = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -241,7 +241,7 @@ async fn nobody_there_and_other_versions_are_told_apart() {
     ask.within = Duration::from_millis(300);
     let error = soon(join(free.local_addr().unwrap(), ask)).await.unwrap_err();
     assert!(matches!(error, JoinError::Unreachable { .. }) && error.may_pass(), "{error:?}");
-    // A request of another version, from somebody who has pinned the agent properly.
+    // A request with another version, from a client that has the correct pin.
     let stranger = super::common::stranger();
     let config = super::common::stranger_config("odeon-join/1");
     let connection = soon(stranger.connect_with(config, setup.agent.address, "any.internal").unwrap()).await.unwrap();
@@ -252,7 +252,7 @@ async fn nobody_there_and_other_versions_are_told_apart() {
     let answer: odeon_transport::join::JoinAnswer = odeon_protocol::control::decode(&answer).unwrap();
     let refused = Refused::Protocol { has: PROTOCOL_VERSION + 1, wants: PROTOCOL_VERSION };
     assert_eq!(answer, odeon_transport::join::JoinAnswer::Refused(refused));
-    // A peer that knows no form of the join protocol that this one does.
+    // A peer that shares no version of the join protocol with this one.
 }
 
 #[tokio::test]

@@ -101,7 +101,7 @@ impl Pair {
         until("the connection of the lanes", || self.to_a.is_connected() && self.to_b.is_connected()).await;
     }
 
-    /// The connection of large frames.
+    /// Attaches a connection for large frames.
     pub(crate) async fn connect_large(&mut self) {
         let (dialled, accepted) = self.a.dial(&mut self.b, ConnectionPurpose::Large).await;
         self.to_b.attach(dialled);
@@ -142,7 +142,7 @@ async fn a_hundred_thousand_frames_arrive_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn broken_connections_lose_double_and_reorder_nothing() {
+async fn broken_connections_never_lose_duplicate_or_reorder_frames() {
     const FRAMES: u32 = 20_000;
     let mut pair = Pair::new();
     pair.connect().await;
@@ -171,7 +171,7 @@ async fn broken_connections_lose_double_and_reorder_nothing() {
 }
 
 #[tokio::test]
-async fn a_new_connection_replaces_one_that_seems_to_live() {
+async fn new_connection_replaces_an_open_one() {
     let mut pair = Pair::new();
     pair.connect().await;
     for sequence in 0..100 {
@@ -217,14 +217,14 @@ async fn large_frames_travel_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_frames_pass_a_large_one_and_its_own_flow_does_not() {
+async fn only_other_flows_overtake_a_large_frame() {
     let mut pair = Pair::new();
     for (sequence, size) in [(0, 10), (1, 60 << 20), (2, 10)] {
         send(&pair.to_b, 0, sequence, size).await;
     }
     pair.connect().await;
     pair.connect_large().await;
-    // Of the same lane.
+    // This flow uses the same lane.
     let flow = LARGE_LANE as u32;
     for sequence in 0..3 {
         send(&pair.to_b, flow, sequence, 10).await;
@@ -239,7 +239,7 @@ async fn small_frames_pass_a_large_one_and_its_own_flow_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_frames_keep_their_place_over_broken_connections() {
+async fn large_frames_stay_in_order_across_broken_connections() {
     const FRAMES: u32 = 400;
     let mut pair = Pair::new();
     pair.connect().await;
@@ -276,7 +276,7 @@ async fn large_frames_keep_their_place_over_broken_connections() {
 }
 
 #[tokio::test]
-async fn a_large_frame_waits_for_its_connection_and_holds_nobody_else() {
+async fn large_frame_waits_for_its_connection_without_blocking_other_flows() {
     let mut pair = Pair::new();
     pair.connect().await;
     for (flow, sequence, size) in [(0, 0, 1 << 20), (0, 1, 10), (1, 0, 10)] {
@@ -291,7 +291,7 @@ async fn a_large_frame_waits_for_its_connection_and_holds_nobody_else() {
 }
 
 #[tokio::test]
-async fn new_lanes_of_a_peer_number_large_frames_anew() {
+async fn new_session_restarts_the_numbering_of_large_frames() {
     let mut pair = Pair::new();
     pair.connect().await;
     pair.connect_large().await;
@@ -301,7 +301,7 @@ async fn new_lanes_of_a_peer_number_large_frames_anew() {
     soon(pair.to_b.drained()).await;
     pair.at_a = Arc::default();
     pair.to_b = Lanes::new(pair.b.node(), Boot(1), pair.at_a.clone());
-    // The connection of the others is there first: what it says must not count for large frames.
+    // The data connection is attached first. Its resume message must not apply to the lane of large frames.
     pair.connect().await;
     for sequence in 3..6 {
         send(&pair.to_b, 0, sequence, 1 << 20).await;
@@ -313,7 +313,7 @@ async fn new_lanes_of_a_peer_number_large_frames_anew() {
 }
 
 #[tokio::test]
-async fn connections_of_large_frames_are_carried_by_a_runtime_of_their_own() {
+async fn connections_for_large_frames_use_their_own_runtime() {
     let large = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let alive = || large.metrics().num_alive_tasks();
     let authority = authority(7);
@@ -332,7 +332,7 @@ async fn connections_of_large_frames_are_carried_by_a_runtime_of_their_own() {
 }
 
 #[tokio::test]
-async fn what_is_given_up_is_told_apart_and_later_frames_arrive() {
+async fn abandoned_frames_are_classified_and_later_frames_arrive() {
     let mut pair = Pair::new();
     pair.connect().await;
     send(&pair.to_b, 0, 0, 10).await;
@@ -352,7 +352,7 @@ async fn what_is_given_up_is_told_apart_and_later_frames_arrive() {
 }
 
 #[tokio::test]
-async fn a_peer_that_forgot_its_counts_is_understood() {
+async fn lanes_resume_with_a_peer_that_lost_its_counts() {
     let mut pair = Pair::new();
     pair.connect().await;
     for sequence in 0..10 {
@@ -361,7 +361,7 @@ async fn a_peer_that_forgot_its_counts_is_understood() {
     }
     soon(pair.to_b.drained()).await;
     soon(pair.to_a.drained()).await;
-    // The same boot, new lanes: nothing that was acknowledged comes again, and the new numbering is taken.
+    // New lanes of the same incarnation. Acknowledged frames are not sent again, and the new numbering is accepted.
     pair.at_a = Arc::default();
     pair.to_b = Lanes::new(pair.b.node(), Boot(1), pair.at_a.clone());
     pair.connect().await;
