@@ -50,6 +50,8 @@ impl ServePeer for Service {
                 if publisher.send(number.to_le_bytes().to_vec().into()).await.is_err() {
                     return;
                 }
+                // Filling the send window without yielding can block the test's only thread for longer than the idle timeout.
+                tokio::task::yield_now().await;
             }
         })
     }
