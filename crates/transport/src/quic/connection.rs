@@ -1,12 +1,14 @@
 //! A connection that has completed the greeting, and the information about its peer.
 
+#[cfg(feature = "simulation")]
 use super::simulated;
 use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
 use quinn::{ConnectionError, VarInt};
+#[cfg(feature = "simulation")]
+use std::sync::Arc;
 use std::{
     fmt,
     net::SocketAddr,
-    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -176,6 +178,7 @@ pub struct Connection {
 #[derive(Clone, Debug)]
 pub(super) enum ConnectionInner {
     Quic(quinn::Connection),
+    #[cfg(feature = "simulation")]
     Simulated(Arc<simulated::HeldEnd>),
 }
 
@@ -184,6 +187,7 @@ impl Connection {
         Self { inner: ConnectionInner::Quic(inner), peer, kind, dialled }
     }
 
+    #[cfg(feature = "simulation")]
     pub(super) fn simulated(end: Arc<simulated::ConnectionEnd>, kind: ConnectionPurpose, dialled: bool) -> Self {
         let peer = end.peer().clone();
         Self { inner: ConnectionInner::Simulated(Arc::new(simulated::HeldEnd(end))), peer, kind, dialled }
@@ -218,6 +222,7 @@ impl Connection {
     pub fn is_open(&self) -> bool {
         match &self.inner {
             ConnectionInner::Quic(connection) => connection.close_reason().is_none(),
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => held.0.is_open(),
         }
     }
@@ -226,6 +231,7 @@ impl Connection {
     pub async fn closed(&self) -> ConnectionClosed {
         match &self.inner {
             ConnectionInner::Quic(connection) => connection.closed().await.into(),
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => held.0.closed().await,
         }
     }
@@ -237,6 +243,7 @@ impl Connection {
             // Closing it again would overwrite the original reason.
             ConnectionInner::Quic(connection) if self.is_open() => connection.close(code.into(), text.as_bytes()),
             ConnectionInner::Quic(_) => {}
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => held.0.close(code, text),
         }
     }
@@ -246,6 +253,7 @@ impl Connection {
     pub fn rtt(&self) -> Duration {
         match &self.inner {
             ConnectionInner::Quic(connection) => connection.rtt(),
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(_) => Duration::ZERO,
         }
     }

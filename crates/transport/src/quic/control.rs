@@ -9,9 +9,11 @@
 
 mod answer;
 
+#[cfg(feature = "simulation")]
+use super::simulated;
 use super::{
     connection::{CloseCode, Connection, ConnectionClosed, ConnectionInner, ConnectionPurpose, Peer},
-    message, simulated,
+    message,
 };
 use crate::BoxFuture;
 use answer::{answer_all, receive_datagrams};
@@ -149,6 +151,7 @@ impl Control {
                 tokio::spawn(answer_all(quic.clone(), connection.peer().clone(), serve.clone()));
                 tokio::spawn(receive_datagrams(quic.clone(), connection.peer().clone(), serve));
             }
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => held.0.serve(serve),
         }
         Self { connection, room: Arc::default(), runtime: runtime::Handle::current() }
@@ -198,6 +201,7 @@ impl Control {
             ConnectionInner::Quic(quic) => {
                 ControlAnswers::Quic(ask(quic, SUBSCRIBE, body).await.map_err(|why| lost(quic, &why, false))?)
             }
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => ControlAnswers::Simulated(held.0.subscribe(body)?),
         };
         Ok(Subscription { answers, _connection: self.connection.clone() })
@@ -209,14 +213,14 @@ impl Control {
     /// See [`DatagramError`].
     pub fn datagram(&self, body: Bytes) -> Result<(), DatagramError> {
         let bytes = body.len();
-        let quic = match self.connection.inner() {
-            ConnectionInner::Quic(quic) => quic,
-            ConnectionInner::Simulated(held) => return held.0.datagram(body).then_some(()).ok_or(DatagramError::Lost),
-        };
-        quic.send_datagram(body).map_err(|error| match error {
-            quinn::SendDatagramError::TooLarge => DatagramError::TooBig { bytes, max: self.datagram_max() },
-            _ => DatagramError::Lost,
-        })
+        match self.connection.inner() {
+            ConnectionInner::Quic(quic) => quic.send_datagram(body).map_err(|error| match error {
+                quinn::SendDatagramError::TooLarge => DatagramError::TooBig { bytes, max: self.datagram_max() },
+                _ => DatagramError::Lost,
+            }),
+            #[cfg(feature = "simulation")]
+            ConnectionInner::Simulated(held) => held.0.datagram(body).then_some(()).ok_or(DatagramError::Lost),
+        }
     }
 
     /// Returns the current size limit of a datagram. It is about 1160 bytes at first, and grows once the path's MTU has been measured.
@@ -224,6 +228,7 @@ impl Control {
     pub fn datagram_max(&self) -> usize {
         match self.connection.inner() {
             ConnectionInner::Quic(quic) => quic.max_datagram_size().unwrap_or(0),
+            #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(_) => simulated::DATAGRAM_MAX,
         }
     }
@@ -240,10 +245,14 @@ impl Control {
 }
 
 async fn exchange(connection: &Connection, body: Bytes, urgency: Urgency) -> Result<Bytes, RequestError> {
-    let quic = match connection.inner() {
-        ConnectionInner::Quic(quic) => quic,
-        ConnectionInner::Simulated(held) => return held.0.request(body).await,
-    };
+    match connection.inner() {
+        ConnectionInner::Quic(quic) => exchange_over_quic(quic, body, urgency).await,
+        #[cfg(feature = "simulation")]
+        ConnectionInner::Simulated(held) => held.0.request(body).await,
+    }
+}
+
+async fn exchange_over_quic(quic: &quinn::Connection, body: Bytes, urgency: Urgency) -> Result<Bytes, RequestError> {
     let kind = if urgency == Urgency::Urgent { URGENT } else { REQUEST };
     let mut receive = ask(quic, kind, body).await.map_err(|why| lost(quic, &why, false))?;
     match message::read(&mut receive, CONTROL_BYTES_MAX).await {
@@ -280,6 +289,7 @@ pub struct Subscription {
 #[derive(Debug)]
 enum ControlAnswers {
     Quic(quinn::RecvStream),
+    #[cfg(feature = "simulation")]
     Simulated(simulated::Subscribed),
 }
 
@@ -291,6 +301,7 @@ impl Subscription {
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         match &mut self.answers {
             ControlAnswers::Quic(receive) => Ok(message::read(receive, CONTROL_BYTES_MAX).await?.map(|(_, body)| body)),
+            #[cfg(feature = "simulation")]
             ControlAnswers::Simulated(subscribed) => subscribed.next().await,
         }
     }
@@ -303,10 +314,12 @@ pub struct Publisher {
 
 enum Subscriber {
     Quic(quinn::SendStream),
+    #[cfg(feature = "simulation")]
     Simulated(Arc<simulated::ConnectionEnd>, u64),
 }
 
 impl Publisher {
+    #[cfg(feature = "simulation")]
     pub(super) const fn simulated(end: Arc<simulated::ConnectionEnd>, id: u64) -> Self {
         Self { subscriber: Subscriber::Simulated(end, id) }
     }
@@ -321,6 +334,7 @@ impl Publisher {
         }
         match &mut self.subscriber {
             Subscriber::Quic(send) => message::write(send, ANSWER, body).await,
+            #[cfg(feature = "simulation")]
             Subscriber::Simulated(end, id) => end.publish(*id, body),
         }
     }
@@ -330,6 +344,7 @@ impl fmt::Debug for Publisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.subscriber {
             Subscriber::Quic(send) => write!(f, "Publisher({})", send.id()),
+            #[cfg(feature = "simulation")]
             Subscriber::Simulated(_, id) => write!(f, "Publisher({id})"),
         }
     }

@@ -1,11 +1,12 @@
 //! The agent's UDP endpoint, which dials and accepts connections, authenticates the peers and exchanges greetings.
 
+#[cfg(feature = "simulation")]
+use super::simulated;
 use super::{
     connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, Peer},
     greeting::{self, ConnectionGreeting},
     places::HandshakeSlots,
     settings::{EndpointError, RECEIVE_WINDOW, Settings, no_common_protocol},
-    simulated,
     socket::{SocketFacts, SocketView, endpoint_on},
 };
 use crate::{
@@ -14,7 +15,7 @@ use crate::{
     tls::{self, Identity, PeerCertificate, PeerVerifier, Recovery, TlsError},
 };
 use odeon_protocol::{
-    Boot, ConventionId, NodeId, PROTOCOL_VERSION,
+    ConventionId, NodeId, PROTOCOL_VERSION,
     limits::{HANDSHAKES_MAX, JOINS_MAX},
 };
 use parking_lot::Mutex;
@@ -68,6 +69,7 @@ pub struct Endpoint {
 #[derive(Clone, Debug)]
 enum EndpointInner {
     Quic(quinn::Endpoint, Arc<EndpointState>),
+    #[cfg(feature = "simulation")]
     Simulated(simulated::Port),
 }
 
@@ -175,6 +177,7 @@ impl Endpoint {
     }
 
     /// Creates an endpoint on a simulated port.
+    #[cfg(feature = "simulation")]
     #[must_use]
     pub const fn simulated(port: simulated::Port) -> Self {
         Self { inner: EndpointInner::Simulated(port) }
@@ -187,6 +190,7 @@ impl Endpoint {
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         match &self.inner {
             EndpointInner::Quic(endpoint, _) => endpoint.local_addr(),
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => Ok(port.address()),
         }
     }
@@ -196,6 +200,7 @@ impl Endpoint {
     pub fn identity(&self) -> &Arc<Identity> {
         match &self.inner {
             EndpointInner::Quic(_, shared) => &shared.identity,
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => port.identity(),
         }
     }
@@ -205,6 +210,7 @@ impl Endpoint {
     pub fn socket(&self) -> Option<SocketFacts> {
         match &self.inner {
             EndpointInner::Quic(_, shared) => shared.socket.facts(),
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(_) => None,
         }
     }
@@ -214,6 +220,7 @@ impl Endpoint {
     pub fn connections(&self) -> usize {
         match &self.inner {
             EndpointInner::Quic(endpoint, _) => endpoint.open_connections(),
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => port.connections(),
         }
     }
@@ -222,6 +229,7 @@ impl Endpoint {
     pub fn listen(&self, acceptor: Arc<dyn Acceptor>) {
         let (endpoint, shared) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => (endpoint, shared),
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => return port.listen(acceptor),
         };
         let task = tokio::spawn(accept_all(endpoint.clone(), shared.clone(), acceptor));
@@ -245,8 +253,9 @@ impl Endpoint {
                 let within = shared.settings.dial_within;
                 (within, timeout(within, connect(endpoint, shared, address, node, kind)).await)
             }
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => {
-                let within = Settings::new(Boot(0)).dial_within;
+                let within = Settings::new(odeon_protocol::Boot(0)).dial_within;
                 (within, timeout(within, port.dial(address, node, kind)).await)
             }
         };
@@ -264,7 +273,11 @@ impl Endpoint {
         node: NodeId,
         within: Duration,
     ) -> io::Result<Result<(), DialError>> {
-        let EndpointInner::Quic(endpoint, shared) = &self.inner else { return Err(io::ErrorKind::Unsupported.into()) };
+        let (endpoint, shared) = match &self.inner {
+            EndpointInner::Quic(endpoint, shared) => (endpoint, shared),
+            #[cfg(feature = "simulation")]
+            EndpointInner::Simulated(_) => return Err(io::ErrorKind::Unsupported.into()),
+        };
         let stranger = quinn::Endpoint::client((endpoint.local_addr()?.ip(), 0).into())?;
         let reached = timeout(within, handshake(&stranger, shared, (address, node), ConnectionPurpose::Control)).await;
         let reached = reached.unwrap_or_else(|_| Err(unanswered(address, within)));
@@ -275,6 +288,7 @@ impl Endpoint {
     pub async fn close(&self, text: &str) {
         let (endpoint, shared) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => (endpoint, shared),
+            #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => return port.close(text),
         };
         endpoint.close(CloseCode::Done.into(), text.as_bytes());

@@ -28,6 +28,7 @@ pub mod lanes;
 mod message;
 mod places;
 mod settings;
+#[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulated;
 mod socket;

@@ -4,7 +4,6 @@ use super::{
     super::connection::{CloseCode, Connection, ConnectionClosed, ConnectionInner, ConnectionPurpose},
     LanesInner, lanes_of,
     large::LargeProgress,
-    simulation,
 };
 use crate::frame_io::memory;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -77,6 +76,7 @@ impl Resume {
     #[cfg(feature = "simulation")]
     pub(super) const BYTES: usize = RESUME_BYTES;
 
+    #[cfg(feature = "simulation")]
     pub(super) fn session(&self) -> u64 {
         self.session
     }
@@ -148,7 +148,8 @@ async fn carry(
     let kind = connection.kind();
     let inner = match connection.inner() {
         ConnectionInner::Quic(inner) => inner.clone(),
-        ConnectionInner::Simulated(end) => return simulation::carry(shared, &end.0, (kind, generation)).await,
+        #[cfg(feature = "simulation")]
+        ConnectionInner::Simulated(end) => return super::simulation::carry(shared, &end.0, (kind, generation)).await,
     };
     let mut acks_out = inner.open_uni().await?;
     // Acknowledgements have priority, so that busy lanes do not delay them.

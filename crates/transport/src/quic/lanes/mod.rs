@@ -29,6 +29,7 @@ mod inbound;
 mod large;
 mod link;
 mod outbound;
+#[cfg(feature = "simulation")]
 pub mod simulation;
 
 use super::connection::{Connection, ConnectionClosed, ConnectionPurpose};
