@@ -497,5 +497,5 @@ impl ServePeer for Serving {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "simulation"))]
 mod tests;
