@@ -34,6 +34,8 @@ const MAGIC: &str = "odeon state 2\n";
 const MAGIC_1: &str = "odeon state 1\n";
 /// A longer file name is truncated and ends with a hash of the actor's name.
 const FILE_NAME_BYTES: usize = 200;
+/// Whether the usual file system ignores case. Capitals are then encoded too, because `Ann` and `ann` would share a file.
+const IGNORES_CASE: bool = cfg!(target_os = "macos");
 /// No clock produces a larger epoch, and counting on from one could overflow.
 const EPOCH_MAX: u64 = u64::MAX / 2;
 
@@ -110,10 +112,15 @@ impl StateFile {
 
 /// Returns the path of an actor's file. Bytes that are not safe in a file name are percent-encoded.
 pub(super) fn path_of(folder: &Path, name: &str) -> PathBuf {
+    folder.join(file_name(name, IGNORES_CASE))
+}
+
+fn file_name(name: &str, ignores_case: bool) -> String {
     let mut file = String::new();
     for byte in name.bytes() {
         match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => file.push(char::from(byte)),
+            b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' => file.push(char::from(byte)),
+            b'A'..=b'Z' if !ignores_case => file.push(char::from(byte)),
             b'.' if !file.is_empty() => file.push('.'),
             _ => file.push_str(&format!("%{byte:02x}")),
         }
@@ -122,7 +129,7 @@ pub(super) fn path_of(folder: &Path, name: &str) -> PathBuf {
         file.truncate(FILE_NAME_BYTES);
         file.push_str(&format!("-{:016x}", fnv1a(name)));
     }
-    folder.join(file + ".state")
+    file + ".state"
 }
 
 /// Reverses [`path_of`]. Returns `None` if the file name was truncated, or is not that of any actor.
@@ -151,6 +158,11 @@ mod tests {
         assert!(long("a") != long("b") && long("a").len() < 255);
         assert_eq!(name_of(path("a.b/é%").as_ref()).as_deref(), Some("a.b/é%"));
         assert_eq!(name_of(long("a").as_ref()), None);
+    }
+
+    #[test]
+    fn capitals_are_encoded_only_if_the_file_system_ignores_case() {
+        assert_eq!([false, true].map(|ignores_case| file_name("Ann", ignores_case)), ["Ann.state", "%41nn.state"]);
     }
 
     #[test]
