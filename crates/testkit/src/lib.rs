@@ -16,7 +16,7 @@ mod host;
 mod leader;
 pub mod links;
 mod message;
-mod panics;
+pub mod panics;
 mod random;
 pub mod seeds;
 mod simulation;

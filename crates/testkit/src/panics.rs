@@ -12,7 +12,10 @@ thread_local! {
 }
 
 /// Runs a closure on this thread. Any panic becomes an error, even if other code caught it.
-pub(crate) fn watch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+///
+/// # Errors
+/// Returns the message of the first panic.
+pub fn watch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = panic::take_hook();
@@ -31,26 +34,5 @@ pub(crate) fn watch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     match (outcome, FIRST.take()) {
         (Ok(outcome), None) => Ok(outcome),
         (_, first) => Err(first.unwrap_or_else(|| "a panic".to_owned())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_panic_that_a_task_keeps_to_itself_is_an_error() {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let run = |task: fn()| {
-            watch(|| {
-                runtime.block_on(async {
-                    tokio::spawn(async move { task() });
-                    tokio::task::yield_now().await;
-                });
-            })
-        };
-        assert_eq!(run(|| {}), Ok(()));
-        assert!(run(|| panic!("in a task")).unwrap_err().contains("in a task"));
-        assert_eq!(run(|| {}), Ok(()), "that was before");
     }
 }

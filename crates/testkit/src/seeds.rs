@@ -99,21 +99,3 @@ pub fn first_to_find<R, B: Display>(fault: Fault, run: fn(u64) -> Result<R, B>) 
     }
     (seed, found)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn run(seed: u64) -> Result<u64, String> {
-        assert_ne!(seed, 3, "three");
-        if seed == 5 { Err("5: five".to_owned()) } else { Ok(seed) }
-    }
-
-    #[test]
-    fn a_seed_that_panics_is_named_and_hides_no_other() {
-        let all = |seeds| panics::watch(|| run_all(&seeds, run, String::len, String::clone));
-        assert_eq!(all(0..3).map(|reports| reports.len()), Ok(3));
-        let found = all(0..8).unwrap_err();
-        assert!(found.contains("2 of 8 seeds") && found.contains("\n3: ") && found.contains("\n5: five"), "{found}");
-    }
-}

@@ -180,30 +180,3 @@ impl Numbers {
         true
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[track_caller]
-    fn check(numbers: &[u64], gaps: u64, duplicates: u64, reordered: u64) {
-        let mut taken = Numbers::default();
-        numbers.iter().for_each(|&n| taken.take(n));
-        let missing: u64 = taken.missing.iter().map(|(from, end)| end - from).sum();
-        assert_eq!((missing, taken.report.duplicates, taken.report.reordered), (gaps, duplicates, reordered));
-        assert_eq!(taken.report.received, numbers.len() as u64);
-    }
-
-    #[test]
-    fn what_is_lost_doubled_or_out_of_order_is_noticed() {
-        check(&[], 0, 0, 0);
-        check(&[7, 8, 9], 0, 0, 0);
-        check(&[1, 2, 5], 2, 0, 0);
-        check(&[1, 2, 5, 3], 1, 0, 1);
-        check(&[1, 2, 5, 4, 3], 0, 0, 2);
-        check(&[1, 2, 2, 3], 0, 1, 0);
-        check(&[3, 1, 2], 0, 0, 2);
-        check(&[1, 9, 5, 5], 6, 1, 1);
-        check(&[0, u64::MAX], u64::MAX - 1, 0, 0);
-    }
-}

@@ -7,8 +7,8 @@
 use odeon::prelude::*;
 use probe::{
     Add, Alive, Blob, Changes, Claim, Claimant, Claims, Counter, Crasher, Crowd, Echo, Echoer, Enable, Exits, Flood,
-    Gaps, Get, Name, Namer, Next, Panic, Parent, Relay, Send, Sequence, Size, Sleep, Slow, Spawn, Steward, StopChild,
-    Time, Witness,
+    Gaps, Get, Name, Namer, Next, Panic, Parent, Relay, Report, Send, Sequence, Size, Sleep, Slow, Spawn, Steward,
+    StopChild, Time, Witness,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -126,6 +126,32 @@ async fn a_parent_is_told_of_its_childrens_ends() -> odeon::Result {
         tokio::time::sleep(Duration::from_millis(2)).await;
     };
     assert_eq!(as_json(&exits), json!([{"address": children[0], "cause": "stopped"}]));
+    system.stop().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_sequence_detects_lost_duplicated_and_reordered_messages() -> odeon::Result {
+    let system = system();
+    let cases: [(&[u64], u64, u64, u64); 9] = [
+        (&[], 0, 0, 0),
+        (&[7, 8, 9], 0, 0, 0),
+        (&[1, 2, 5], 2, 0, 0),
+        (&[1, 2, 5, 3], 1, 0, 1),
+        (&[1, 2, 5, 4, 3], 0, 0, 2),
+        (&[1, 2, 2, 3], 0, 1, 0),
+        (&[3, 1, 2], 0, 0, 2),
+        (&[1, 9, 5, 5], 6, 1, 1),
+        (&[0, u64::MAX], u64::MAX - 1, 0, 0),
+    ];
+    for (numbers, gaps, duplicates, reordered) in cases {
+        let sequence = system.create::<Sequence>(()).await?;
+        for &n in numbers {
+            sequence.next(Next { n, pad: Arc::default() }).await?;
+        }
+        let expected = Report { received: numbers.len() as u64, gaps, duplicates, reordered };
+        assert_eq!(sequence.gaps(Gaps).await?, expected, "{numbers:?}");
+    }
     system.stop().await;
     Ok(())
 }

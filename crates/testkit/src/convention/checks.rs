@@ -27,23 +27,23 @@
 //! | `journals` | every delivery and reminder has taken effect once, and in order |
 //! | `running` | every name has a running actor |
 
-pub(super) mod agents;
+pub mod agents;
 mod agreement;
 mod bearers;
 mod children;
 mod copies;
-mod former;
+pub mod former;
 mod given_up;
-mod journals;
+pub mod journals;
 mod leases;
-mod ledger;
+pub mod ledger;
 mod live;
 mod memory;
 mod order;
 mod relays;
 mod running;
 mod saved;
-mod workers;
+pub mod workers;
 
 pub(super) use agreement::disagreement;
 pub(super) use leases::may_run;

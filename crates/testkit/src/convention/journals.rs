@@ -15,7 +15,8 @@ const COURIERS: u64 = 1_000_000;
 /// One effect. An order, and the delivery and the reminder that it causes, share an id.
 #[data]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Entry {
+#[allow(missing_docs, reason = "it is public only for the tests of the check")]
+pub enum Entry {
     Sent { id: u64, to: u64, is_direct: bool },
     Received { id: u64 },
     Returned { id: u64 },

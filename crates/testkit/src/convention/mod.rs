@@ -19,8 +19,9 @@
 //!
 //! [`crate::links`] simulates lanes, flows and large messages with its own faults.
 
+mod absence;
 mod actors;
-mod checks;
+pub mod checks;
 mod faults;
 mod journals;
 mod machine;
@@ -33,8 +34,12 @@ mod savers;
 mod stage;
 mod world;
 
+pub use absence::AwayHost;
 pub use faults::{ConventionFault, FAULTS};
+pub use journals::Entry;
 pub use operations::{OPERATIONS, Operation};
+pub use paths::Paths;
+pub use stage::Bears;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 

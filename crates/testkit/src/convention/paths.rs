@@ -24,17 +24,18 @@ const RETRY_DELAY_MAX: Duration = Duration::from_millis(800);
 const GIVEN_UP: Duration = Duration::from_secs(10);
 
 /// See the module documentation.
-#[derive(Debug)]
-pub(super) struct Paths {
+#[derive(Debug, Default)]
+pub struct Paths {
     pub(super) network: SimulatedNetwork,
     pub(super) cut: BTreeSet<HostWay>,
     /// Packets lost, of a hundred.
     pub(super) loss: BTreeMap<HostWay, u64>,
     /// By how much packets are late.
-    pub(super) late: BTreeMap<HostWay, Duration>,
-    /// Those that have not left, and until when what comes later on their ways waits behind them.
+    pub late: BTreeMap<HostWay, Duration>,
+    /// The delayed packets that have not left yet.
     held: BTreeMap<(Time, u64), Packet>,
-    behind: BTreeMap<HostWay, Time>,
+    /// For each path, the time until which later packets wait behind a delayed one.
+    pub behind: BTreeMap<HostWay, Time>,
     due: BTreeMap<(Time, u64), SentPacket>,
     number: u64,
     /// Streams with a packet under way, and what waits behind it.
@@ -53,21 +54,6 @@ struct SentPacket {
 }
 
 impl Paths {
-    pub(super) fn new() -> Self {
-        Self {
-            network: SimulatedNetwork::default(),
-            cut: BTreeSet::new(),
-            loss: BTreeMap::new(),
-            late: BTreeMap::new(),
-            held: BTreeMap::new(),
-            behind: BTreeMap::new(),
-            due: BTreeMap::new(),
-            number: 0,
-            streams: BTreeMap::new(),
-            heard: BTreeMap::new(),
-        }
-    }
-
     /// Sends what agents have said.
     pub(super) fn send(&mut self, now: Time, random: &mut Random) {
         for packet in self.network.take_sent() {
@@ -82,7 +68,7 @@ impl Paths {
     }
 
     /// When a packet leaves that is sent now: never before those that were sent earlier.
-    fn leaves_at(&mut self, way: HostWay, now: Time) -> Time {
+    pub fn leaves_at(&mut self, way: HostWay, now: Time) -> Time {
         if self.late.is_empty() && self.behind.is_empty() {
             return now;
         }
@@ -167,22 +153,4 @@ impl Paths {
 
 fn stream_of(packet: &Packet) -> Option<StreamKey> {
     packet.stream().map(|stream| ((packet.from, packet.to), stream))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nothing_overtakes_a_packet_that_is_late() {
-        let host = |number| SocketAddr::from(([10, 0, 0, number], 7400));
-        let (mut paths, way) = (Paths::new(), (host(1), host(2)));
-        let at = |millis| Time::ZERO + Duration::from_millis(millis);
-        paths.late.insert(way, Duration::from_millis(100));
-        assert_eq!(paths.leaves_at(way, at(10)), at(110));
-        assert_eq!(paths.leaves_at((host(2), host(1)), at(10)), at(10));
-        paths.late.clear();
-        assert_eq!([20, 110, 111].map(|now| paths.leaves_at(way, at(now))), [110, 110, 111].map(at));
-        assert!(paths.behind.is_empty());
-    }
 }

@@ -10,9 +10,11 @@ pub(super) type StageTurn = (u64, u32);
 
 /// The name that somebody holds, by its key, and the epoch under which it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Bears {
-    pub(super) name: u64,
-    pub(super) epoch: u64,
+pub struct Bears {
+    /// The key of the name.
+    pub name: u64,
+    /// The epoch of the holder.
+    pub epoch: u64,
 }
 
 /// Something that an actor did, or that was done to its process.

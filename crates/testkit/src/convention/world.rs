@@ -18,7 +18,7 @@ mod voters;
 mod workflows;
 
 use super::{
-    ConventionBroken, ConventionFault, ConventionReport,
+    AwayHost, ConventionBroken, ConventionFault, ConventionReport,
     actors::{Attempt, NAMES},
     checks::{Checks, Scene, agents, may_run},
     machine::SimulatedHost,
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{Random, panics, sleepers};
 use admission::Newcomer;
-use breaking::{AwayHost, Lasting};
+use breaking::Lasting;
 use odeon_node::{AgentEnd, StartError};
 use odeon_protocol::{Time, planted, simulated};
 use odeon_transport::quic::simulated::Packet;
@@ -88,7 +88,7 @@ impl ConventionWorld {
             seed,
             now: Time::ZERO,
             calm: random.chance(15),
-            paths: Paths::new(),
+            paths: Paths::default(),
             lasting: Vec::new(),
             quiet: false,
             away: vec![AwayHost::default(); machines.len()],
@@ -285,7 +285,8 @@ impl ConventionWorld {
             if is_leaving && matches!(how, Ok(()) | Err(AgentEnd::NotMember)) {
                 continue;
             }
-            agents::look(how, was_asked).map_err(|why| format!("the agent of h{} has ended: {why}", index + 1))?;
+            agents::check_exit(how, was_asked)
+                .map_err(|why| format!("the agent of h{} has ended: {why}", index + 1))?;
             if !was_asked {
                 self.start(index, false)?;
             }
@@ -333,7 +334,7 @@ impl ConventionWorld {
             }
         }
         if leads {
-            self.away.iter_mut().for_each(|away| away.goes_on(Duration::from_millis(100)));
+            self.away.iter_mut().for_each(|away| away.add_time_with_leader(Duration::from_millis(100)));
         }
         let most = named.into_iter().find(|(_, by)| *by > self.machines.len() / 2).map(|(leader, _)| leader);
         if most.is_some() && most != self.leader {

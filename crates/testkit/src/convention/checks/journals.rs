@@ -59,7 +59,8 @@ impl JournalsCheck {
     }
 }
 
-fn check(journals: &Journals) -> Result<(), String> {
+/// Checks the deliveries and the reminders in the journals of all actors, by key.
+pub fn check(journals: &Journals) -> Result<(), String> {
     check_deliveries(journals)?;
     journals
         .iter()
@@ -117,31 +118,4 @@ fn check_reminders(entries: &[Entry]) -> Result<(), String> {
         }
     }
     pending.keys().next().map_or(Ok(()), |id| Err(format!("reminder {id} has not fired")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Entry::*, *};
-
-    #[test]
-    fn each_violation_is_reported() {
-        let sent = |id| Sent { id, to: 1, is_direct: true };
-        let (set, fired) = (|id| Set { id, due: id }, |id, at| Fired { id, at });
-        for (entries, expected) in [
-            (vec![sent(1), sent(7), Received { id: 1 }, Returned { id: 7 }, set(1), fired(1, 1)], ""),
-            (vec![sent(1), sent(1)], "order 1 has taken effect twice"),
-            (vec![Received { id: 1 }], "has not committed it"),
-            (vec![sent(1), Received { id: 1 }, Received { id: 1 }], "delivery 1 has taken effect twice"),
-            (vec![sent(7), Received { id: 7 }], "was expected"),
-            (vec![sent(1), sent(2), Received { id: 2 }, Received { id: 1 }], "after a later one"),
-            (vec![sent(1)], "has no outcome"),
-            (vec![set(1), Cancelled { id: 1 }, fired(1, 1)], "after it was cancelled"),
-            (vec![set(2), fired(2, 1)], "1 ms early"),
-            (vec![set(1), set(2), fired(2, 2)], "before an earlier one"),
-            (vec![set(1)], "has not fired"),
-        ] {
-            let found = check(&[(1, entries)].into()).err().unwrap_or_default();
-            assert!(found.ends_with(expected) && found.is_empty() == expected.is_empty(), "{found}");
-        }
-    }
 }

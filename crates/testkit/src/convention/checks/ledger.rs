@@ -36,19 +36,21 @@ impl LedgerMessage {
 
 /// What a user was told of the messages that a name has lost.
 #[derive(Clone, Copy, Debug, Default)]
-struct LedgerLoss {
-    count: u64,
+pub struct LedgerLoss {
+    /// The number of messages.
+    pub count: u64,
     /// Of those that were accepted before, none is on its way.
     since: u64,
 }
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub(in crate::convention) struct LedgerCheck {
+pub struct LedgerCheck {
     all: BTreeMap<u64, LedgerMessage>,
     /// What users are to do, and have not done: in which process.
     wanted: BTreeMap<u64, u32>,
-    lost: BTreeMap<(u64, u64), LedgerLoss>,
+    /// The reported losses, by sender and name.
+    pub lost: BTreeMap<(u64, u64), LedgerLoss>,
     calm_from: Option<u64>,
     pub(in crate::convention) answered: u64,
     pub(in crate::convention) failed: u64,
@@ -71,7 +73,7 @@ impl LedgerCheck {
     }
 
     /// Somebody in that process tells a name something.
-    pub(super) fn tells(&mut self, id: u64, process: u32, (flow, of_bearer): ((u64, u64), bool)) {
+    pub fn tells(&mut self, id: u64, process: u32, (flow, of_bearer): ((u64, u64), bool)) {
         self.all.insert(id, LedgerMessage { process, flow: Some(flow), of_bearer, ..LedgerMessage::default() });
     }
 
@@ -80,11 +82,13 @@ impl LedgerCheck {
         self.all.get(&id).map(|message| message.process)
     }
 
-    pub(super) fn accepted(&mut self, id: u64, at: u64) {
+    /// Records that a tell was accepted. `at` orders this event among all others.
+    pub fn accepted(&mut self, id: u64, at: u64) {
         self.all.entry(id).or_default().accepted = Some(at);
     }
 
-    pub(super) fn handled(&mut self, id: u64) -> Result<(), String> {
+    /// Records that a message was handled.
+    pub fn handled(&mut self, id: u64) -> Result<(), String> {
         let message = self.all.entry(id).or_default();
         if std::mem::replace(&mut message.handled, true) {
             return Err(format!("message {id} is handled twice"));
@@ -100,14 +104,14 @@ impl LedgerCheck {
     }
 
     /// A tell came back.
-    pub(super) fn returned(&mut self, id: u64, (may_have_run, why): &(bool, String)) -> Result<(), String> {
+    pub fn returned(&mut self, id: u64, (may_have_run, why): &(bool, String)) -> Result<(), String> {
         let message = self.all.entry(id).or_default();
         message.returned = true;
         if *may_have_run { Ok(()) } else { message.refuse(id, why) }
     }
 
     /// A user is told that so many messages of a flow are lost; they were accepted before whatever has that number.
-    pub(super) fn lost(&mut self, flow: (u64, u64), (count, since): (u32, u64)) -> Result<(), String> {
+    pub fn lost(&mut self, flow: (u64, u64), (count, since): (u32, u64)) -> Result<(), String> {
         if self.calm_from.is_some() {
             return Err(format!("all was well, and {count} messages from user {} to name {} are lost", flow.0, flow.1));
         }
@@ -139,12 +143,12 @@ impl LedgerCheck {
     }
 
     /// Nothing is broken any more, and nothing on its way; what is sent now has this number or a higher one.
-    pub(in crate::convention) fn calm_from(&mut self, first: u64) {
+    pub fn calm_from(&mut self, first: u64) {
         self.calm_from = Some(first);
     }
 
     /// Whether every tell has had its end, now that nothing is on its way, of those in these processes.
-    pub(in crate::convention) fn all_have_ended(&self, processes: &BTreeSet<u32>) -> Result<(), String> {
+    pub fn all_have_ended(&self, processes: &BTreeSet<u32>) -> Result<(), String> {
         let mut missing = BTreeMap::<(u64, u64), Vec<u64>>::new();
         let of_users =
             self.all.iter().filter(|(_, message)| !message.of_bearer && processes.contains(&message.process));
@@ -165,67 +169,5 @@ impl LedgerCheck {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FLOW: (u64, u64) = (1, 2);
-
-    /// With two tells of a user in process 7, which were accepted.
-    fn ledger() -> LedgerCheck {
-        let mut ledger = LedgerCheck::default();
-        for id in [10, 20] {
-            ledger.tells(id, 7, (FLOW, false));
-            ledger.accepted(id, id + 1);
-        }
-        ledger
-    }
-
-    fn is_whole(ledger: &LedgerCheck) -> bool {
-        ledger.all_have_ended(&[7].into()).is_ok()
-    }
-
-    #[test]
-    fn a_message_that_is_neither_handled_nor_returned_nor_lost_is_missed() {
-        let mut ledger = ledger();
-        ledger.handled(10).unwrap();
-        assert!(!is_whole(&ledger));
-        assert!(ledger.all_have_ended(&[8].into()).is_ok(), "its sender's process has ended");
-        ledger.lost((1, 3), (1, 30)).unwrap();
-        assert!(!is_whole(&ledger), "another name's");
-        ledger.lost(FLOW, (1, 30)).unwrap();
-        assert!(is_whole(&ledger));
-
-        let mut ledger = self::ledger();
-        ledger.returned(10, &(true, String::new())).unwrap();
-        ledger.handled(20).unwrap();
-        assert!(is_whole(&ledger));
-        ledger.handled(10).expect("it may have run");
-    }
-
-    #[test]
-    fn what_was_told_lost_is_not_handled_later() {
-        let mut ledger = ledger();
-        ledger.lost(FLOW, (1, 15)).unwrap();
-        ledger.handled(20).expect("it was accepted afterwards");
-        assert!(ledger.handled(10).unwrap_err().contains("is lost"));
-        assert!(ledger.handled(20).unwrap_err().contains("twice"));
-    }
-
-    #[test]
-    fn where_nothing_is_broken_nothing_is_lost() {
-        let mut ledger = ledger();
-        ledger.lost(FLOW, (2, 30)).unwrap();
-        ledger.calm_from(40);
-        assert!(is_whole(&ledger));
-        ledger.lost(FLOW, (1, 50)).unwrap_err();
-        ledger.tells(60, 7, (FLOW, true));
-        assert!(is_whole(&ledger), "a holder's may be refused");
-        ledger.lost.get_mut(&FLOW).unwrap().count = 3;
-        ledger.tells(61, 7, (FLOW, false));
-        assert!(!is_whole(&ledger));
     }
 }

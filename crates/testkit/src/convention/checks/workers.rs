@@ -7,22 +7,11 @@ use std::time::Duration;
 const HEARD: Duration = Duration::from_millis(500);
 
 /// A worker is killed that had run beside its agent for so long.
-pub(super) fn killed((host, process): StageTurn, beside: Duration) -> Result<(), String> {
+pub fn killed((host, process): StageTurn, beside: Duration) -> Result<(), String> {
     match beside < HEARD {
         true => Ok(()),
         false => {
             Err(format!("the agent of h{host} kills process {process}, which has done for {beside:?} what it is told"))
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_worker_is_killed_only_just_after_it_stood_still() {
-        assert!(killed((1, 2), Duration::from_millis(40)).is_ok());
-        assert!(killed((1, 2), Duration::from_secs(3)).is_err());
     }
 }

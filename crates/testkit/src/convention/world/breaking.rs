@@ -9,59 +9,8 @@ use crate::convention::{
 use odeon_protocol::Time;
 use std::time::Duration;
 
-/// For a host that is back to be heard.
-const SHORT: Duration = Duration::from_secs(3);
-
 /// By so much packets are late, or by up to five times that: `Lasting::other` says it.
 const LATE: Duration = Duration::from_millis(40);
-
-/// A host may be given up so long after it is back, not counting the time without a leader: that was decided while it was away,
-/// and logged late, by a slow disk or the next leader.
-const LOGGED: Duration = Duration::from_secs(10);
-
-/// When a host was out of the others' reach, or did not run.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct AwayHost {
-    /// From when, if it is away.
-    since: Option<Time>,
-    /// From when until when it was the last time.
-    last: Option<(Time, Time)>,
-    /// For how long somebody has led since.
-    led: Duration,
-}
-
-impl AwayHost {
-    /// It is away from now on, or is not.
-    fn look(&mut self, away: bool, now: Time) {
-        match (self.since, away) {
-            (None, true) => {
-                // Who was back for a moment only has perhaps not been heard.
-                let goes_on = self.last.filter(|(_, until)| now.since(*until) < SHORT);
-                self.since = Some(goes_on.map_or(now, |(from, _)| from));
-            }
-            (Some(from), false) => {
-                self.since = None;
-                let longer = |(from, until): &(Time, Time), other: Time| until.since(*from) > now.since(other);
-                let late = self.last.filter(|last| self.led <= LOGGED && longer(last, from));
-                if late.is_none() {
-                    (self.last, self.led) = (Some((from, now)), Duration::ZERO);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Somebody led for a while.
-    pub(super) fn goes_on(&mut self, led: Duration) {
-        self.led += led;
-    }
-
-    /// The longest absence for which it may be given up now.
-    pub(super) fn lasts(&self, now: Time) -> Duration {
-        let last = self.last.filter(|_| self.led <= LOGGED).map(|(from, until)| until.since(from));
-        self.since.map(|since| now.since(since)).max(last).unwrap_or_default()
-    }
-}
 
 /// A fault that lasts.
 pub(super) struct Lasting {
@@ -233,51 +182,7 @@ impl ConventionWorld {
                 ConventionFault::Late => true,
                 fault => (lasting.host == host || anybody) && fault.is_outage(),
             });
-            was.look(away, self.now);
+            was.update(away, self.now);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(seconds: u64) -> Time {
-        Time::ZERO + Duration::from_secs(seconds)
-    }
-
-    #[test]
-    fn an_absence_counts_for_a_while_after_it_is_over() {
-        let (mut away, mut before) = (AwayHost::default(), Time::ZERO);
-        for (seconds, is_away, lasts) in [
-            (10, true, 0),
-            (41, true, 31),
-            (41, false, 31),
-            // It is back for long enough to be heard, and away again before the log says that it was given up.
-            (45, true, 31),
-            (46, false, 31),
-            (50, false, 31),
-            (52, false, 0),
-            (60, true, 0),
-            (61, false, 1),
-            // So shortly that it is the same absence.
-            (62, true, 2),
-            (90, true, 30),
-        ] {
-            away.goes_on(at(seconds).since(before));
-            before = at(seconds);
-            away.look(is_away, before);
-            assert_eq!(away.lasts(before).as_secs(), lasts, "at {seconds}");
-        }
-    }
-
-    #[test]
-    fn nobody_is_given_up_without_a_leader_but_later() {
-        let mut away = AwayHost::default();
-        away.look(true, at(10));
-        away.look(false, at(40));
-        assert_eq!(away.lasts(at(100)).as_secs(), 30);
-        away.goes_on(Duration::from_secs(11));
-        assert_eq!(away.lasts(at(111)), Duration::ZERO);
     }
 }

@@ -1,0 +1,10 @@
+//! Tests the parts of the simulations, and runs one seed of each.
+//!
+//! The library has no unit tests, because Cargo would compile all of it a second time for them.
+
+mod balance;
+mod checks;
+mod first_seed;
+mod ledger;
+mod outages;
+mod seeds;
