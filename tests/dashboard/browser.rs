@@ -1,12 +1,10 @@
 //! A small WebDriver client that drives a headless Chromium through `chromedriver`.
 
-use crate::harness::{PATIENCE, free_address, wait_for};
+use crate::harness::{PATIENCE, free_address, http_client::Request, wait_for};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use std::{
-    fs,
-    io::{self, BufRead, BufReader, Read, Write},
-    net::TcpStream,
+    fs, io,
     os::unix::process::CommandExt,
     path::Path,
     process::{Child, Command, Stdio},
@@ -65,21 +63,9 @@ impl Browser {
 
     /// Sends one request to the driver, and returns the `value` of its response.
     fn request(&self, method: &str, path: &str, body: &str) -> io::Result<Value> {
-        let mut stream = TcpStream::connect(&self.address)?;
-        stream.set_read_timeout(Some(PATIENCE * 2))?;
-        let head = format!("{method} {path} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json", self.address);
-        stream.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())?;
-        // The driver keeps the connection open, so the body has to be read by its length.
-        let (mut reader, mut line, mut length) = (BufReader::new(stream), String::new(), 0_usize);
-        while reader.read_line(&mut line)? > "\r\n".len() {
-            if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
-                length = value.trim().parse().map_err(io::Error::other)?;
-            }
-            line.clear();
-        }
-        let mut bytes = vec![0; length];
-        reader.read_exact(&mut bytes)?;
-        let mut response: Value = serde_json::from_slice(&bytes)?;
+        let (line, headers) = (format!("{method} {path} HTTP/1.1"), "content-type: application/json\r\n");
+        let response = Request { line: &line, headers, body, timeout: Some(PATIENCE * 2) }.send(&self.address)?;
+        let mut response: Value = serde_json::from_str(&response.body)?;
         let value = response["value"].take();
         if value.get("error").is_some() { Err(io::Error::other(value["message"].to_string())) } else { Ok(value) }
     }

@@ -2,11 +2,14 @@
 //!
 //! Nothing outlives a test: agents end with their standard input, workers with their agent.
 
+pub(crate) mod http_client;
+
+use http_client::Request;
 use serde_json::Value;
 use std::{
     fs::File,
-    io::{BufRead, BufReader, Read, Write},
-    net::{TcpListener, TcpStream, UdpSocket},
+    io::{BufRead, BufReader},
+    net::{TcpListener, UdpSocket},
     os::{
         linux::net::SocketAddrExt,
         unix::net::{SocketAddr, UnixDatagram},
@@ -132,17 +135,10 @@ pub(crate) fn http(address: &str, request: &str, body: &str) -> (u16, String) {
 
 /// Like [`http`], with further header lines. It also returns the head of the response.
 pub(crate) fn http_with(address: &str, request: &str, headers: &str, body: &str) -> (u16, String, String) {
-    let mut stream = TcpStream::connect(address).expect("somebody listens");
-    let length = body.len();
-    let head = format!(
-        "{request} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n{headers}\r\n"
-    );
-    stream.write_all((head + body).as_bytes()).expect("it is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-    (status, head.to_owned(), body.to_owned())
+    let line = format!("{request} HTTP/1.1");
+    let headers = format!("content-type: application/json\r\nconnection: close\r\n{headers}");
+    let response = Request { line: &line, headers: &headers, body, timeout: None }.send(address).expect("a response");
+    (response.status, response.head, response.body)
 }
 
 /// One agent.

@@ -1,10 +1,10 @@
 //! Many subscribers, and subscribers that stop reading.
 
 use super::Cluster;
-use crate::harness::{status_of, wait_for};
+use crate::harness::{http_client::Request, status_of, wait_for};
 use odeon::{ActorRef, System};
 use probe::live::{Audience, DELAY_STEP_MICROS, Gather, Heard, Speak, Speaker, Summary, TOPIC, Word};
-use std::{io::Write, net::TcpStream, time::Duration};
+use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(55);
 
@@ -60,8 +60,8 @@ fn subscribers_that_stop_reading_cost_bounded_memory_and_slow_nobody() {
     // An actor, a subscription, an HTTP client and a whole process stop reading.
     cluster.run(audiences[0].ask(Gather { listeners: 1, are_stuck: true })).unwrap();
     let mut subscription = cluster.run(system.topic::<Word>(TOPIC).subscribe()).unwrap();
-    let mut browser = TcpStream::connect(&cluster.http).unwrap();
-    browser.write_all(format!("GET /v1/topics/{TOPIC} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
+    let line = format!("GET /v1/topics/{TOPIC} HTTP/1.1");
+    let _browser = Request { line: &line, ..Request::default() }.open(&cluster.http).unwrap();
     let (command, printed) = agent.follow(&["subscribe", TOPIC]);
     let speaker = cluster.create::<Speaker>(&system, "h2");
     let speak =

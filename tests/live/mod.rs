@@ -5,7 +5,9 @@ mod chat;
 mod fan_out;
 mod remote;
 
-use crate::harness::{Agent, Convention, PATIENCE, executable, free_address, http, http_with, wait_for};
+use crate::harness::{
+    Agent, Convention, PATIENCE, executable, free_address, http, http_client::Request, http_with, wait_for,
+};
 use odeon::{ActorRef, ExitCause, System};
 use probe::{
     Abort, Counter, Crasher, Get,
@@ -14,8 +16,7 @@ use probe::{
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
-    io::{BufRead, BufReader, Write},
-    net::TcpStream,
+    io::{BufRead, BufReader},
     time::Duration,
 };
 use tokio::{runtime::Runtime, time::timeout};
@@ -107,9 +108,8 @@ fn a_topic_reaches_programs_the_command_line_and_browsers_on_other_hosts() {
     let cluster = Cluster::start(2);
     let (system, agents) = (cluster.client(0), &cluster.convention.agents);
     let mut words = cluster.run(system.topic::<Word>(TOPIC).subscribe()).unwrap();
-    let mut stream = TcpStream::connect(&cluster.http).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(format!("GET /v1/topics/{TOPIC} HTTP/1.0\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
+    let line = format!("GET /v1/topics/{TOPIC} HTTP/1.0");
+    let stream = Request { line: &line, timeout: Some(PATIENCE), ..Request::default() }.open(&cluster.http).unwrap();
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
     assert!(lines.any(|line| line == ": subscribed"));
     let speaker = cluster.create::<Speaker>(&system, "h2");

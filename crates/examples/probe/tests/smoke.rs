@@ -33,6 +33,18 @@ fn system() -> System {
         .register::<Claimant>()
 }
 
+/// Polls `condition` for at most 20 s, until it returns a value.
+async fn eventually<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    loop {
+        if let Some(value) = condition().await {
+            return value;
+        }
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
 fn as_json(value: &impl serde::Serialize) -> Value {
     serde_json::to_value(value).unwrap()
 }
@@ -116,15 +128,10 @@ async fn a_parent_is_told_of_its_childrens_ends() -> odeon::Result {
     let error = parent.spawn(spawn("probe.nothing")).await.unwrap_err();
     assert!(error.to_string().contains("probe.nothing"), "{error}");
     parent.stop_child(StopChild { address: children[0].clone() }).await?;
-    let deadline = Instant::now() + Duration::from_secs(20);
-    let exits = loop {
-        let exits = parent.exits(Exits).await?;
-        if !exits.is_empty() {
-            break exits;
-        }
-        assert!(Instant::now() < deadline, "the child's end was not told");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    };
+    let exits = eventually("the child's exit", async || {
+        Some(parent.exits(Exits).await.unwrap()).filter(|exits| !exits.is_empty())
+    })
+    .await;
     assert_eq!(as_json(&exits), json!([{"address": children[0], "cause": "stopped"}]));
     system.stop().await;
     Ok(())
@@ -192,11 +199,7 @@ async fn a_crowd_sends_from_many_and_times_an_ask() -> odeon::Result {
     let (crowd, sequence) = (system.create::<Crowd>(()).await?, system.create::<Sequence>(()).await?);
     let flood = Flood { to: sequence.clone(), senders: 20, each: 50, bytes: 0, requires: None };
     assert_eq!(crowd.flood(flood).await?, 20);
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while sequence.gaps(Gaps).await?.received < 1000 {
-        assert!(Instant::now() < deadline, "the crowd did not send all");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
+    eventually("all messages", async || (sequence.gaps(Gaps).await.unwrap().received >= 1000).then_some(())).await;
     let echo = system.create::<Echoer>(()).await?;
     let timing = crowd.time(Time { to: echo, count: 10, every_ms: 0 }).await?;
     assert_eq!((timing.answered, timing.failed), (10, 0));
