@@ -38,7 +38,7 @@ fn tokens_that_do_not_fit() {
     assert_eq!(convention.agents[0].odeon(&["status"]).code, 0);
 }
 
-/// The tokens of this convention that are of no use any more, each in its way; and an address that leads elsewhere.
+/// Covers each way in which a token of this cluster becomes invalid, and an address that belongs to another cluster.
 #[test]
 fn tokens_that_are_over_and_an_address_of_another_convention() {
     let mut convention = Convention::one(&[]);
@@ -48,7 +48,7 @@ fn tokens_that_are_over_and_an_address_of_another_convention() {
         let made = convention.agents[0].json(&[&["token", "create"], more].concat());
         made["token"].as_str().expect("a token").to_owned()
     };
-    // In this order: whatever has expired is forgotten when the next token is made.
+    // The order matters, because creating a token removes the expired ones.
     let (once, brief) = (made(&["--uses", "1"]), made(&["--ttl", "1s"]));
     // The first address leads to another cluster, as after a host was bootstrapped again. The agent still tries the next one.
     let both = format!("{foreign},{here}");
@@ -116,7 +116,7 @@ fn a_port_in_use_and_a_foreign_data_directory() {
     let convention = Convention::one(&[]);
     let held = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let port = held.local_addr().expect("its address").to_string();
-    // A flag given twice is a mistake of its own, so these agents are started by hand.
+    // Repeating a flag is a separate error, so these agents are started without the harness.
     let run = |args: &[&str]| crate::harness::odeon(args);
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("UTF-8");
@@ -160,7 +160,7 @@ fn a_host_that_lost_its_data_forms_no_second_convention() {
     let file = kept.to_str().expect("UTF-8");
     refused(&convention, &["--bootstrap", "--token-file", file], &[file, "--join"]);
     refused(&convention, &["--bootstrap", "--token", &convention.token("voter")], &["--token", "--join"]);
-    // What it is cannot be told: that is no leave to form another one.
+    // An unreadable token file does not permit the agent to bootstrap another cluster.
     std::fs::write(&kept, "odeon1-voter-torn").expect("it can be written");
     refused(&convention, &["--bootstrap", "--token-out", &out], &[kept.to_str().expect("UTF-8"), "remove it"]);
 }
@@ -186,7 +186,7 @@ fn garbage_on_the_sockets_harms_nobody() {
     host.odeon(&["create", "probe.counter", "--name", "c1"]);
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 4096], &[0; 64], &[9, 0, 0, 0, 1, 8]] {
         let mut socket = UnixStream::connect(host.data.join("agent.sock")).expect("it listens");
-        // The agent may close before all is written.
+        // The agent may close the socket before everything is written.
         let _ = socket.write_all(garbage);
         let _ = socket.shutdown(std::net::Shutdown::Write);
         let mut rest = Vec::new();

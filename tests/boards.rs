@@ -1,19 +1,20 @@
-//! Leaderboards on three voters, and players on a fourth host, which stays: for scenarios that move, kill and upgrade under load.
+//! A load for scenarios that move, kill and upgrade. Leaderboards run on three voters, and the players run on a fourth
+//! host that is never disturbed.
 
 use crate::harness::{Agent, Convention, executable, wait_for};
 use serde_json::{Value, json};
 
-/// The command of a worker with boards of that version.
+/// Returns the command of a worker with boards of this version.
 pub(crate) fn worker(version: u8) -> String {
     format!("{} board-v{version}", executable("probe").display())
 }
 
-/// How often a scenario repeats itself: `ODEON_RUNS`, else so often.
+/// Returns how often a scenario is repeated: `ODEON_RUNS`, or the default.
 pub(crate) fn runs(default: usize) -> usize {
     std::env::var("ODEON_RUNS").map_or(default, |runs| runs.parse().expect("a number"))
 }
 
-/// The voters have these arguments.
+/// Starts the cluster, and passes `args` to the voters.
 pub(crate) fn start(args: &[&str]) -> Convention {
     let mut convention = Convention::start(3, args);
     let (token, probe) = (convention.token("member"), executable("probe"));
@@ -21,19 +22,19 @@ pub(crate) fn start(args: &[&str]) -> Convention {
     convention
 }
 
-/// Scores on their way to boards.
+/// A running load of scores.
 pub(crate) struct Game {
     players: String,
     per_second: u64,
 }
 
 impl Game {
-    /// To so many boards of that type.
+    /// Starts sending scores to this number of boards of one type.
     pub(crate) fn begin(convention: &Convention, type_name: &str, boards: u64, per_second: u64) -> Self {
         Self::of(convention, &json!({ "prefix": format!("{type_name}/"), "boards": boards, "per_second": per_second }))
     }
 
-    /// With the fields of `probe.Play`.
+    /// Starts a load with the given fields of `probe.Play`.
     pub(crate) fn of(convention: &Convention, play: &Value) -> Self {
         let created = host(convention).json(&["create", "probe.players"]);
         let players = created["address"].as_str().expect("an address").to_owned();
@@ -47,15 +48,15 @@ impl Game {
         host(convention).odeon(&["ask", &self.players, message, fields, "--timeout", "5m"]).json()
     }
 
-    /// Waits until the scores of half a second more are answered.
+    /// Waits until another half second of scores has been acknowledged.
     pub(crate) fn goes_on(&self, convention: &Convention) {
         let answered = || self.ask(convention, "Progress", "{}").as_u64().expect("a number");
         let wanted = answered() + self.per_second / 2;
         wait_for("scores to be answered", || (answered() > wanted).then_some(()));
     }
 
-    /// What `probe.Played` says; nothing may have counted twice.
-    #[expect(clippy::print_stdout, reason = "the figures are what a long run is for")]
+    /// Ends the load, checks that no score was counted twice, and returns the `probe.Played` report.
+    #[expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
     pub(crate) fn finish(self, convention: &Convention, what: &str) -> Value {
         self.goes_on(convention);
         let played = self.ask(convention, "Finish", "{}");
@@ -64,7 +65,7 @@ impl Game {
         played
     }
 
-    /// No score may have failed or be missing.
+    /// Ends the load, and checks that no score failed or is missing.
     #[track_caller]
     pub(crate) fn finish_whole(self, convention: &Convention, what: &str) {
         let played = self.finish(convention, what);
@@ -72,34 +73,35 @@ impl Game {
     }
 }
 
-/// That of the players.
+/// Returns the host of the players.
 pub(crate) fn host(convention: &Convention) -> &Agent {
     &convention.agents[3]
 }
 
-/// The names that live on a host.
+/// Counts the names that run on a host.
 pub(crate) fn names_on(agent: &Agent, host: &str) -> usize {
     let names = agent.json(&["names"]);
     names.as_array().expect("a list").iter().filter(|name| name["host"] == host && name["state"] == "live").count()
 }
 
-/// Gives a board a score with that bonus; its standing.
+/// Sends a score with this bonus to a board, and returns the board's standing.
 pub(crate) fn score(agent: &Agent, board: &str, bonus: u64) -> Value {
     agent.ask(board, "Score", &json!({ "player": "ann", "points": 1, "bonus": bonus }).to_string())
 }
 
-/// Does something to hosts while boards of both kinds take scores: those that are saved `always` lose nothing, the others a second's.
+/// Injects a fault while boards of both kinds receive scores. Boards that are saved `always` must lose nothing, and the
+/// others at most one second of scores.
 pub(crate) fn survive(convention: &mut Convention, what: &str, fault: impl FnOnce(&mut Convention)) {
     let games = ["probe.board", "probe.board.lazy"].map(|kind| Game::begin(convention, kind, 20, 400));
     fault(convention);
     let [always, lazy] = games;
     assert_eq!(always.finish(convention, &format!("{what}, always"))["lost"], 0);
-    // Twenty a second, and the time that a save takes on a busy machine.
+    // The limit allows for twenty scores a second, plus the time that a save takes on a busy machine.
     let lost = lazy.finish(convention, &format!("{what}, within a second"))["lost_most"].as_u64();
     assert!(lost.is_some_and(|lost| lost <= 40), "{lost:?}");
 }
 
-/// Kills the voter with most names, and starts it again once they have left it.
+/// Kills the voter with the most names, and restarts it once they have moved to other hosts.
 pub(crate) fn kill_fullest(convention: &mut Convention, args: &[&str]) {
     let held = |convention: &Convention, index: usize| names_on(host(convention), &convention.agents[index].name);
     let victim = (0..3).max_by_key(|index| held(convention, *index)).expect("three");

@@ -57,7 +57,7 @@ fn a_convention_whose_certificates_have_run_out_forms_again() {
     let worker = ["--worker", probe.to_str().expect("UTF-8")];
     let mut convention = Convention::of(&brief, 3, &worker);
     assert_eq!(convention.agents[0].odeon(&["tell", "probe.counter/kept", "Add", r#"{"by": 2}"#]).code, 0);
-    // While it runs, nothing is to be seen of it.
+    // Renewing a certificate must not disturb the running cluster.
     let renewed = "renewed this host's certificate";
     convention.agents.iter().for_each(|agent| says(agent, renewed));
     for agent in &convention.agents {

@@ -14,7 +14,7 @@ fn change(host: &Agent, words: &[&str]) -> Value {
     host.json(&[&["capability"], words].concat())
 }
 
-/// The next change that `odeon hosts --watch --json` prints and that is one of these.
+/// Waits for the next change that `odeon hosts --watch --json` prints and that `wanted` accepts.
 #[track_caller]
 fn printed(lines: &Receiver<String>, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
     wait_for(what, || {
@@ -23,13 +23,13 @@ fn printed(lines: &Receiver<String>, what: &str, wanted: impl Fn(&Value) -> bool
     })
 }
 
-/// Within a second, as `tests/namespaces/capabilities.rs` measures.
+/// This takes less than a second, which `tests/namespaces/capabilities.rs` measures.
 #[test]
 fn what_is_set_on_one_host_is_seen_on_another() {
     let convention = probe_on(2);
     let [one, two] = &convention.agents[..] else { panic!("two agents") };
     let (_watches, lines) = two.follow(&["hosts", "--watch", "--json"]);
-    // Those that are there come first.
+    // The existing hosts are printed first.
     let mut there = BTreeSet::new();
     while there.len() < 2 {
         let change = printed(&lines, "hosts that are there", |_| true);
@@ -118,12 +118,12 @@ fn a_name_that_no_longer_fits_goes_to_a_host_that_does_or_waits_for_one() {
 
     change(two, &["unset", "disk"]);
     wait_for("the name to wait", || (three.json(&["names"])[0]["state"] == "unplaced").then_some(()));
-    // Until its host has told the others, it alone refuses.
+    // Until the host has announced the change, only that host refuses the actor.
     wait_for("it to be refused, and why", || {
         let refused = one.odeon(&["ask", "c1", "Get"]);
         (refused.code != 0 && refused.err.contains("h2 (disk")).then_some(())
     });
-    // The host that gave it up need not live to see another one fit.
+    // The name must be placed on a suitable host even if its previous host is gone by then.
     two.kill();
     change(three, &["set", "disk=fast"]);
     assert!(live_on(three, "h3") > second, "nobody had to ask for it");
@@ -137,7 +137,7 @@ fn a_creation_that_waits_goes_on_when_a_host_fits() {
     let named = ["create", "probe.counter", "--name", "c1", "--requires", "gpu >= 1", "--wait", "60s"];
     thread::scope(|scope| {
         let waiting = [&patient[..], &named].map(|line| scope.spawn(move || (one.json(line), Instant::now())));
-        // One that does not wait is refused, about a second later than it was asked for.
+        // A creation that does not wait is refused after about a second.
         let refused = one.odeon(&["create", "probe.echo", "--requires", "gpu >= 1"]);
         assert_eq!(refused.code, 6, "{refused:?}");
         assert!(!waiting.iter().any(thread::ScopedJoinHandle::is_finished), "the others wait");
@@ -167,7 +167,7 @@ fn a_file_read_again_changes_capabilities_and_nothing_else() {
     change(host, &["set", "gpu=9", "zone=b"]);
     write("worker_listen = { web = '127.0.0.1:1' }\n[capability]\ngpu = 2\nzone = 'a'\nssd = true\n");
     hang_up(host.pid());
-    // The file's newer word, and the hand's.
+    // The file's new values are combined with the one that was set by a command.
     has(json!({ "gpu": 2, "zone": "b", "ssd": true }));
     says("restart the agent to apply the changes to worker_listen");
 

@@ -17,7 +17,8 @@ fn at(offset: &str, directory: &Path) -> PathBuf {
         "#!/bin/sh\nFAKETIME_DONT_FAKE_MONOTONIC=1 exec faketime -f {offset} {} \"$@\"\n",
         executable("odeon").display()
     );
-    // Not by this process: a child that another test begins meanwhile would hold the file open, and it could not be run.
+    // A separate process writes the file. If this process did, a child that another test spawns meanwhile could inherit
+    // the open file, which could then not be executed.
     let write = r#"printf %s "$1" >"$2" && chmod 755 "$2""#;
     let written = Command::new("sh").args(["-c", write, "sh", &script]).arg(&path).status();
     assert!(written.expect("a shell").success());

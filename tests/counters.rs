@@ -6,13 +6,13 @@ use odeon_testkit::balance::{Balance, CountedProcess, Life, balance};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Messages of each relay.
+/// The number of messages that each relay sends.
 const COUNT: u64 = 2000;
 
-/// How often the counts are looked at, six commands each.
+/// The maximum number of polls of the counters. Each poll runs six commands.
 const LOOKS: u32 = 200;
 
-/// A worker by host and process id, and what it last told.
+/// The last reported counters of each worker, by host and process id.
 type Told = BTreeMap<(String, u64), Counts>;
 
 fn three() -> Convention {
@@ -24,7 +24,7 @@ fn create(host: &Agent, type_name: &str, on: &str) -> String {
     made["address"].as_str().expect("an address").to_owned()
 }
 
-/// Has a relay on one host send to a sequence on another; what the relay says came of it.
+/// Makes a relay on one host send to a sequence on another, and returns the relay's report.
 fn relay(host: &Agent, relay: &str, sequence: &str, count: u64) -> Value {
     host.ask(relay, "Send", &json!({ "to": sequence, "count": count, "bytes": 10 }).to_string())
 }
@@ -48,7 +48,7 @@ fn counts_of(messages: &Value) -> Counts {
     }
 }
 
-/// What the workers of all hosts last told.
+/// Returns the last reported counters of the workers on all hosts.
 fn told(convention: &Convention) -> Told {
     let mut told = Told::new();
     for host in &convention.agents {
@@ -66,7 +66,7 @@ fn client_messages(convention: &Convention) -> u64 {
     convention.agents.iter().map(of).sum()
 }
 
-/// The balance of the workers of all hosts, once `done` says that they have told what there was.
+/// Returns the balance of the workers on all hosts, once `done` confirms that they have reported everything.
 fn at_rest(convention: &Convention, ended: &[CountedProcess], done: impl Fn(&Balance) -> bool) -> Balance {
     let mut last = None;
     // Processes report about once a second. Keep the last result, so that a failure shows which counts were missing.
@@ -95,12 +95,12 @@ fn the_messages_of_three_hosts_add_up() {
         let sent = relay(host, address, &sequence, COUNT);
         assert_eq!((&sent["accepted"], &sent["returned"]), (&json!(COUNT), &json!(0)), "{sent}");
     }
-    // What nobody is there for any more comes back.
+    // Messages to a stopped actor are returned.
     assert_eq!(two.odeon(&["stop", &sequence]).code, 0);
     wait_for("the sequence to be gone", || (two.odeon(&["ask", &sequence, "Gaps"]).code == 4).then_some(()));
     let sent = relay(one, &relays[0].1, &sequence, 50);
     assert_eq!((&sent["accepted"], &sent["returned"]), (&json!(50), &json!(50)), "{sent}");
-    // Each relay asked when it had sent; the last question found nobody.
+    // Each relay sent one ask after its tells. The last ask found no receiver.
     let accepted = 2 * (COUNT + 1) + 51;
     let found = at_rest(&convention, &[], |found| found.sum.accepted == accepted);
     assert_eq!(

@@ -1,13 +1,13 @@
-//! `odeon doctor` beside healthy hosts and hosts with something wrong.
+//! Tests `odeon doctor` with healthy and faulty hosts.
 
 use crate::harness::{Agent, Convention, Ran, odeon, wait_for};
 use serde_json::Value;
 
-/// What the machine that runs the tests may be short of.
+/// The checks whose result depends on the machine that runs the tests.
 pub(crate) const MACHINE: [&str; 5] =
     ["socket buffers", "batched sending", "data directory", "disk writes", "open files"];
 
-/// The findings of one look, with its exit code checked against them.
+/// The findings of one run of `odeon doctor`, whose exit code was checked against them.
 #[derive(Debug)]
 struct Looked(Vec<(String, bool, String)>);
 
@@ -29,7 +29,7 @@ impl Looked {
         Self(findings)
     }
 
-    /// What is to be looked at, of what does not depend on the machine that runs the tests.
+    /// Returns the problems, except those that depend on the machine that runs the tests.
     fn looks(&self) -> Vec<(&str, &str)> {
         let wrong = self.0.iter().filter(|(what, ok, _)| !ok && !MACHINE.contains(&what.as_str()));
         wrong.map(|(what, _, text)| (what.as_str(), text.as_str())).collect()
@@ -42,7 +42,7 @@ impl Looked {
     }
 }
 
-/// Waits until a host has nothing to look at, but for its machine.
+/// Waits until a host has no problems, except those of the machine.
 #[track_caller]
 fn well(host: &Agent) -> Looked {
     wait_for(&format!("{} to be well", host.name), || {
@@ -82,7 +82,7 @@ fn an_advertised_address_that_leads_nowhere_is_seen() {
     let mut convention = Convention::one(&[]);
     let token = convention.token("voter");
     convention.spawn(&token, &[]).ready();
-    // The third host's own address, and a port on which nobody is.
+    // This is the third host's own IP address, with a port on which nothing listens.
     let (_, ip, _) = convention.next_place();
     let nowhere = format!("{ip}:9");
     convention.spawn(&token, &["--advertise", &nowhere]).ready();

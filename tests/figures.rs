@@ -1,5 +1,6 @@
-//! The figures of `docs/benchmarks.md` on states and deployments. Nothing is asked of them but a ledger that is right.
-#![expect(clippy::print_stdout, reason = "the figures are what they are for")]
+//! Measures the figures of `docs/benchmarks.md` on states and deployments. The only assertion is that all requests are
+//! accounted for.
+#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 use crate::{
     boards::{self, Game, worker},
@@ -27,7 +28,8 @@ fn memory(convention: &Convention, when: &str) {
     }
 }
 
-/// The median of first asks to such names, by the command line and without the time of a second ask.
+/// Returns the median latency of the first ask to names with this prefix. It uses the command line, and subtracts the
+/// time of a second ask.
 fn first_ask(convention: &Convention, prefix: &str) -> Duration {
     let ask = |key: u32| {
         let began = Instant::now();
@@ -39,7 +41,7 @@ fn first_ask(convention: &Convention, prefix: &str) -> Duration {
     times[10]
 }
 
-/// Gives so many boards a state of 1 KiB.
+/// Gives this number of boards a state of 1 KiB.
 pub(crate) fn fill(convention: &Convention, prefix: &str, boards: u64) {
     let game = Game::of(convention, &json!({ "prefix": prefix, "boards": boards, "at_once": 500, "bytes": 1000 }));
     for part in (0..=boards).step_by(10_000) {
@@ -49,7 +51,7 @@ pub(crate) fn fill(convention: &Convention, prefix: &str, boards: u64) {
     assert!(played["failed"] == 0 && played["lost"] == 0, "{played}");
 }
 
-/// With `ODEON_STATE` set, of that database.
+/// If `ODEON_STATE` is set, this measures that database.
 #[test]
 #[ignore = "a measurement"]
 fn asks_and_saves() {

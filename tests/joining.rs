@@ -43,7 +43,7 @@ fn a_host_that_lost_its_data_comes_back_under_its_name() {
     };
     let before = id(&convention).expect("h3 is up");
     let (name, ip, data) = ("h3", "127.0.0.1:0", tempfile::tempdir().expect("a directory"));
-    // While it is there nobody takes its name.
+    // Another agent cannot take the name of a running host.
     let mut other = Agent::spawn_at(name, ip, data.path(), &join);
     let refused = other.ends();
     assert!(refused.code == 6 && refused.err.contains("is already a member. Start this agent"), "{refused:?}");

@@ -1,4 +1,4 @@
-//! Data that earlier releases wrote opens in this one, whole: see `data/README.md`.
+//! Checks that this release reads all data that earlier releases wrote. See `data/README.md`.
 
 use crate::harness::{Agent, copy_of_data, executable, free_address, wait_for};
 use std::{fs, path::Path, process::Command};
@@ -41,6 +41,6 @@ fn goes_on(place: &Path) {
     let survey = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/examples/poll/data/anes96.csv");
     let verify = ["verify", survey, "--polls", "1", "--url", &format!("http://{front}")];
     let said = Command::new(executable("poll")).args(verify).output().expect("poll starts");
-    // Of nothing that was compared it would be a failure.
+    // The command would fail if it had compared nothing.
     assert!(said.status.success() && String::from_utf8_lossy(&said.stdout).contains("0 mismatches"), "{said:?}");
 }

@@ -1,4 +1,4 @@
-//! A convention of two builds: this one, and one of the next feature level, as while hosts are upgraded one by one.
+//! Tests a cluster of this build and a build of the next feature level, as during a rolling upgrade.
 
 use crate::{
     builds::build,
@@ -18,7 +18,7 @@ struct Mixed {
 }
 
 impl Mixed {
-    /// Two agents of this build and, joined last, one of the next.
+    /// Starts two agents of this build, and then one of the next.
     fn start() -> Self {
         let (next, probe) =
             (build("ODEON_NEXT", "next-level"), executable("probe").to_str().expect("UTF-8").to_owned());
@@ -48,7 +48,7 @@ impl Mixed {
         self.convention.agents[index].ready();
     }
 
-    /// Names made on each host answer on every other, and count.
+    /// Checks that names created on each host reply on every host. `count` makes the names unique.
     fn names_answer(&self, count: u64) {
         for (from, agent) in self.convention.agents.iter().enumerate() {
             for name in (0..3).map(|number| format!("probe.counter/{from}-{count}-{number}")) {
@@ -87,7 +87,7 @@ impl Mixed {
         }
     }
 
-    /// The host that leads, by all accounts.
+    /// Returns the leader, once all hosts agree on it.
     fn leader(&self) -> String {
         wait_for("all to know one leader", || {
             let leaders: Vec<Value> =
@@ -98,7 +98,7 @@ impl Mixed {
     }
 }
 
-/// The version of the directory that each host says its copy has.
+/// Returns the version of the directory that each host reports for its local view.
 fn versions(note: &Value) -> Vec<Option<u64>> {
     note["copies"].as_array().expect("a list").iter().map(|copy| copy["version"].as_u64()).collect()
 }
@@ -117,11 +117,12 @@ fn hosts_are_upgraded_one_by_one_and_what_is_new_waits_for_the_last() {
         "{doctor:?}"
     );
     assert!(matches!(versions(&mixed.host(2).json(&["note"]))[..], [None, None, Some(_)]));
-    // The leader is of this build, and could not read the command.
+    // The leader runs this build, which could not parse the command.
     mixed.refuse(&[2], "h1 (level 11) and h2 (level 11) do");
     mixed.replace(1, &next);
     mixed.refuse(&[1, 2], "h1 (level 11) does");
-    // The next leader is of the next build; the old one comes back as it was, and keeps the command from the log.
+    // The next leader runs the next build. The old leader rejoins without an upgrade, and so keeps the command out of
+    // the log.
     mixed.replace(0, &this);
     assert_ne!(mixed.leader(), "h1");
     mixed.names_answer(2);
@@ -132,7 +133,7 @@ fn hosts_are_upgraded_one_by_one_and_what_is_new_waits_for_the_last() {
     too_old(&mut mixed, &this);
 }
 
-/// Now there is no way back: neither for a host that was here, nor for one that joins.
+/// Checks that the old build is now refused, both for an existing host and for one that joins.
 fn too_old(mixed: &mut Mixed, this: &Path) {
     let (peer, token) =
         (mixed.host(2).json(&["hosts"])[2]["address"].clone(), mixed.host(2).json(&["token", "create"]));

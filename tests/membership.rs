@@ -8,12 +8,12 @@ fn probe() -> String {
     executable("probe").to_str().expect("UTF-8").to_owned()
 }
 
-/// One field of every entry of a list.
+/// Collects one field of every entry of a list.
 fn all(list: &Value, field: &str) -> BTreeSet<String> {
     list.as_array().expect("a list").iter().map(|entry| entry[field].to_string()).collect()
 }
 
-/// What the agent of a host said last before it ended.
+/// Waits for an agent to exit, and returns its exit code and its last log line.
 #[track_caller]
 fn last_line(agent: &mut Agent) -> (i32, String) {
     let ended = agent.ends();
@@ -56,10 +56,10 @@ fn who_left_or_was_put_out_stays_out() {
         let up = hosts.as_array()?.iter().filter(|host| host["state"] == "up").count();
         (up == 1).then_some(hosts)
     });
-    // Names are granted by those that belong.
+    // Only current members vote on grants.
     assert_eq!(convention.agents[0].json(&["status"])["voters"].as_array().map(Vec::len), Some(1), "{hosts}");
 
-    // Where hosts that are gone had the same name, the one that is there is meant.
+    // If former hosts had the same name, the name refers to the current one.
     let (way_in, token) = (convention.agents[0].quic.clone(), convention.token("member"));
     for _ in 0..4 {
         std::fs::remove_dir_all(&convention.agents[2].data).expect("its own directory");
@@ -112,12 +112,13 @@ fn a_witness_votes_and_hosts_no_actors() {
     assert!(runs.code == 6 && runs.err.contains("witness"), "{runs:?}");
     let made = convention.agents[0].odeon(&["create", "probe.counter", "--on", "h3"]);
     assert!(made.code == 6 && made.err.contains("h3"), "{made:?}");
-    // Two of three: the witness and the one that is left.
+    // The witness and the remaining voter are a majority of three.
     convention.agents[1].kill();
     grants(&convention.agents[0], "after");
 }
 
-/// Its vote is needed until another voter, or fewer of them, can do without it.
+/// The leaving host's vote is needed until another voter replaces it, or a smaller set of voters has a majority without
+/// it.
 #[test]
 fn who_leaves_while_another_voter_is_down_takes_no_majority_with_it() {
     let probe = probe();
@@ -125,7 +126,7 @@ fn who_leaves_while_another_voter_is_down_takes_no_majority_with_it() {
         let mut convention = Convention::start(3, &["--worker", probe.as_str()]);
         let status = convention.agents[0].json(&["status"]);
         assert_eq!(status["voters"].as_array().map(Vec::len), Some(3), "{status}");
-        // Mostly the first; on a busy machine another one may have been elected since.
+        // The leader is usually the first host, but on a busy machine another one may have been elected.
         let leader = convention.agents.iter().position(|agent| status["leader"] == agent.name.as_str());
         let leader = leader.expect("a leader by name");
         let (next, lost) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -165,7 +166,7 @@ fn a_founder_may_name_others_and_forms_nothing_beside_them() {
     let refused = Agent::fails(&name, &ip, &data, &["--bootstrap", "--join", &there]);
     assert!(refused.code == 6 && refused.err.contains(id) && refused.err.contains(&there), "{refused:?}");
 
-    // Where nobody answers it forms one, and starts again just so.
+    // If no join address is reachable, the agent bootstraps a cluster. It restarts with the same arguments.
     let nobody = free_address(&ip);
     let flags = ["--bootstrap", "--join", &nobody];
     let mut founder = Agent::spawn_at(&name, &format!("{ip}:0"), &data, &flags);
@@ -215,7 +216,7 @@ fn without_a_majority_names_are_refused_and_all_else_goes_on() {
 
     convention.agents[1].again(&worker);
     grants(&convention.agents[0], "now");
-    // What was refused is not done later.
+    // A refused request is not carried out later.
     let (hosts, names) = (convention.agents[0].json(&["hosts"]), convention.agents[0].json(&["names"]));
     assert!(
         !all(&hosts, "state").contains("\"left\"") && !all(&names, "name").contains("\"too-early\""),
@@ -269,7 +270,8 @@ fn an_agent_that_waits_to_be_let_in_keeps_its_port_and_stops_with_its_input() {
     assert!(joiner.stop(), "{}", joiner.log());
 }
 
-/// A host that lost its lease is not waited for: also who asked an actor without a name learns so when the host's names leave it.
+/// Asks do not wait for a host that has lost its lease. Even an ask to an anonymous actor fails as soon as the host's
+/// names are moved.
 #[test]
 fn an_ask_of_a_killed_host_fails_when_its_names_leave() {
     let mut convention = Convention::start(3, &["--worker", executable("probe").to_str().expect("UTF-8")]);
@@ -278,7 +280,7 @@ fn an_ask_of_a_killed_host_fails_when_its_names_leave() {
     let address = created.out.trim().to_owned();
     assert_eq!(convention.agents[0].ask(&address, "Get", "")["host"], "h3", "{created:?}");
     convention.agents[2].kill();
-    // Less than for how long others that are out of reach are waited for.
+    // This timeout is shorter than the time for which messages wait for other unreachable hosts.
     let ran = convention.agents[0].odeon(&["ask", &address, "Get", "--timeout", "9s"]);
     assert!(ran.code != 0 && ran.err.contains("cannot be reached"), "{ran:?}");
 }

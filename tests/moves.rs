@@ -1,11 +1,11 @@
-//! Names leave their hosts with their states: by `drain`, by `move`, and when an agent stops.
+//! Tests that names move to other hosts with their states, on `drain`, on `move` and when an agent stops.
 
 use crate::{
     boards::{self, Game, names_on, score, worker},
     harness::{Agent, Convention, executable, terminate, wait_for},
 };
 
-/// Restarts the voters one after the other with that version, under load.
+/// Restarts the voters one after the other with this version, under load.
 fn roll(convention: &mut Convention, version: u8) {
     let games = ["probe.board", "probe.board.lazy"].map(|kind| Game::begin(convention, kind, 100, 1000));
     for index in 0..3 {

@@ -1,4 +1,4 @@
-//! One agent, the probe under it: the command line, worker crashes, processes of their own.
+//! Tests one agent with the probe worker: the command line, worker crashes, and actors in their own processes.
 
 use crate::harness::{Convention, alive, executable, free_address, http, kill, terminate, wait_for};
 use serde_json::json;
@@ -74,7 +74,7 @@ fn whoever_watches_ends_with_its_reader() {
     command.arg("--agent").arg(socket).args(["hosts", "--watch"]).stdout(std::process::Stdio::piped());
     let mut watching = command.spawn().expect("odeon starts");
     let mut first = String::new();
-    // The reader is dropped with the statement, as by `| head -1`.
+    // The reader is dropped at the end of the statement, as with `| head -1`.
     BufReader::new(watching.stdout.take().expect("a pipe")).read_line(&mut first).expect("it prints");
     assert!(first.contains("here"), "{first}");
     assert!(wait_for("it to end", || watching.try_wait().expect("it can be waited for")).success());
@@ -209,7 +209,7 @@ fn dead_letters_are_printed_as_they_come() {
     let host = &convention.agents[0];
     let (_shows, lines) = host.follow(&["dead-letters", "--json"]);
     let line = wait_for("a dead letter", || {
-        // 0 where it has not come back within half a second.
+        // The exit code is 0 if the message is not returned within half a second.
         assert!([0, 4].contains(&host.odeon(&["tell", "nobody", "Add", r#"{"by": 2}"#]).code));
         lines.try_recv().ok()
     });
@@ -265,14 +265,14 @@ fn what_is_told_over_http_is_accepted_though_its_handler_fails() {
     assert!(status == 405 && body.contains(r#""kind":"method""#), "{status}: {body}");
 }
 
-/// One host with the probe worker, and where it serves HTTP.
+/// Starts one host with the probe worker, and returns it with its HTTP address.
 fn probe_over_http() -> (Convention, String) {
     let address = free_address("127.0.0.1");
     let convention = Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8"), "--http", &address]);
     (convention, address)
 }
 
-/// What the counter `c1` counts, asked over HTTP.
+/// Asks the counter `c1` for its value over HTTP.
 fn counted(address: &str) -> i64 {
     let (status, body) = http(address, "POST /v1/ask/c1/Get", "");
     assert_eq!(status, 200, "{body}");

@@ -8,7 +8,7 @@ use crate::{
 use serde_json::Value;
 use std::process::{Child, Command, Stdio};
 
-/// Three hosts with the poll, the archive on the first, and the addresses of their fronts.
+/// Starts three hosts with the poll, with the archive on the first, and returns the addresses of their HTTP frontends.
 pub(crate) fn poll_on_three(environment: &str) -> (Convention, Vec<String>) {
     let command = format!("/usr/bin/env {environment} {}", executable("poll").display());
     let worker = ["--worker", command.trim(), "--worker-listen", "poll=127.0.0.1:0"];
@@ -45,8 +45,8 @@ fn every_hosts_front_takes_responses_and_shows_all_of_them() {
     assert_eq!(http(&fronts[1], "GET /analytics/never", "").0, 404);
 }
 
-/// Every 20 ms each question that was used is stopped; the next response starts it again, on any host. Hosts that
-/// place a name with one another at the same time must not wait for each other.
+/// Every 20 ms, each question that was used is stopped, and the next response restarts it on any host. Hosts that place
+/// names on each other at the same time must not deadlock.
 #[test]
 fn every_response_is_counted_once_though_questions_wander() {
     let (convention, fronts) = poll_on_three("POLL_HEARTBEAT=20ms POLL_KEEP=0");
@@ -63,11 +63,11 @@ fn every_response_is_counted_once_though_questions_wander() {
     assert_eq!((accepted, failures, mismatches), (&5_664.into(), &0.into(), &0.into()), "{report}");
     let names = convention.agents[0].json(&["names"]);
     let epochs = names.as_array().expect("a list").iter().filter_map(|name| name["epoch"].as_u64());
-    // Each start is a grant, and takes the convention's next epoch: six questions have stopped 20 times and more.
+    // Each restart is a grant, which uses the cluster's next epoch. Six questions have each stopped at least 20 times.
     assert!(epochs.max() > Some(6 * 20), "{names}");
 }
 
-/// Three hosts that the poll was deployed to.
+/// Starts three hosts, and deploys the poll to them.
 fn deployed_poll() -> Convention {
     let convention = Convention::start(3, &ARCHIVE);
     let poll = executable("poll").display().to_string();
@@ -85,7 +85,7 @@ fn front_of(agent: &Agent) -> String {
     wait_for("a front", || Some(agent.json(&["workers"])[0]["listeners"]["poll"].as_str()?.to_owned()))
 }
 
-/// Begins an open-loop load on the fronts of these hosts, and waits until it runs.
+/// Starts an open-loop load on the HTTP frontends of these hosts, and waits until it is running.
 fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
     let fronts: Vec<_> = agents.map(front_of).collect();
     let watched = || http(&fronts[0], "GET /analytics/load,%20watched%200", "");
@@ -99,8 +99,9 @@ fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
     load
 }
 
-/// Requests that failed, and responses that are counted without having been answered 201. None that was may be missing.
-#[expect(clippy::print_stdout, reason = "the figures are what a long run is for")]
+/// Returns the numbers of failed requests, and of responses that were counted without a 201 reply. No acknowledged
+/// response may be missing.
+#[expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 fn ledger(load: Child) -> (u64, u64) {
     let measured: Value = serde_json::from_slice(&load.wait_with_output().expect("it ends").stdout).expect("JSON");
     println!("{measured}");
@@ -109,7 +110,7 @@ fn ledger(load: Child) -> (u64, u64) {
     (failures, counted.checked_sub(accepted + opened).expect("all that was answered is counted"))
 }
 
-/// `POLL_NEXT` is another build, `POLL_RATE` the responses a second.
+/// `POLL_NEXT` selects another build, and `POLL_RATE` sets the responses per second.
 #[test]
 fn a_new_version_takes_the_fronts_over_without_a_failed_request() {
     let convention = deployed_poll();
@@ -119,7 +120,7 @@ fn a_new_version_takes_the_fronts_over_without_a_failed_request() {
         let load = load(convention.agents.iter(), &format!("--rate {rate} --seconds 10 --no-retries"));
         says(&convention.agents[0].odeon(command), true, "actors moved");
         assert_eq!(ledger(load), (0, 0));
-        // All polls get the same responses, and the hosts step over at different times.
+        // All polls get the same responses, and the hosts switch versions at different times.
         let front = front_of(&convention.agents[0]);
         let tally =
             |poll| http(&front, &format!("GET /analytics/load%20{poll}"), "").1.replace(&format!("load {poll}"), "");

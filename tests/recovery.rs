@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-/// What a recovery adds to every epoch.
+/// The amount that a recovery adds to every epoch.
 const RAISES: u64 = 1 << 32;
 const REFUSED: &str =
     "was recovered without this host, so this host's data is outdated. Remove its data directory and join again";
@@ -22,7 +22,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
 }
 
-/// What an agent that is not there any more has kept.
+/// Copies the identity and the name directory of a stopped agent to another folder.
 fn keep_aside(agent: &Agent) -> PathBuf {
     let aside = agent.data.with_extension("old");
     fs::create_dir(&aside).expect("a directory");
@@ -32,7 +32,7 @@ fn keep_aside(agent: &Agent) -> PathBuf {
     aside
 }
 
-/// A name's actor, once it answers under a higher epoch; names come back one after the other.
+/// Waits until a name replies under a higher epoch, and returns the reply. Names are recovered one after the other.
 fn answers_beyond(agent: &Agent, name: &str, epoch: u64) -> Value {
     wait_for("a name to be back", || {
         let ran = agent.odeon(&["ask", name, "Get", "--timeout", "1s"]);
@@ -51,11 +51,12 @@ fn boot_of(agent: &Agent, host: &str) -> Value {
     found.unwrap_or_else(|| panic!("{host} is in {hosts}"))["boot"].clone()
 }
 
-/// Two of three voters are gone for ever, a member and one voter are left: what is where, and what the lost one had.
+/// The state after two of three voters were lost permanently, which leaves a member and one voter. It has the locations
+/// of the actors and a lost voter's data.
 struct Loss {
     convention: Convention,
     names: Vec<(String, u64)>,
-    /// A nameless counter on the member.
+    /// An anonymous counter on the member.
     nameless: String,
     old: PathBuf,
 }
@@ -80,7 +81,7 @@ fn lose_two_of_three() -> Loss {
     Loss { convention, names: names.into_iter().zip(epochs).collect(), nameless, old }
 }
 
-/// Recovers the first host, and starts it where it was; when it began.
+/// Recovers the first host, restarts it at the same address, and returns the time at which that began.
 fn recover(convention: &mut Convention) -> Instant {
     let data = convention.agents[0].data.clone();
     let running = odeon(&["recover", "--data", text(&data), "--yes"]);
@@ -96,7 +97,7 @@ fn recover(convention: &mut Convention) -> Instant {
     {
         assert!(ran.out.contains(said), "{said}: {}", ran.out);
     }
-    // The creation that no majority granted may be in its log, which counts as a whole.
+    // The log may contain the creation that no majority granted, and a recovery uses the whole log.
     assert!(["  8 global", "  9 global"].iter().any(|names| ran.out.contains(names)), "{}", ran.out);
     convention.agents[0].again(&["--worker", &probe()]);
     began
@@ -106,7 +107,7 @@ fn recover(convention: &mut Convention) -> Instant {
 fn a_surviving_voter_has_names_back_and_refuses_those_of_before() {
     let Loss { mut convention, names, nameless, old } = lose_two_of_three();
     let boot = boot_of(&convention.agents[3], "h4");
-    // Nameless actors do not need the directory, and nobody grants a name.
+    // Anonymous actors do not need the name directory, but no name can be granted.
     for from in [0, 3] {
         assert_eq!(convention.agents[from].ask(&nameless, "Get", "")["value"], 5);
     }
@@ -121,7 +122,7 @@ fn a_surviving_voter_has_names_back_and_refuses_those_of_before() {
     for (name, epoch) in &names {
         answers_beyond(&convention.agents[0], name, epoch + RAISES - 1);
     }
-    // The member went on as it was.
+    // The member continued without a restart.
     for from in [0, 3] {
         assert_eq!(convention.agents[from].ask(&nameless, "Get", "")["value"], 5);
         assert_eq!(boot_of(&convention.agents[from], "h4"), boot);
@@ -133,7 +134,7 @@ fn a_surviving_voter_has_names_back_and_refuses_those_of_before() {
     answers_beyond(&convention.agents[2], name, epoch + RAISES - 1);
 }
 
-/// The wiped hosts come again, under their names, and vote.
+/// Makes the wiped hosts rejoin under their old names, as voters.
 fn rejoin(convention: &mut Convention) {
     let (token, peer, probe) = (convention.token("voter"), convention.agents[0].quic.clone(), probe());
     for index in [1, 2] {
@@ -146,7 +147,7 @@ fn rejoin(convention: &mut Convention) {
     });
 }
 
-/// The old data directory of a voter that was lost gets its agent nowhere, now and at its next start.
+/// Checks that an agent with a lost voter's old data directory is refused, now and at its next launch.
 fn refuses(convention: &Convention, old: &Path) {
     let ip = convention.agents[1].ip.clone();
     let ended = Agent::fails("h2", &ip, old, &[]);
@@ -173,7 +174,7 @@ fn a_convention_that_lives_is_ended_by_nobody() {
     let refused = odeon(&["restore", text(&file), "--data", text(&new), "--name", "h3"]);
     assert!(refused.code == 6 && refused.err.contains("h1 at ") && refused.err.contains("--force"), "{refused:?}");
     assert!(!new.exists(), "nothing is written");
-    // The voter is what it was.
+    // The voter is unchanged.
     convention.agents[2].again(&[]);
     convention.agents[2].ready();
 }
@@ -199,19 +200,19 @@ fn a_backup_is_restored_on_a_new_host() {
     let (quic, old) = (convention.agents[0].quic.clone(), convention.agents[0].data.clone());
     convention.agents[0] = Agent::spawn_at("h1", &quic, &data, &worker);
     convention.agents[0].ready();
-    // Declarations are back, the member has followed, its nameless actor is as it was.
+    // The declarations are restored, the member has followed, and its anonymous actor is unchanged.
     for (name, epoch) in ["a", "b"].iter().zip(before) {
         for host in &convention.agents {
             answers_beyond(host, &format!("probe.counter/{name}"), epoch + RAISES - 1);
         }
     }
     assert_eq!(convention.agents[0].ask(&nameless, "Get", "")["value"], 0);
-    // The founder's old directory: the member tells it.
+    // An agent with the founder's old data directory is refused by the member.
     let ended = Agent::fails("h1", &convention.agents[0].ip.clone(), &old, &worker);
     assert!(ended.code == 6 && ended.err.contains(REFUSED), "{ended:?}");
 }
 
-/// A backup of the convention, written by its only voter.
+/// Makes the cluster's only voter write a backup.
 fn back_up(convention: &Convention) -> PathBuf {
     let file = convention.agents[0].data.with_extension("backup");
     let written = convention.agents[0].json(&["backup", text(&file)]);

@@ -1,4 +1,4 @@
-//! States of actors outlive their hosts: real processes, killed while they count.
+//! Tests that the states of actors outlive their hosts, with real processes that are killed while they count.
 
 use crate::{
     boards,
@@ -6,7 +6,7 @@ use crate::{
 };
 use serde_json::Value;
 
-/// Saved before each answer.
+/// A counter that is saved before each reply.
 const CAREFUL: &str = "probe.careful/a";
 
 fn three() -> Convention {
@@ -17,7 +17,7 @@ fn worker() -> [String; 2] {
     ["--worker".to_owned(), executable("probe").to_str().expect("UTF-8").to_owned()]
 }
 
-/// What a counter has, once it answers.
+/// Waits until a counter replies, and returns its state.
 #[track_caller]
 fn look(convention: &Convention, at: usize, counter: &str) -> Value {
     wait_for("the counter to answer", || {
@@ -57,7 +57,7 @@ fn a_lost_disk_is_filled_again_by_the_others() {
     let worker = worker.each_ref().map(String::as_str);
     assert_eq!(convention.agents[0].ask(CAREFUL, "Raise", r#"{"by": 7}"#), 7);
     for index in 0..3 {
-        // Each in turn loses what it kept.
+        // Each host in turn loses its replica.
         assert!(convention.agents[index].stop());
         std::fs::remove_file(convention.agents[index].data.join("states.redb")).expect("it is there");
         convention.restart(index, &worker);
@@ -68,7 +68,7 @@ fn a_lost_disk_is_filled_again_by_the_others() {
     assert_eq!(value(&look(&convention, 1, CAREFUL)), 7);
 }
 
-/// The names of the states that are kept.
+/// Returns the names of the stored states.
 fn kept(convention: &Convention) -> Vec<String> {
     let states = convention.agents[0].odeon(&["state", "list", "--json"]).json();
     states.as_array().expect("a list").iter().map(|state| state["name"].as_str().expect("a name").to_owned()).collect()
@@ -93,7 +93,7 @@ fn a_state_over_the_limit_is_seen_until_it_is_small_again() {
     wait_for("it to be saved", || (!is_counted()).then_some(()));
 }
 
-/// Of three hosts with the probe, whatever their store.
+/// Tests an export and an import on three hosts with the probe, for any store.
 pub(crate) fn export_and_import(convention: &Convention) {
     let agent = &convention.agents[0];
     let counters = ["probe.careful/a", "probe.careful/b"];
@@ -106,7 +106,7 @@ pub(crate) fn export_and_import(convention: &Convention) {
     let file = agent.data.join("states.jsonl");
     let file = file.to_str().expect("UTF-8");
     assert_eq!(agent.odeon(&["state", "export", file, "--json"]).json()["states"], 2);
-    // What is changed in the file counts, as does a mark of its editor.
+    // Edits to the file take effect, and an editor's byte order mark and line endings are accepted.
     let text = std::fs::read_to_string(file).expect("it is there").replace(r#""value":4"#, r#""value":40"#);
     std::fs::write(file, format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))).expect("it is written");
     let refused = agent.odeon(&["state", "import", file]);

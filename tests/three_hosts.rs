@@ -1,4 +1,4 @@
-//! Three agents as processes: names are one for all, hosts and agents may die.
+//! Tests three agents as processes: names are global, and hosts and agents may fail.
 
 use crate::harness::{Convention, executable, kill, wait_for};
 use serde_json::{Value, json};

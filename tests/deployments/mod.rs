@@ -1,5 +1,5 @@
 //! Tests `odeon deploy` and the related commands under load, with bad input, and while processes are killed.
-#![expect(clippy::print_stdout, reason = "the screens and figures are what a long run is for")]
+#![expect(clippy::print_stdout, reason = "the test reports its screens and measurements on stdout")]
 
 mod incidents;
 mod scan;
@@ -68,7 +68,7 @@ pub(crate) fn deployed() -> Convention {
     convention
 }
 
-/// Waits until each voter runs the current version, and nothing else.
+/// Waits until each voter runs only the current version.
 fn settled(convention: &Convention) -> Value {
     wait_for("one version on all hosts", || {
         let now = boards::host(convention).json(&["deployments"])[0].take();
@@ -104,7 +104,7 @@ fn a_new_version_and_a_rollback_fail_no_request_and_reach_hosts_that_come_later(
 
     convention.agents[..3].iter_mut().for_each(Agent::kill);
     for build in fs::read_dir(convention.agents[1].data.join("builds")).unwrap() {
-        // As on a disk that has gone bad.
+        // This simulates a corrupted disk.
         let path = build.unwrap().path();
         fs::remove_file(&path).and_then(|()| fs::write(path, "damaged")).unwrap();
     }
@@ -189,7 +189,7 @@ fn whoever_is_killed_in_a_rollout_one_version_runs_and_nothing_answered_is_lost(
     let mut convention = deployed();
     for cell in 0..4 * boards::runs(1).min(4) {
         let (victim, phase) = (["old worker", "new worker", "agent", "leader"][cell % 4], (cell + cell / 4) % 4);
-        // So that it has names to move.
+        // The load gives the host names to move.
         let game = Game::begin(&convention, "probe.board", 30, 200);
         (0..5).for_each(|key| drop(convention.agents[0].odeon(&["move", &format!("probe.board/{key}"), "h2"])));
         let (old, leader) = (
@@ -206,7 +206,7 @@ fn whoever_is_killed_in_a_rollout_one_version_runs_and_nothing_answered_is_lost(
             Some((PHASES[phase..].iter().find(|phase| now[0]["hosts"][1]["state"] == **phase)?, new))
         });
         match victim {
-            // Once it has ended on this host, that of the next.
+            // If the old worker has already exited on this host, the next host's is killed.
             "old worker" => old.into_iter().find(|pid| alive(*pid)).into_iter().for_each(kill),
             "new worker" => kill(new),
             _ => {

@@ -1,6 +1,7 @@
-//! Real agents and workers for the scenarios: each host is a process on a loopback address of its own.
+//! Starts real agents and workers for the scenarios. Each host is a process with its own loopback address.
 //!
-//! Nothing outlives a test: agents end with their standard input, workers with their agent.
+//! No process outlives its test, because agents exit when their standard input closes, and workers exit with their
+//! agent.
 
 pub(crate) mod http_client;
 
@@ -28,7 +29,8 @@ use tempfile::TempDir;
 /// How long a condition may take before the test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// An executable that the workspace's tests have built beside this one, or that of the folder `ODEON_BUILT`.
+/// Returns the path of a program that was built with the same profile as this test, or of the one in the folder
+/// `ODEON_BUILT`.
 pub(crate) fn executable(name: &str) -> PathBuf {
     // target/PROFILE/deps/scenarios-… → target/PROFILE
     let own = std::env::current_exe().expect("the test has a path");
@@ -71,7 +73,7 @@ pub(crate) fn wait_within<T>(patience: Duration, what: &str, mut condition: impl
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "between two looks at a condition with a deadline; no runtime here")]
+#[expect(clippy::disallowed_methods, reason = "it polls a condition on a thread without a runtime")]
 fn pause() {
     std::thread::sleep(Duration::from_millis(25));
 }
@@ -93,7 +95,7 @@ impl Ran {
         }
     }
 
-    /// The JSON that it printed.
+    /// Checks that the command succeeded, and parses its output as JSON.
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         assert_eq!(self.code, 0, "{self:?}");
@@ -101,7 +103,7 @@ impl Ran {
     }
 }
 
-/// Runs `odeon` with these arguments and no agent chosen.
+/// Runs `odeon` with these arguments, without selecting an agent.
 pub(crate) fn odeon(args: &[&str]) -> Ran {
     let mut command = Command::new(executable("odeon"));
     command.args(args).env_remove("ODEON_AGENT").stdin(Stdio::null());
@@ -141,7 +143,7 @@ pub(crate) fn http_with(address: &str, request: &str, headers: &str, body: &str)
     (response.status, response.head, response.body)
 }
 
-/// One agent.
+/// An agent's process.
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(crate) name: String,
@@ -159,19 +161,19 @@ impl Agent {
         Self::spawn_of(program, name, &free_address(ip), data, args)
     }
 
-    /// Starts an agent at an address that another had before, and does not wait for it.
+    /// Starts an agent at a given address, for example that of an earlier agent, and does not wait for it.
     pub(crate) fn spawn_at(name: &str, quic: &str, data: &Path, args: &[&str]) -> Self {
         Self::begin(Command::new(executable("odeon")), name, quic, data, args)
     }
 
-    /// Starts an agent of another build, as [`Self::spawn_at`]; commands against it are run with that one, too.
+    /// Like [`Self::spawn_at`], with another build. Commands against the agent also use that build.
     pub(crate) fn spawn_of(program: &Path, name: &str, quic: &str, data: &Path, args: &[&str]) -> Self {
         let mut agent = Self::begin(Command::new(program), name, quic, data, args);
         program.clone_into(&mut agent.program);
         agent
     }
 
-    /// Starts an agent where this one was, with its data directory, and does not wait for it.
+    /// Restarts the agent with the same address and data directory, and does not wait for it.
     pub(crate) fn again(&mut self, args: &[&str]) {
         self.again_as(&self.program.clone(), args);
     }
@@ -239,7 +241,7 @@ impl Agent {
         Ran::new(command.output().expect("odeon starts"))
     }
 
-    /// Runs a command against this agent that prints JSON.
+    /// Runs a command against this agent with `--json`, and parses the output.
     #[track_caller]
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let mut with_flag = vec!["--json"];
@@ -258,7 +260,7 @@ impl Agent {
         (Following(child), lines)
     }
 
-    /// Asks an actor; `fields` is JSON, or nothing.
+    /// Asks an actor. `fields` is JSON, or empty.
     #[track_caller]
     pub(crate) fn ask(&self, target: &str, message: &str, fields: &str) -> Value {
         let mut args = vec!["ask", target, message, "--timeout", "20s"];
@@ -278,17 +280,17 @@ impl Agent {
         });
     }
 
-    /// Everything that it logged.
+    /// Returns the agent's whole log.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.data.join("agent.log")).unwrap_or_default()
     }
 
-    /// Its process.
+    /// Returns the agent's process id.
     pub(crate) fn pid(&self) -> u64 {
         self.child.id().into()
     }
 
-    /// Its worker processes, also those that have not greeted it yet.
+    /// Returns the ids of its worker processes, including those that have not completed their handshake.
     pub(crate) fn children(&self) -> Vec<u64> {
         let pids = std::fs::read_dir("/proc")
             .expect("Linux")
@@ -297,7 +299,7 @@ impl Agent {
         pids.filter(|pid| status_of(*pid, "PPid:") == Some(self.pid())).collect()
     }
 
-    /// Ends it at once, as a crash would.
+    /// Kills the agent, as in a crash.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("it can be killed");
         self.child.wait().expect("it can be waited for");
@@ -312,7 +314,7 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        // Already gone is as good.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -336,13 +338,13 @@ impl Following {
 
 impl Drop for Following {
     fn drop(&mut self) {
-        // Already gone is as good.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// A convention of real processes.
+/// A convention (cluster) of real processes.
 #[derive(Debug)]
 pub(crate) struct Convention {
     pub(crate) agents: Vec<Agent>,
@@ -354,13 +356,13 @@ pub(crate) struct Convention {
 static NEXT: AtomicU8 = AtomicU8::new(10);
 
 impl Convention {
-    /// One bootstrapped agent with these workers.
+    /// Bootstraps a single agent with these arguments.
     pub(crate) fn one(args: &[&str]) -> Self {
         Self::one_of(&executable("odeon"), args)
     }
 
     fn one_of(program: &Path, args: &[&str]) -> Self {
-        // Its own loopback network, so that tests running side by side never share a listener's address.
+        // Each cluster has its own loopback network, so that concurrent tests never share a listener's address.
         let third_byte = NEXT.fetch_add(1, Ordering::Relaxed);
         let root = tempfile::tempdir().expect("a temporary directory");
         let mut all = vec!["--bootstrap"];
@@ -371,12 +373,12 @@ impl Convention {
         Self { agents: vec![first], program: program.to_owned(), root, third_byte }
     }
 
-    /// That many agents, joined with voter tokens, with the same arguments.
+    /// Starts this number of agents with the same arguments. They join with a voter's token.
     pub(crate) fn start(hosts: u8, args: &[&str]) -> Self {
         Self::of(&executable("odeon"), hosts, args)
     }
 
-    /// As [`Self::start`], of another build.
+    /// Like [`Self::start`], with another build.
     pub(crate) fn of(program: &Path, hosts: u8, args: &[&str]) -> Self {
         let mut convention = Self::one_of(program, args);
         let token = convention.token("voter");
@@ -387,14 +389,14 @@ impl Convention {
         convention
     }
 
-    /// A join token from the first agent.
+    /// Creates a join token on the first agent.
     #[track_caller]
     pub(crate) fn token(&self, role: &str) -> String {
         let made = self.agents[0].json(&["token", "create", "--role", role]);
         made["token"].as_str().expect("a token").to_owned()
     }
 
-    /// Starts a further agent; does not wait for it.
+    /// Starts another agent, and does not wait for it.
     pub(crate) fn spawn(&mut self, token: &str, args: &[&str]) -> &mut Agent {
         let (name, ip, data) = self.next_place();
         let peer = self.agents[0].quic.clone();
@@ -404,7 +406,7 @@ impl Convention {
         self.agents.last_mut().expect("it was pushed")
     }
 
-    /// Name, address and data directory for one more host.
+    /// Returns the name, the address and the data directory for the next host.
     pub(crate) fn next_place(&self) -> (String, String, PathBuf) {
         let number = self.agents.len() + 1;
         let name = format!("h{number}");
@@ -412,7 +414,7 @@ impl Convention {
         (name, format!("127.0.{}.{number}", self.third_byte), data)
     }
 
-    /// Starts an agent of this convention again, with its data directory and neither token nor address.
+    /// Restarts an agent with its data directory, and without a token or a join address.
     pub(crate) fn restart(&mut self, index: usize, args: &[&str]) {
         let (name, ip, data) = {
             let old = &self.agents[index];
@@ -423,24 +425,24 @@ impl Convention {
     }
 }
 
-/// Whether a process is there.
+/// Returns whether a process is running.
 pub(crate) fn alive(pid: u64) -> bool {
-    // A zombie has no memory any more; it only waits to be reaped.
+    // A zombie has exited, and only waits to be reaped.
     let state = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     state.rsplit(')').next().is_some_and(|rest| !rest.trim_start().starts_with('Z') && !rest.is_empty())
 }
 
-/// Ends a process that a scenario started, by id.
+/// Sends `SIGKILL` to a process that a scenario started.
 pub(crate) fn kill(pid: u64) {
     signal(pid, rustix::process::Signal::KILL);
 }
 
-/// Asks a process that a scenario started to end.
+/// Sends `SIGTERM` to a process that a scenario started.
 pub(crate) fn terminate(pid: u64) {
     signal(pid, rustix::process::Signal::TERM);
 }
 
-/// Tells a process that a scenario started to read its settings again.
+/// Sends `SIGHUP` to a process that a scenario started, so that it reloads its settings.
 pub(crate) fn hang_up(pid: u64) {
     signal(pid, rustix::process::Signal::HUP);
 }

@@ -1,11 +1,11 @@
-//! How soon every host knows what another can do.
+//! Measures how soon every host knows another host's capabilities.
 
 use crate::{figures, full, harness::wait_for, world::World};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const CHANGES: u64 = 100;
-/// From the command until the last host has told a watcher.
+/// The time limit from the command until the last host has notified a watcher.
 const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
 #[test]

@@ -1,7 +1,9 @@
-//! Nobody bears a name twice: five hosts, a hundred names that are asked from everywhere, and random faults. Every instance
-//! of a name writes down what it handles and everybody who asks what came, and a checker holds that against the guarantee.
+//! Checks that a name never has two holders, with five hosts, a hundred names that all hosts ask, and random faults.
+//! Each instance logs the messages that it handles, and each caller logs its replies. A checker compares these logs
+//! with the guarantee.
 //!
-//! `ODEON_MINUTES` says for how long (30, in the short form 1), `ODEON_SEED` which faults; with `ODEON_KEEP` the diaries stay.
+//! `ODEON_MINUTES` sets the duration, which is 30 by default and 1 in the short form. `ODEON_SEED` selects the faults,
+//! and `ODEON_KEEP` keeps the logs.
 
 mod checker;
 mod faults;
@@ -28,20 +30,20 @@ use std::{
 };
 use trouble::Trouble;
 
-/// Names that are asked for.
+/// The number of names.
 const NAMES: usize = 100;
-/// Asks a second, from each host.
+/// The number of asks per second from each host.
 const PER_SECOND: f64 = 40.0;
-/// For so many seconds a claimant asks at a time.
+/// The duration of one run of a claimant, in seconds.
 const TURN: f64 = 5.0;
 /// How long each ask may take.
 const PATIENCE_MS: u64 = 3000;
-/// How long a command may take: longer than any fault lasts.
+/// The timeout of a command, in seconds. It is longer than any fault.
 const COMMAND: &str = "30";
-/// How long the hosts may take to be well again, however slow the machine is.
+/// The time allowed for the hosts to recover, even on a slow machine.
 const RECOVERY: Duration = Duration::from_secs(120);
-/// What the full form has to bring about, at least: steps after which names answer from another host, leaders that are lost,
-/// and pauses longer than the lease.
+/// The minimums that the full form must reach: steps after which names reply from another host, lost leaders, and
+/// pauses longer than the lease.
 const FAILOVERS: usize = 100;
 const LEADER_LOSSES: u64 = 20;
 const LONG_PAUSES: u64 = 20;
@@ -72,7 +74,7 @@ fn nobody_bears_a_name_twice_through_half_an_hour_of_faults() {
     let broken: Vec<&String> = broken.into_iter().flat_map(|broken| broken.iter().take(5)).collect();
     assert!(broken.is_empty(), "{broken:#?}");
     assert!(!failovers.is_empty(), "nothing failed over: {trouble:?}");
-    // What was just recorded would not have hidden an overlap either.
+    // This shows that the checker would have found an overlap in the recorded history.
     finds_a_planted_overlap(history, &trouble.pauses);
     if full() {
         let causes = trouble.causes(failovers.iter().filter(|failover| failover.moved));
@@ -82,7 +84,7 @@ fn nobody_bears_a_name_twice_through_half_an_hour_of_faults() {
     }
 }
 
-/// The checker passes a history, and rejects it with one overlap planted into it.
+/// Checks that the checker accepts a history, and rejects it after one overlap is planted in it.
 fn finds_a_planted_overlap(mut history: History, pauses: &[Pause]) {
     let before = check(&history, pauses).overlaps.len();
     let name = history.plant_overlap().expect("a name had two instances").to_owned();
@@ -95,7 +97,7 @@ fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is a number, not {text:?}")))
 }
 
-/// Waits until each host has a vote, so that two may be away.
+/// Waits until every host is a voter, so that two may fail.
 fn five_vote(world: &World) {
     wait_within(RECOVERY, "five voters", || {
         let status = command(&world.agents[0].data, &["--json", "status"])?;
@@ -103,7 +105,7 @@ fn five_vote(world: &World) {
     });
 }
 
-/// Waits until every name answers everywhere.
+/// Waits until every name replies on every host.
 fn all_answer(world: &World, keys: &[String]) {
     let round = json!({ "keys": keys, "per_second": 200.0, "seconds": 1.0, "timeout_ms": PATIENCE_MS });
     for agent in &world.agents {
@@ -115,7 +117,7 @@ fn all_answer(world: &World, keys: &[String]) {
     }
 }
 
-/// Makes trouble while all hosts ask for all names.
+/// Injects faults while all hosts ask all names.
 fn ask_through_trouble(world: &mut World, keys: &[String], seed: u64, lasts: Duration) -> Trouble {
     let claims = json!({ "keys": keys, "per_second": PER_SECOND, "seconds": TURN, "timeout_ms": PATIENCE_MS });
     let (claims, over) = (&claims, &AtomicBool::new(false));
@@ -125,13 +127,13 @@ fn ask_through_trouble(world: &mut World, keys: &[String], seed: u64, lasts: Dur
         for (data, name) in &hosts {
             scope.spawn(move || keep_asking(data, name, claims, over));
         }
-        // Also if the trouble ends the scenario.
+        // The flag is also set if injecting a fault panics.
         let _over = OnDrop(over);
         Trouble::make(world, &mut Dice::new(seed), lasts)
     })
 }
 
-/// Sets a flag in the end, however that comes.
+/// Sets a flag when it is dropped.
 struct OnDrop<'a>(&'a AtomicBool);
 
 impl Drop for OnDrop<'_> {
@@ -140,7 +142,7 @@ impl Drop for OnDrop<'_> {
     }
 }
 
-/// Asks from a host until it is over, by a new claimant whenever the last one is gone.
+/// Sends asks from a host until `over` is set, and replaces the claimant whenever it is lost.
 fn keep_asking(data: &Path, host: &str, claims: &Value, over: &AtomicBool) {
     while !over.load(Ordering::Relaxed) {
         let Some(claimant) = claimant(data, host) else {
@@ -151,7 +153,7 @@ fn keep_asking(data: &Path, host: &str, claims: &Value, over: &AtomicBool) {
     }
 }
 
-/// A new claimant on a host, if one can be had now.
+/// Creates a claimant on a host, if that is possible now.
 fn claimant(data: &Path, host: &str) -> Option<String> {
     let made = command(data, &["--json", "create", "probe.claimant", "--on", host])?;
     made["address"].as_str().map(str::to_owned)
@@ -161,7 +163,8 @@ fn ask(data: &Path, claimant: &str, claims: &Value) -> Option<Value> {
     command(data, &["ask", claimant, "Claims", &claims.to_string(), "--timeout", "15s"])
 }
 
-/// What a command prints, run against the agent with this data; nothing if that fails, as it may, or takes too long.
+/// Runs a command against the agent with this data directory, and returns its output. It returns `None` if the command
+/// fails or times out, which is expected during faults.
 fn command(data: &Path, args: &[&str]) -> Option<Value> {
     let mut command = Command::new("timeout");
     command.args(["--signal=KILL", COMMAND]).arg(executable("odeon")).arg("--agent").arg(data.join("agent.sock"));
@@ -169,7 +172,7 @@ fn command(data: &Path, args: &[&str]) -> Option<Value> {
     output.status.success().then(|| serde_json::from_slice(&output.stdout).ok()).flatten()
 }
 
-/// What all witnesses and claimants of all hosts wrote.
+/// Reads the logs of all witnesses and claimants on all hosts.
 fn read(world: &World) -> History {
     let mut history = History::default();
     for agent in &world.agents {
@@ -203,7 +206,7 @@ fn summary(trouble: &Trouble, failovers: &[Failover]) -> String {
     )
 }
 
-/// For people.
+/// A readable summary of a run.
 struct Measured<'a>(&'a History, &'a Findings);
 
 impl std::fmt::Display for Measured<'_> {

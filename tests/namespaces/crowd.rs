@@ -10,15 +10,15 @@ use odeon_protocol::limits::FLOW_FIRST_WINDOW;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// MiB that an agent may hold.
+/// The memory limit of an agent, in MiB.
 const AGENT_MAX: f64 = 256.0;
-/// By how much the asks of 99 in 100 may slow down.
+/// The factor by which the p99 latency of asks may increase.
 const SLOWER_MAX: f64 = 2.0;
-/// How often each of the two is measured.
+/// How often each of the two cases is measured.
 const ROUNDS: usize = 3;
-/// Counts are a second old; so long the same, they stand still.
+/// Counters are up to a second old. If they are unchanged for this long, the senders have stalled.
 const STILL: Duration = Duration::from_secs(3);
-/// For all senders to have sent what they may.
+/// The timeout for all senders to fill their windows.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
@@ -46,7 +46,7 @@ fn a_thousand_senders_to_a_sleeper_slow_no_ask_beside_it() {
     });
     let ran = sender.odeon(&["ask", &crowd, "Flood", &flood.to_string(), "--timeout", "60s"]);
     assert_eq!(ran.json(), json!(senders));
-    // Each waits once its part of what the process may send is used up; then nothing more is on its way.
+    // Each sender waits once it has used its share of the process's window. No further messages are then in flight.
     let mut last = (0, Instant::now());
     let sent = wait_within(PATIENCE, "every sender to wait", || {
         memory.take();
@@ -71,11 +71,11 @@ fn a_thousand_senders_to_a_sleeper_slow_no_ask_beside_it() {
     for agent in ["its agent", "receiving agent"] {
         assert!(memory.most(agent) < AGENT_MAX, "the {agent} holds too much: {memory}");
     }
-    // Beside other work it tells too little.
+    // The short form runs beside other work, so its latency is not meaningful.
     assert!(!full() || now <= SLOWER_MAX * usually, "asks beside it are slower: {usual} → {beside}");
 }
 
-/// The quietest of some rounds: whatever else this machine does only adds to them.
+/// Returns the fastest of several rounds, because other work on this machine only adds latency.
 fn quietest(round: impl Fn() -> Value) -> Value {
     let rounds = (0..ROUNDS).map(|_| round());
     rounds.min_by(|one, other| number(one, "p99_us").total_cmp(&number(other, "p99_us"))).expect("some rounds")

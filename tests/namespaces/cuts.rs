@@ -1,5 +1,5 @@
-//! A relay on one host sends to a sequence on another at a rate that does not depend on what happens, while the link
-//! between them is cut, its connection closed, and the receiving worker killed. Every message is accounted for.
+//! A relay on one host sends to a sequence on another at a fixed rate. Meanwhile the link between them is cut, its
+//! connection is closed, and the receiving worker is killed. Every message must be accounted for.
 
 use crate::{
     figures, full,
@@ -13,10 +13,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What happens to the messages on their way.
+/// A fault that affects the messages in flight.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// Nothing gets through, in either direction, for so many seconds.
+    /// All packets in both directions are dropped for this many seconds.
     Cut(u64),
     /// The data connection is closed.
     Close,
@@ -24,32 +24,32 @@ enum Fault {
     Kill,
 }
 
-/// What a run consists of.
+/// The parameters of a run.
 #[derive(Debug)]
 struct Plan {
     rate: u64,
-    /// How long it sends.
+    /// How long the relay sends.
     seconds: u64,
-    /// The global name of the receiver, or none.
+    /// The global name of the receiver, if it has one.
     name: Option<&'static str>,
-    /// One after the other, the times between them alike.
+    /// The faults, which are injected in order at equal intervals.
     faults: Vec<Fault>,
 }
 
 /// The padding of each message.
 const BYTES: usize = 64;
-/// A second sender's messages a second, and their padding. They are large: 256 KiB of one are on their way at once, so
-/// that a cut has something to drop, and the line keeps room for the first sender's.
+/// The messages per second of a second sender, and their padding. They are large, so that 256 KiB are in flight at
+/// once. A cut then has packets to drop, while the link keeps room for the first sender's messages.
 const BULK: (u64, usize) = (20, 512 << 10);
-/// Packets that have to fall victim to each cut, or it was none; a quarter of them in the short form, where the line has
-/// less time to be used in full again.
+/// The minimum number of packets that each cut must drop to count. The short form needs a quarter of this, because the
+/// link has less time to become saturated again.
 const DROPPED_MIN: u64 = 100;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
 fn cut_and_closed_links_lose_double_and_reorder_nothing() {
     use Fault::{Close, Cut};
-    // After a long cut the line needs a while to be used in full again: a close comes next.
+    // The link needs time to become saturated after a long cut, so a close comes next.
     let faults = if full() { [Cut(1), Cut(6), Close].repeat(5) } else { vec![Cut(1), Cut(6), Close, Close, Cut(1)] };
     let seconds = if full() { 60 } else { 20 };
     let ledger = run(&Plan { rate: 50_000, seconds, name: None, faults });
@@ -80,13 +80,13 @@ fn killed(name: Option<&'static str>) {
     };
     let ledger = run(&Plan { rate: 50_000, seconds: if full() { 60 } else { 8 }, name, faults });
     assert_eq!(ledger.count("duplicates") + ledger.count("reordered"), 0, "{ledger}");
-    // Some may have been handled before the kill, and their report lost with the worker: these are unsettled as well.
+    // Messages that were handled before the kill are also unsettled if their report was lost with the worker.
     let (handled, returned, unsettled) = (ledger.handled, ledger.count("returned"), ledger.count("unsettled"));
     let accepted = ledger.count("accepted");
     assert!(handled + returned <= accepted, "what came back as not handled was handled: {ledger}");
     assert!(accepted <= handled + returned + unsettled, "some messages are nowhere: {ledger}");
     assert!(unsettled > 0 || handled + returned == accepted, "{ledger}");
-    // At most a window of each sender was with each killed worker.
+    // Each killed worker had at most one window of each sender.
     assert!(unsettled <= 2 * 2 * u64::from(FLOW_WINDOW), "{ledger}");
 }
 
@@ -120,7 +120,7 @@ fn run(plan: &Plan) -> Ledger {
     ledger
 }
 
-/// A run under way.
+/// A run in progress.
 struct Run<'a, 'scope> {
     world: &'a World,
     plan: &'a Plan,
@@ -133,7 +133,7 @@ impl Run<'_, '_> {
     fn suffer(&mut self, fault: Fault) {
         pass(self.plan.pause());
         assert!(!self.sending.is_finished(), "the relay is done before {fault:?}: {}", self.ledger);
-        // After the one before, the line may not be in use again yet.
+        // The link may not have recovered from the previous fault yet.
         self.flows(self.plan.rate / 10);
         match fault {
             Fault::Cut(seconds) => {
@@ -166,9 +166,9 @@ impl Run<'_, '_> {
         }
     }
 
-    /// Waits until the receiver has got so many messages more.
+    /// Waits until the receiver has received this many more messages.
     fn flows(&self, more: u64) {
-        // An anonymous one whose worker was killed is gone for good.
+        // An anonymous receiver is gone permanently once its worker is killed.
         let received = || report(self.world, self.sequence)?["received"].as_u64();
         let Some(before) = received() else { return };
         wait_for("messages to arrive again", || received().filter(|now| *now >= before + more));
@@ -176,12 +176,12 @@ impl Run<'_, '_> {
 }
 
 impl Plan {
-    /// The time between two faults.
+    /// Returns the time between two faults.
     fn pause(&self) -> Duration {
         let cuts: u64 =
             self.faults.iter().map(|fault| if let Fault::Cut(seconds) = fault { *seconds } else { 0 }).sum();
         let left = Duration::from_secs(self.seconds.saturating_sub(cuts));
-        // The other half is for what takes its time after each.
+        // The other half of the time is for the recovery after each fault.
         left / 2 / u32::try_from(self.faults.len() + 1).expect("a few")
     }
 }
@@ -202,14 +202,14 @@ impl fmt::Display for Plan {
     }
 }
 
-/// What both ends counted.
+/// The counts of the senders and the receiver.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// What the relays counted; the first is the one with the rate.
+    /// The reports of the relays. The first relay sends at the planned rate.
     sent: Vec<Value>,
-    /// What the receiver counted in its last life, if that lasts.
+    /// The report of the receiver's last instance, if that is still running.
     report: Value,
-    /// What it was given in all its lives, by its own log.
+    /// The number of messages that all instances of the receiver logged.
     handled: u64,
     /// Packets that each cut dropped, at the sender's host and at the receiver's.
     dropped: Vec<[u64; 2]>,
@@ -218,12 +218,12 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// What was neither handled nor came back as not handled. None if some of it was both.
+    /// Returns the number of messages that were neither handled nor returned as unhandled, or `None` if some were both.
     fn with_workers(&self) -> Option<u64> {
         self.count("accepted").checked_sub(self.handled + self.count("returned"))
     }
 
-    /// A count of the senders', or of the receiver's in its last life.
+    /// Returns a count of the senders, or of the receiver's last instance.
     fn count(&self, what: &str) -> u64 {
         self.sent.iter().chain([&self.report]).filter_map(|report| report[what].as_u64()).sum()
     }
@@ -242,13 +242,13 @@ impl fmt::Display for Ledger {
     }
 }
 
-/// What the receiver counted; nothing if it is gone.
+/// Returns the receiver's report, or `None` if the receiver is gone.
 fn report(world: &World, sequence: &str) -> Option<Value> {
     let ran = world.receiver().odeon(&["ask", sequence, "Gaps", "--timeout", "20s"]);
     (ran.code == 0).then(|| ran.json())
 }
 
-/// How many messages the sequences of a host were given, by the logs that they keep: the killed ones', too.
+/// Returns the number of messages that a host's sequences have logged, including the killed ones.
 fn handled(host: &Agent) -> u64 {
     let logs = fs::read_dir(host.data.join("probe")).expect("the directory of the logs");
     let counts = logs.map(|log| fs::read(log.expect("a log").path()).expect("it can be read"));

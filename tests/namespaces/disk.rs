@@ -22,12 +22,13 @@ const NAMES: u64 = 2000;
 /// Time limit for the agent to notice the full disk.
 const NOTICED: Duration = Duration::from_secs(120);
 
-/// A small disk with a host's data on it, until this is dropped.
+/// A small disk for a host's data directory. It is removed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Disk(TempDir);
 
 impl Disk {
-    /// Before the host's agent is started. Its log is elsewhere: it is to tell of a full disk.
+    /// Creates the disk. Call this before the host's agent starts. The agent's log is elsewhere, so that it can report
+    /// the full disk.
     pub(crate) fn of(data: &Path) -> Self {
         let disk = Self(tempfile::tempdir().expect("a place"));
         let root = disk.root();
@@ -42,14 +43,14 @@ impl Disk {
         self.0.path().join("disk")
     }
 
-    /// Leaves no room.
+    /// Fills the disk.
     pub(crate) fn fill(&self) {
         let mut ballast = File::create(self.root().join("ballast")).expect("a file");
         let full = io::copy(&mut io::repeat(0), &mut ballast).expect_err("it has an end");
         assert_eq!(full.kind(), io::ErrorKind::StorageFull);
     }
 
-    /// Takes away what filled it.
+    /// Frees the space again.
     pub(crate) fn clear(&self) {
         fs::remove_file(self.root().join("ballast")).expect("it is there");
     }
@@ -77,7 +78,7 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_votes_again_once_there_is_r
     wait_within(NOTICED, "the full disk to be noticed", || {
         let names = json!({ "from": begun, "until": begun + NAMES, "on": one.name });
         begun += NAMES;
-        // Whether all are granted does not matter here.
+        // It does not matter here whether all names are granted.
         one.odeon(&["ask", &namer, "Name", &names.to_string(), "--timeout", "60s"]);
         says(full, "the disk is full; this host stops voting")
     });
@@ -95,7 +96,7 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_votes_again_once_there_is_r
         "a full disk: {begun} names until it was noticed; room was found after {:.2?}",
         cleared.elapsed()
     ));
-    // Of three voters two are a majority, and it is one of them.
+    // With one of three voters killed, a majority needs this host's vote.
     world.agents[1].kill();
     world.create(&world.agents[0], "probe.counter", Some("probe.counter/afterwards"));
 }

@@ -1,5 +1,6 @@
-//! Failover under load: a worker, a host, or the leader's host is killed with a thousand names on it, while both others
-//! ask these names steadily. Measured is the time from the kill to the first answer of the last name's new instance.
+//! Tests failover under load. A worker, a host or the leader's host is killed with a thousand names on it, while both
+//! other hosts ask these names at a steady rate. It measures the time from the kill until the last name's new instance
+//! first replies.
 
 use crate::{
     figures, full,
@@ -12,18 +13,21 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-/// Names on the victim, at most; `ODEON_NAMES` says another number. Three times as many are begun, a third on each host.
+/// The maximum number of names on the victim, unless `ODEON_NAMES` is set. Three times as many are started, a third on
+/// each host.
 const WATCHED: usize = 1000;
-/// So many keys fit the command line.
+/// The number of keys that fit on a command line.
 const KEYS_MAX: usize = 8000;
-/// Asks a second, from each of the two that go on. From half a second after the kill on they wait for the next instance.
+/// The asks per second from each of the two surviving hosts. From half a second after the kill, they wait for the next
+/// instance.
 const PER_SECOND: f64 = 2500.0;
 /// How long a watch takes.
 const WATCH: Duration = Duration::from_secs(10);
-/// So many seconds' messages are sent before the victim is killed: more than what a worker has not told of earlier ones.
+/// The seconds of messages that are sent before the victim is killed. This exceeds the number of earlier messages that
+/// a worker may not have reported yet.
 const BEFORE: f64 = 2.0;
 
-/// What is killed.
+/// The process or host that is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
     Worker,
@@ -32,12 +36,12 @@ enum Victim {
 }
 
 impl Victim {
-    /// Its host, by its place among the agents.
+    /// Returns the index of its host among the agents.
     fn host(self) -> usize {
         if self == Self::Leader { 2 } else { 1 }
     }
 
-    /// Within what its names are to answer again.
+    /// Returns the time within which its names must reply again.
     fn limit(self) -> Duration {
         Duration::from_secs(if self == Self::Worker { 1 } else { 5 })
     }
@@ -61,7 +65,7 @@ fn names_of_a_killed_leader_answer_again_under_load() {
     failover(Victim::Leader);
 }
 
-/// Names that live on one of the others are asked and told from the other meanwhile.
+/// Meanwhile, the names on one surviving host receive asks and tells from the other.
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
 fn a_lost_leader_is_missed_by_new_names_alone() {
@@ -99,19 +103,19 @@ fn a_lost_leader_is_missed_by_new_names_alone() {
     assert!(!full() || granted <= Duration::from_secs(3) && unmissed, "{granted:?}, {slowest} ms, {behind} s");
 }
 
-/// Whether a host's worker has begun to send.
+/// Detects when a host's worker has begun to send.
 struct Load<'a> {
     agent: &'a Agent,
     before: u64,
 }
 
 impl<'a> Load<'a> {
-    /// To be taken before the sending begins.
+    /// Call this before the sending begins.
     fn of(agent: &'a Agent) -> Self {
         Self { agent, before: counted(agent, "accepted") }
     }
 
-    /// Waits until what is sent in [`BEFORE`] at that rate was sent.
+    /// Waits until [`BEFORE`] seconds of messages have been sent at this rate.
     fn wait(&self, per_second: f64) {
         let enough = self.before + (per_second * BEFORE) as u64;
         wait_for("the load", || (counted(self.agent, "accepted") >= enough).then_some(()));
@@ -124,11 +128,11 @@ fn failover(victim: Victim) {
     took.sort_unstable();
     let (half, worst) = (took[took.len() / 2], took[took.len() - 1]);
     figures(&format!("{victim:?} killed, {runs} runs: its last name answers after {half:.2?}, at worst {worst:.2?}"));
-    // One run beside other work tells too little of it.
+    // A single run beside other work is not a meaningful measurement.
     assert!(!full() || worst <= victim.limit(), "{victim:?}: {took:?}, and {:?} is the limit", victim.limit());
 }
 
-/// A number that was asked for.
+/// Reads a number from an environment variable.
 fn asked_for(variable: &str) -> Option<usize> {
     env::var(variable).ok().and_then(|number| number.parse().ok())
 }
@@ -137,7 +141,7 @@ fn watched() -> usize {
     asked_for("ODEON_NAMES").unwrap_or(WATCHED)
 }
 
-/// One kill; how long until the last name answered again.
+/// Kills the victim once, and returns the time until the last name replied again.
 fn run(victim: Victim) -> Duration {
     let mut world = World::start();
     let others: Vec<usize> = (0..3).filter(|host| *host != victim.host()).collect();
@@ -178,12 +182,13 @@ fn run(victim: Victim) -> Duration {
     last_answer(killed_at, &keys, &reports)
 }
 
-/// Where a watcher begins: each at another name, so that a name is asked at even intervals.
+/// Returns the index of a watcher's first name. Each watcher starts at a different name, so that a name is asked at
+/// even intervals.
 const fn first_asked(watcher: usize, names: usize) -> usize {
     watcher * names / 2
 }
 
-/// The keys of as many names as are watched, which live on that host. So many are begun that each host has some more.
+/// Returns the keys of the names to watch on this host. It starts enough names for each host to have more than that.
 fn names_on(world: &World, watcher: &str, host: &str) -> Vec<String> {
     let keys: Vec<String> = (0..watched() * 10 / 3).map(|number| number.to_string()).collect();
     let mut there: Vec<String> = keys.chunks(KEYS_MAX).flat_map(|some| begin(world, watcher, some, host)).collect();
@@ -192,7 +197,7 @@ fn names_on(world: &World, watcher: &str, host: &str) -> Vec<String> {
     there
 }
 
-/// Asks for these names, which begins them; the keys of those that live on that host.
+/// Starts these names by asking them, and returns the keys of those that run on this host.
 fn begin(world: &World, watcher: &str, keys: &[String], host: &str) -> Vec<String> {
     let per_second = (keys.len() / 3).max(1000);
     let watch = json!({ "keys": keys, "per_second": per_second, "seconds": 4.0, "timeout_ms": 20_000 });
@@ -204,7 +209,7 @@ fn begin(world: &World, watcher: &str, keys: &[String], host: &str) -> Vec<Strin
     keys.iter().zip(bearers).filter(|(_, bearer)| bearer["host"] == host).map(|(key, _)| key.clone()).collect()
 }
 
-/// From the kill to the first answer that the last of the names gave anybody.
+/// Returns the time from the kill until the last of the names first replied to any watcher.
 fn last_answer(killed_at: SystemTime, keys: &[String], reports: &[Value]) -> Duration {
     let killed_us = killed_at.duration_since(UNIX_EPOCH).expect("a clock").as_micros() as u64;
     let first = |at: usize| {
@@ -221,7 +226,7 @@ fn last_answer(killed_at: SystemTime, keys: &[String], reports: &[Value]) -> Dur
             report["failed"],
             report["slowest_ms"].as_f64().unwrap_or_default()
         ));
-        // Else a name was out of reach for long although it lived.
+        // Any other error means that a name was unreachable for long although it was running.
         let known = ["unreachable", "host_lost", "worker_lost"];
         let failed = report["failed"].as_object().expect("reasons");
         assert!(failed.keys().all(|why| known.contains(&why.as_str())), "{failed:?}");

@@ -8,13 +8,14 @@ use crate::{
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Long enough for the lease to be over, its names lost, and workers that do not rest killed.
+/// Long enough for the lease to expire, its names to be lost, and workers that do not pause to be killed.
 const SHORT: Duration = Duration::from_secs(8);
-/// For the host to be given up: half a minute after it fell silent, or after the last election since.
+/// The timeout for the host to be declared dead. That happens 30 s after it fell silent, or after the last election
+/// since then.
 const GIVEN_UP: Duration = Duration::from_secs(120);
-/// How long a link that flaps is out, and how long it is there again.
+/// How long a flapping link is down, and how long it is up.
 const FLAP: Duration = Duration::from_secs(2);
-/// How often: for longer than it takes to give up a host that is silent.
+/// The number of flaps. Together they take longer than declaring a silent host dead.
 const FLAPS: u32 = 10;
 
 #[test]
@@ -120,7 +121,7 @@ fn a_link_that_flaps_evicts_nobody() {
     let world = World::start();
     let (before, workers) = (starts(&world), world.agents.iter().map(worker).collect::<Vec<u64>>());
     for _ in 0..FLAPS {
-        // To the host that leads: it is the one that gives up others.
+        // The link to the leader flaps, because the leader declares hosts dead.
         let cut = world.network.cut(&[(1, 2)]);
         pass(FLAP);
         assert!(cut.dropped(1) > 0 && cut.dropped(2) > 0, "they did not speak to each other");
@@ -131,7 +132,7 @@ fn a_link_that_flaps_evicts_nobody() {
     assert_eq!(world.agents.iter().map(worker).collect::<Vec<u64>>(), workers, "a worker was killed");
 }
 
-/// A name whose holder lives there, and may live anywhere.
+/// Returns a name whose holder runs on this host, but may run anywhere.
 fn name_on(host: &Agent) -> String {
     let names = (0..30).map(|number| format!("probe.counter/{number}"));
     let lives_there = |name: &String| {
@@ -141,13 +142,13 @@ fn name_on(host: &Agent) -> String {
     names.into_iter().find(lives_there).expect("one of thirty is placed there")
 }
 
-/// What a counter says, if it answers soon.
+/// Returns a counter's reply, if it arrives soon.
 fn get(from: &Agent, target: &str) -> Option<Value> {
     let ran = from.odeon(&["ask", target, "Get", "--timeout", "2s"]);
     (ran.code == 0).then(|| ran.json())
 }
 
-/// The starts that the hosts are in, as each of them knows, once it takes all for up.
+/// Returns the incarnations of all hosts as each host knows them, once it sees all hosts as up.
 fn starts(world: &World) -> Vec<Vec<Value>> {
     let known = |from: &Agent| {
         wait_for("every host to be up", || {
@@ -160,7 +161,7 @@ fn starts(world: &World) -> Vec<Vec<Value>> {
     world.agents.iter().map(known).collect()
 }
 
-/// The start that a host is in, as another one knows.
+/// Returns the incarnation of a host, as another host knows it.
 fn boot(from: &Agent, of: &Agent) -> String {
     let hosts = from.json(&["hosts"]);
     let host = hosts.as_array().and_then(|hosts| hosts.iter().find(|host| host["name"] == of.name.as_str()));

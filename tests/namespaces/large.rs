@@ -1,4 +1,4 @@
-//! The largest messages, one each second: asks beside them take no longer, and no host is suspected.
+//! Sends one message of the maximum size each second. Concurrent asks must not slow down, and no host may be suspected.
 
 use crate::{
     figures, full,
@@ -9,11 +9,11 @@ use crate::{
 use serde_json::{Value, json};
 use std::{thread, time::Duration};
 
-/// Padding that makes a message as large as one may be: 64 MiB.
+/// The padding that gives a message the maximum size of 64 MiB.
 const BYTES: usize = (64 << 20) - 64;
-/// By how much the asks of 99 in 100 may slow down.
+/// The factor by which the p99 latency of asks may increase.
 const SLOWER_MAX: f64 = 2.0;
-/// MiB that an agent may hold.
+/// The memory limit of an agent, in MiB.
 const AGENT_MAX: f64 = 256.0;
 
 #[test]
@@ -27,7 +27,7 @@ fn messages_of_64_mib_slow_no_ask_beside_them() {
     let sequence = world.create(receiver, "probe.sequence", None);
     let quick = world.create(receiver, "probe.echo", None);
     let timed = || {
-        // A second less than the messages take, begun when the first one is there.
+        // The measurement starts when the first message has arrived, and is a second shorter than the sending.
         let time = json!({ "to": quick, "count": 1_000 * (seconds - 1), "every_ms": 1 }).to_string();
         sender.odeon(&["ask", &crowd, "Time", &time, "--timeout", "120s"]).json()
     };
@@ -72,7 +72,7 @@ fn messages_of_64_mib_slow_no_ask_beside_them() {
     for agent in ["its agent", "receiving agent"] {
         assert!(memory.most(agent) < AGENT_MAX, "the {agent} holds too much: {memory}");
     }
-    // A short run tells too little of it.
+    // A short run is not a meaningful measurement.
     assert!(!full() || now <= SLOWER_MAX * usually, "asks beside them are slower: {usual} → {beside}");
 }
 

@@ -1,13 +1,13 @@
-//! Scenarios on three hosts, each in a network namespace of its own: links that are cut and closed, workers that are
-//! killed, receivers that are slow, a host that is cut off from all others, a firewall, a full disk; and on five hosts, all
-//! of it at random. `tests/namespaces/run.sh` runs them.
+//! Scenarios on three hosts, each in its own network namespace. They cover cut and closed links, killed workers, slow
+//! receivers, an isolated host, a firewall and a full disk. One scenario injects random faults on five hosts.
+//! `tests/namespaces/run.sh` runs them.
 //!
 //! ```text
 //! h1  sends: probe.relay, probe.crowd     h2  receives: probe.sequence     h3  leads
 //!  └────────────────────── one bridge, 10.77.0.1 … 3 ──────────────────────┘
 //! ```
 //!
-//! The third host leads, so that a cut between the first two is only that.
+//! The third host is the leader, so that a cut between the first two does not affect their leases.
 
 mod capabilities;
 mod chaos;
@@ -35,7 +35,7 @@ fn figures(line: &str) {
     println!("\n  {line}");
 }
 
-/// Whether to take the time of the full form.
+/// Returns whether the full form is running.
 fn full() -> bool {
     match std::env::var("ODEON_NAMESPACES").as_deref() {
         Ok("short") => false,

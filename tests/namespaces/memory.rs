@@ -1,8 +1,8 @@
-//! How much memory processes hold.
+//! Measures the memory use of processes.
 
 use std::{collections::BTreeMap, fmt, fs};
 
-/// What was measured of some processes, each under a name.
+/// The measurements of some named processes.
 #[derive(Debug)]
 pub(crate) struct Memory {
     processes: Vec<(&'static str, u64)>,
@@ -22,12 +22,12 @@ impl Memory {
         }
     }
 
-    /// The most that a process had.
+    /// Returns the peak of a process.
     pub(crate) fn most(&self, name: &str) -> f64 {
         self.taken[name].iter().copied().fold(0.0, f64::max)
     }
 
-    /// By how much each has grown at most since its measurement of that number.
+    /// Returns the largest growth of each process since the measurement with the index `first`.
     pub(crate) fn growth_since(&self, first: usize) -> Vec<(&'static str, f64)> {
         let growth = |taken: &Vec<f64>| {
             let start = taken.get(first).copied().unwrap_or_default();
@@ -37,7 +37,7 @@ impl Memory {
     }
 }
 
-/// First, most and last of each.
+/// Shows the first, the largest and the last measurement of each process.
 impl fmt::Display for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, (name, taken)) in self.taken.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! A million global names: how fast they are granted, how much memory they take, and how long an agent takes that starts
-//! again with such a directory.
+//! Measures how fast a million global names are granted, how much memory they use, and how long an agent takes to
+//! restart with them.
 
 use crate::{
     figures, full,
@@ -13,13 +13,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The hosts that the names live on, by their place among the agents; the last one leads.
+/// The indexes of the hosts that hold the names. The last one is the leader.
 const BEARERS: [usize; 2] = [0, 2];
-/// The host whose agent is killed: no name lives on it.
+/// The host whose agent is killed. It holds no name.
 const VICTIM: usize = 1;
-/// Creations under way at a time, from each of the two.
+/// The number of concurrent creations on each of the two hosts.
 const AT_ONCE: usize = 2000;
-/// For all names, and for the agent that starts again.
+/// The timeout for all names to be granted, and for the agent to restart.
 const PATIENCE: Duration = Duration::from_secs(900);
 
 #[test]
@@ -61,7 +61,7 @@ fn a_million_names_are_granted_and_kept_over_a_restart() {
     }
 }
 
-/// Has the holders' hosts create the names, half each on its own; how many were granted a second.
+/// Makes each of the two hosts create half of the names locally, and returns the grants per second.
 fn create(world: &World, names: u64) -> f64 {
     let namers = BEARERS.map(|host| world.create(&world.agents[host], "probe.namer", None));
     let half = names / 2;
@@ -85,7 +85,7 @@ fn create(world: &World, names: u64) -> f64 {
     names as f64 / took.as_secs_f64()
 }
 
-/// The global names that a host knows of.
+/// Returns the number of global names that a host knows.
 fn known(agent: &Agent) -> u64 {
     agent.json(&["status"])["names"].as_u64().expect("a number of names")
 }

@@ -3,15 +3,15 @@
 use serde_json::Value;
 use std::process::Command;
 
-/// The hosts' namespaces, as many of them as a scenario takes.
+/// The hosts' namespaces. A scenario may use fewer.
 pub(crate) const HOSTS: [&str; 5] = ["h1", "h2", "h3", "h4", "h5"];
 
-/// The namespace behind a router's, and the agent's name there.
+/// The namespace behind the router, and the name of the agent in it.
 pub(crate) const INSIDE: &str = "inside";
 
-/// What a slow line lets through.
+/// The bandwidth of a slow link.
 const SLOW_RATE: &str = "300mbit";
-/// What waits before a slow line.
+/// The size of a slow link's queue.
 const SLOW_QUEUE: &str = "1mb";
 
 /// The address of a host.
@@ -26,7 +26,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// So many hosts, at most all of [`HOSTS`].
+    /// Creates this number of hosts, at most those in [`HOSTS`].
     pub(crate) fn new(hosts: usize) -> Self {
         let network = Self { hosts: &HOSTS[..hosts] };
         run("ip link add odeon type bridge");
@@ -47,8 +47,8 @@ impl Network {
         network
     }
 
-    /// From now on a host sends no faster than [`SLOW_RATE`], and what it sends faster waits in a queue, as at a slow line.
-    /// Packets go one by one, at every host, so that a cut counts what it would have dropped on the wire.
+    /// Limits a host's outgoing traffic to [`SLOW_RATE`], and queues the excess. Every host sends its packets
+    /// individually from now on, so that a cut counts the packets that it would drop on a real wire.
     pub(crate) fn slow_down(&self, host: usize) {
         for name in self.hosts {
             run(&format!("ip link set {name} gso_max_segs 1"));
@@ -60,7 +60,7 @@ impl Network {
         ));
     }
 
-    /// From now on a host lets in only what belongs to what it has begun itself, as firewalls and NAT do.
+    /// Makes a host accept only the packets of connections that it has opened itself, as firewalls and NAT do.
     pub(crate) fn wall_in(&self, host: usize) -> Cut<'_> {
         run(&format!(
             "ip netns exec {} nft add rule inet cut input ct state new udp dport 7400 counter drop",
@@ -69,7 +69,7 @@ impl Network {
         Cut(self)
     }
 
-    /// Puts a second network beside a host's, to which its default route leads, and where nobody is.
+    /// Adds a second, empty network to a host, and points its default route there.
     pub(crate) fn add_network(&self, host: usize) {
         let host = HOSTS[host];
         run(&format!("ip -n {host} link add other type bridge"));
@@ -78,8 +78,8 @@ impl Network {
         run(&format!("ip -n {host} route add default dev other"));
     }
 
-    /// Makes the namespace of a host without an agent a router with NAT, and [`INSIDE`] behind it: what comes from there has
-    /// the router's address, and only answers get in.
+    /// Turns the namespace of a host without an agent into a NAT router, with [`INSIDE`] behind it. Packets from there
+    /// get the router's address, and only replies get in.
     pub(crate) fn hide_behind(&self, router: usize) {
         self.wall_in(router);
         let router = HOSTS[router];
@@ -98,12 +98,12 @@ impl Network {
         run(&format!("{nft} add rule ip nat out oifname eth0 masquerade"));
     }
 
-    /// Lets everything pass again, everywhere.
+    /// Removes all cuts.
     pub(crate) fn heal(&self) {
         self.hosts.iter().for_each(|host| drop(run(&format!("ip netns exec {host} nft flush chain inet cut input"))));
     }
 
-    /// From now on nothing arrives between the two hosts of each pair, in either direction.
+    /// Drops all packets between the two hosts of each pair, in both directions.
     pub(crate) fn cut(&self, pairs: &[(usize, usize)]) -> Cut<'_> {
         for (one, other) in pairs {
             self.block(*one, *other);
@@ -112,7 +112,7 @@ impl Network {
         Cut(self)
     }
 
-    /// From now on nothing arrives at a host from another.
+    /// Drops all packets from one host to another.
     pub(crate) fn block(&self, to: usize, from: usize) {
         run(&format!(
             "ip netns exec {} nft add rule inet cut input ip saddr {} counter drop",
@@ -124,7 +124,8 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // What was not made yet cannot be removed. The link goes first: a namespace takes its time.
+        // Removal fails for parts that were never created. The link is removed first, because removing a namespace
+        // takes time.
         for host in self.hosts.iter().chain([&INSIDE]) {
             drop(Command::new("ip").args(["link", "delete", host]).output());
             drop(Command::new("ip").args(["netns", "delete", host]).output());
@@ -138,7 +139,7 @@ impl Drop for Network {
 pub(crate) struct Cut<'a>(&'a Network);
 
 impl Cut<'_> {
-    /// How many packets a host would have got.
+    /// Returns the number of dropped packets that were addressed to a host.
     pub(crate) fn dropped(&self, host: usize) -> u64 {
         let rules = run(&format!("ip netns exec {} nft -j list chain inet cut input", HOSTS[host]));
         let rules: Value = serde_json::from_str(&rules).expect("nft prints JSON");
@@ -147,13 +148,13 @@ impl Cut<'_> {
         counters.filter_map(|part| part["counter"]["packets"].as_u64()).sum()
     }
 
-    /// Lets everything pass again.
+    /// Removes the cut.
     pub(crate) fn heal(self) {
         self.0.heal();
     }
 }
 
-/// Runs a command of the system, words by blanks.
+/// Runs a system command whose arguments are separated by spaces.
 #[track_caller]
 pub(crate) fn run(line: &str) -> String {
     run_words(&line.split(' ').collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! A receiver that is fifty times slower than its sender: memory stays flat everywhere on the way.
+//! A receiver is fifty times slower than its sender. The memory use of every process on the path must stay flat.
 
 use crate::{
     figures, full,
@@ -14,9 +14,9 @@ use std::{
 
 const SENT_PER_SECOND: u64 = 50_000;
 const HANDLED_PER_SECOND: u64 = 1_000;
-/// Growth before this is warming up.
+/// The number of measurements during which memory may still grow, as a warm-up.
 const WARM_UP: usize = 5;
-/// MiB that any process may grow by afterwards.
+/// The growth allowed for any process afterwards, in MiB.
 const GROWTH_MAX: f64 = 16.0;
 
 #[test]
@@ -58,7 +58,7 @@ fn a_slow_receiver_makes_its_sender_wait_and_no_memory_grow() {
         report["received"],
     ));
     assert_eq!(sent["accepted"], report["received"], "{sent} {report}");
-    // A window is taken at once.
+    // The first window of messages is accepted at once.
     let paced = sent["accepted"].as_u64().unwrap_or_default().saturating_sub(u64::from(FLOW_WINDOW));
     let handled = paced as f64 / (seconds * HANDLED_PER_SECOND) as f64;
     assert!((0.5..1.1).contains(&handled), "the receiver's rate is not the sender's: {sent}");

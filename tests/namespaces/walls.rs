@@ -37,7 +37,7 @@ fn a_firewall_is_seen_though_the_connections_behind_it_live() {
     let text = wait_for("the wall to be seen", || wrong(world.sender(), "advertised address"));
     let parts = ["not reachable at 10.77.0.1:7400 (", "h2 dialled", "h3 dialled", "Allow incoming UDP"];
     assert_eq!(parts.iter().find(|part| !text.contains(**part)), None, "{text}");
-    // What they say to each other all the time comes through: nobody else would notice.
+    // Traffic on the established connections still passes, so only the doctor can notice the firewall.
     wait_for("the others to answer all the same", || wrong(world.sender(), "udp").is_none().then_some(()));
     is_well(world.receiver());
     wall.heal();
@@ -57,7 +57,7 @@ fn a_way_that_is_blocked_is_seen_at_both_ends_of_it() {
     }
     let third = &world.agents[2];
     is_well(third);
-    // The third reaches both, and says all the same what is wrong.
+    // The third host reaches both others, but still reports the problem.
     let links = |of: &Value| of["missing_links"].as_array().map_or(0, Vec::len);
     wait_for("both ends to be known to the third", || (links(&third.json(&["status"])) == 2).then_some(()));
     assert!(wrong(third, "links").is_some_and(|text| text.contains("h1 cannot reach h2")));

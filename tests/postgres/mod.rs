@@ -126,7 +126,7 @@ fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables(
     survives(&|| read_only(true), "the server is read-only", &|| read_only(false));
     survives(&|| server.sql("UPDATE odeon_store SET mark = 0"), "was restored to an older point", &adopt);
     survives(&|| server.sql("DROP TABLE odeon_states"), "restore the tables", &adopt);
-    // As after a load by a newer instance.
+    // This simulates a load by a newer instance.
     score(agent, "probe.board/b", 0);
     server.sql("UPDATE odeon_states SET promised = 1000");
     let refused = agent.odeon(&["ask", "probe.board/b", "Score", r#"{"player": "ann", "points": 1}"#]);

@@ -1,5 +1,5 @@
 //! Deliveries, reminders, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
-#![expect(clippy::print_stdout, reason = "the figures are what a long run is for")]
+#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 pub(crate) mod clients;
 mod operations;

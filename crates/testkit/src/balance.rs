@@ -16,25 +16,25 @@
 use odeon_protocol::Counts;
 use std::fmt;
 
-/// How a process stands when its counts are taken.
+/// The state of a process when its counters are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// It lives: the counts are those of now.
+    /// The process is running, and the counters are current.
     Lives,
-    /// It has ended, and the counts are those of its end.
+    /// The process has exited, and the counters are final.
     Ended,
-    /// It has ended, and the counts are those that it last told.
+    /// The process has exited, and the counters are those of its last report.
     Silent,
 }
 
-/// One process.
+/// A process and its counters.
 #[derive(Clone, Debug)]
 pub struct CountedProcess {
-    /// Host, worker, process id.
+    /// The host, the worker and the process id.
     pub name: String,
-    /// Whether it lives.
+    /// Whether it is running.
     pub life: Life,
-    /// What it counted.
+    /// Its message counters.
     pub counts: Counts,
 }
 
@@ -44,19 +44,19 @@ impl fmt::Display for CountedProcess {
     }
 }
 
-/// A convention whose messages add up.
+/// The result of a successful check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Balance {
-    /// Over all processes.
+    /// The sum over all processes.
     pub sum: Counts,
-    /// Processes that can no longer say what they did last; with none, the sums are checked as well.
+    /// The processes whose final counters are unknown. The sums are checked only if there are none.
     pub silent: Vec<String>,
 }
 
-/// See the module documentation.
+/// Checks the invariants in the module documentation.
 ///
 /// # Errors
-/// What does not hold, each with the process and the numbers that it is about.
+/// Returns the violations, each with its process and the counters involved.
 pub fn balance(processes: &[CountedProcess], client_messages: u64) -> Result<Balance, Vec<String>> {
     let mut faults: Vec<String> = processes.iter().filter_map(fault_of).collect();
     let mut sum = Counts::default();
@@ -64,7 +64,7 @@ pub fn balance(processes: &[CountedProcess], client_messages: u64) -> Result<Bal
     let silent = processes.iter().filter(|process| process.life == Life::Silent);
     let silent: Vec<_> = silent.map(|process| process.name.clone()).collect();
     if faults.is_empty() && silent.is_empty() {
-        // Those that live have nothing outstanding.
+        // Running processes have no outstanding messages at this point.
         let unknown = sum.outstanding;
         let most = sum.settled + sum.unsettled + sum.doubtful + unknown + client_messages;
         if sum.handled < sum.settled {
@@ -83,7 +83,7 @@ pub fn balance(processes: &[CountedProcess], client_messages: u64) -> Result<Bal
     if faults.is_empty() { Ok(Balance { sum, silent }) } else { Err(faults) }
 }
 
-/// What does not hold in one process.
+/// Checks BA-1 for one process.
 fn fault_of(process: &CountedProcess) -> Option<String> {
     let CountedProcess { name, life, counts } = process;
     match counts.check() {

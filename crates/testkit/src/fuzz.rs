@@ -11,13 +11,14 @@ use std::{
     path::Path,
 };
 
-/// Memory that a decoder may use whatever its input: a few collections whose claimed length is believed up to 1 MiB.
+/// The memory that a decoder may use for any input. It allows a few collections whose declared length is trusted up to
+/// 1 MiB.
 const MEMORY_BASE: usize = 8 << 20;
-/// Memory that it may use for each byte of its input.
+/// The additional memory that a decoder may use for each byte of input.
 const MEMORY_PER_BYTE: usize = 64;
-/// Inputs do not grow beyond this.
+/// The maximum size of a mutated input.
 const INPUT_BYTES_MAX: usize = 8 << 10;
-/// Rounds, where `ODEON_FUZZ_ROUNDS` does not say another number.
+/// The number of mutations, unless `ODEON_FUZZ_ROUNDS` is set.
 const ROUNDS: u64 = 2000;
 
 thread_local! {
@@ -25,29 +26,29 @@ thread_local! {
     static PEAK: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The system's allocator; counts each thread's bytes. To be declared as `#[global_allocator]` by a test.
+/// Wraps the system allocator and counts each thread's bytes. A test has to declare it as `#[global_allocator]`.
 #[derive(Debug)]
 pub struct CountingAllocator;
 
-#[expect(unsafe_code, reason = "an allocator is unsafe to write; this one counts and hands on")]
-// SAFETY: every call goes to the system's allocator as it came.
+#[expect(unsafe_code, reason = "implementing `GlobalAlloc` is unsafe, and this allocator only counts and forwards")]
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: the caller's promises are those that are asked for.
+        // SAFETY: the caller meets the requirements of `GlobalAlloc::alloc`, which are those of `System.alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // What another thread allocated was counted there.
+        // The subtraction saturates because another thread may have allocated the memory.
         let _ = LIVE.try_with(|live| live.set(live.get().saturating_sub(layout.size())));
-        // SAFETY: as above.
+        // SAFETY: the caller guarantees that `alloc`, and therefore `System`, returned `pointer` for this layout.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
 
 fn count(bytes: usize) {
-    // A thread that is ending counts no more.
+    // The counters are unavailable while a thread exits.
     let _ = LIVE.try_with(|live| {
         live.set(live.get().saturating_add(bytes));
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -57,7 +58,8 @@ fn count(bytes: usize) {
 /// Runs a decoder over its corpus and over mutations of it.
 ///
 /// # Panics
-/// The decoder panics, or takes memory out of proportion to its input: the message holds the input. Or there is no corpus.
+/// Panics if the decoder panics or uses memory out of proportion to its input, and includes the input in the message.
+/// Also panics if the corpus is empty.
 pub fn run(corpus: &Path, (name, target): (&str, fn(&[u8]))) {
     let seeds = seeds(&corpus.join(name));
     assert!(!seeds.is_empty(), "{}: no inputs: put some in", corpus.join(name).display());
@@ -88,7 +90,7 @@ fn check(name: &str, target: fn(&[u8]), input: &[u8]) {
     assert!(used <= most, "{name} takes {used} bytes for an input of {}: {}", input.len(), hex());
 }
 
-/// One of the seeds, with a few changes.
+/// Returns a random seed input with a few mutations.
 fn mutated(random: &mut Random, seeds: &[Vec<u8>]) -> Vec<u8> {
     let mut input = random.one(seeds).unwrap_or_default();
     for _ in 0..=random.below(5) {
@@ -100,7 +102,7 @@ fn mutated(random: &mut Random, seeds: &[Vec<u8>]) -> Vec<u8> {
 
 fn mutate(random: &mut Random, seeds: &[Vec<u8>], input: &mut Vec<u8>) {
     const BYTES: [u8; 9] = [0, 1, 2, 0x7f, 0x80, 0xff, b'"', b'\\', b'.'];
-    // Lengths as postcard writes them, and fixed ones: small, huge, impossible.
+    // Small, huge and impossible lengths, as postcard's varints and as fixed-size integers.
     const LENGTHS: [&[u8]; 6] = [
         &[0xff, 0xff, 0x03],
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
@@ -137,7 +139,7 @@ fn mutate(random: &mut Random, seeds: &[Vec<u8>], input: &mut Vec<u8>) {
     }
 }
 
-/// A place in something of that length, its end included.
+/// Returns a random position in `0..=length`.
 fn place(random: &mut Random, length: u64) -> usize {
     usize::try_from(random.below(length + 1)).unwrap_or(0)
 }

@@ -32,9 +32,9 @@ pub(crate) struct DirectoryHost {
     pub(crate) node: NodeId,
     pub(crate) boot: Boot,
     pub(crate) timing: Timing,
-    /// Its clock is ahead of the simulation's by this.
+    /// The offset of its clock from the simulation's.
     pub(crate) ahead: Duration,
-    /// Frozen until then, as by SIGSTOP.
+    /// The time until which it is frozen, as by `SIGSTOP`.
     pub(crate) frozen: Option<Time>,
     pub(crate) copy: Directory,
     pub(crate) facts: Facts,
@@ -42,9 +42,9 @@ pub(crate) struct DirectoryHost {
     /// The named actors that it runs, with their epochs.
     pub(crate) actors: BTreeMap<Arc<str>, u64>,
     pub(crate) lead: Option<Lead>,
-    /// When actors of a lost generation will be at rest.
+    /// The time at which the actors of a lost lease generation will have paused.
     pub(crate) rests_at: Option<Time>,
-    /// Who leads, as far as it knows.
+    /// The leader, as far as this host knows.
     pub(crate) leader: NodeId,
     pub(crate) out: Vec<Letter>,
     proposals: BTreeMap<u64, HostProposal>,
@@ -60,7 +60,7 @@ struct HostProposal {
     last: Option<Time>,
 }
 
-/// What a simulated named actor is.
+/// Returns the declaration of a simulated named actor.
 fn declaration(name: &str) -> Declaration {
     Declaration {
         type_name: "sim.actor".into(),
@@ -145,7 +145,7 @@ impl DirectoryHost {
         self.proposals.insert(number, HostProposal { command, first: self.clock(now), last: None });
     }
 
-    /// Asks for a name, unless it is being asked for already.
+    /// Claims a name, unless a claim is already pending.
     pub(crate) fn claim(&mut self, name: Arc<str>, epoch_seen: u64, now: Time) {
         let Some(generation) = self.holder.as_ref().map(LeaseHolder::generation) else { return };
         if self.claims(&name) || self.actors.contains_key(&name) {
@@ -167,14 +167,14 @@ impl DirectoryHost {
             .any(|proposal| matches!(&proposal.command, Command::Claim(claim) if &*claim.name == name))
     }
 
-    /// An actor stops of its own will.
+    /// Stops an actor at its own request.
     pub(crate) fn stop(&mut self, name: &Arc<str>, dormant: bool, now: Time) {
         if let Some(epoch) = self.actors.remove(name) {
             self.propose(Command::Released { name: name.clone(), epoch, dormant }, now);
         }
     }
 
-    /// Does what time demands.
+    /// Runs the periodic tasks that are due.
     pub(crate) fn tick(&mut self, now: Time) {
         let clock = self.clock(now);
         if self.holder.is_none() && self.proposals.is_empty() {
@@ -224,7 +224,8 @@ impl DirectoryHost {
         }
     }
 
-    /// Claims again what the directory says is here but does not run: its worker was lost, or an answer was.
+    /// Claims again the names that the directory places here but that are not running, because their worker or a reply
+    /// was lost.
     fn reconcile(&mut self, now: Time) {
         let lost: Vec<(Arc<str>, u64)> = self
             .copy
@@ -240,7 +241,8 @@ impl DirectoryHost {
         self.facts.set_load(load);
     }
 
-    /// Takes a message that is not for a leader. `rest_for` is how long its actors take to come to rest.
+    /// Processes a message that is not addressed to a leader. `rest_for` is the time that the host's actors need to
+    /// pause.
     pub(crate) fn receive(&mut self, letter: Letter, now: Time, rest_for: Duration) {
         match letter.message {
             DirectoryMessage::Answer { number, answer } => self.answered(number, answer, now),
@@ -289,7 +291,7 @@ impl DirectoryHost {
             }
             (Command::BootStarted { .. }, Answer::Denied(Denied::BootOver { .. })) => self.begin_boot(),
             (Command::Claim(claim), Answer::Granted { epoch }) => {
-                // A grant under a lost generation is void: the name is unplaced, or another's by now.
+                // A grant under a lost generation is void, because the name is unplaced or has another holder by now.
                 let holds = self.holder.as_ref().is_some_and(|holder| holder.generation() == claim.generation);
                 if holds && self.rests_at.is_none() {
                     self.actors.insert(claim.name.clone(), epoch);

@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 const ADOPT_EVERY: Duration = Duration::from_millis(500);
 
-/// A leader's own state; it lasts as long as its term, or its belief in it.
+/// The state of a leader. It exists for as long as the host believes that its term lasts.
 #[derive(Debug)]
 pub(crate) struct Lead {
     pub(crate) term: u64,
@@ -33,7 +33,7 @@ impl Lead {
         Self { term, leases, adopt_at: Time::ZERO }
     }
 
-    /// What the leader proposes by itself.
+    /// Returns the commands that the leader proposes for expired leases.
     pub(crate) fn expired(&mut self, directory: &Directory, clock: Time) -> Vec<Command> {
         self.leases.expired(directory, clock)
     }

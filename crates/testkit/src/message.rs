@@ -26,7 +26,7 @@ pub(crate) enum DirectoryMessage {
     Adopt { name: Arc<str>, epoch: u64 },
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Letter {
     pub(crate) from: NodeId,

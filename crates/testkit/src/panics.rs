@@ -7,7 +7,7 @@ use std::{
 };
 
 thread_local! {
-    /// The first one on this thread since it was last looked for.
+    /// The first panic on this thread since the last check.
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -20,7 +20,7 @@ pub fn watch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            // A thread that ends has nobody to tell.
+            // The variable is unavailable while a thread exits, and is not read again.
             let _ = FIRST.try_with(|first| {
                 if let Ok(mut first) = first.try_borrow_mut() {
                     first.get_or_insert_with(|| info.to_string());

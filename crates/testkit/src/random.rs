@@ -1,17 +1,17 @@
 //! Reproducible random numbers.
 
-/// A sequence of numbers that follows from its seed: SplitMix64 (Steele, Lea, Flood 2014). Not for secrets.
+/// A seeded pseudorandom generator: SplitMix64 (Steele, Lea, Flood 2014). It is not suitable for secrets.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The sequence of a seed.
+    /// Creates the generator for a seed.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next number.
     pub const fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -20,18 +20,18 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`; 0 if there is none.
+    /// Returns a number below `end`, or 0 if `end` is 0.
     pub const fn below(&mut self, end: u64) -> u64 {
         let number = self.number();
         if end == 0 { 0 } else { number % end }
     }
 
-    /// Whether something happens that does in `percent` of a hundred cases.
+    /// Returns true with a probability of `percent`.
     pub const fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of them.
+    /// Chooses a random element.
     pub fn one<T: Clone>(&mut self, of: &[T]) -> Option<T> {
         of.get(usize::try_from(self.below(of.len() as u64)).unwrap_or(0)).cloned()
     }

@@ -4,10 +4,10 @@ use crate::panics;
 use odeon_protocol::planted::{self, Fault};
 use std::{env, fmt::Display, ops::Range, thread};
 
-/// The seeds to run: a few, or `ODEON_SEEDS=from..to`.
+/// Returns the seeds in `ODEON_SEEDS=from..to`, or `0..20` by default.
 ///
 /// # Panics
-/// The variable holds something else.
+/// Panics if the variable has another format.
 #[must_use]
 pub fn asked() -> Range<u64> {
     let Ok(text) = env::var("ODEON_SEEDS") else { return 0..20 };
@@ -29,7 +29,8 @@ pub fn cases<T>(all: impl IntoIterator<Item = T>) -> Vec<T> {
 /// Runs the seeds.
 ///
 /// # Panics
-/// Some broke: says which, what `first` says of each, and tells the one that `length` finds the shortest.
+/// Panics if a seed fails. The message has the summary that `first` returns for each failure, and the whole failure
+/// with the smallest `length`.
 pub fn run_all<R, B>(
     seeds: &Range<u64>,
     run: fn(u64) -> Result<R, B>,

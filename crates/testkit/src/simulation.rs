@@ -1,4 +1,4 @@
-//! The simulated world: hosts, network, faults, checks.
+//! The simulated hosts, network, faults and checks.
 
 use crate::{
     Random,
@@ -23,14 +23,14 @@ const VOTERS: u64 = 3;
 const STEP: Duration = Duration::from_millis(5);
 const NAMES: u64 = 12;
 
-/// How bad the world is.
+/// The severity of the faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Faults {
-    /// Messages lost, of a hundred.
+    /// The message loss, in percent.
     pub loss: u64,
-    /// The longest time that a message takes.
+    /// The maximum latency of a message.
     pub delay: Duration,
-    /// The mean time between two larger faults: a cut, a freeze, a restart, an election.
+    /// The mean time between two larger faults, such as a cut, a freeze, a restart or an election.
     pub every: Duration,
 }
 
@@ -40,25 +40,25 @@ impl Default for Faults {
     }
 }
 
-/// What happened in a run.
+/// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryReport {
     /// Names granted.
     pub grants: u64,
-    /// Leases lost with names.
+    /// Leases that were lost while they covered names.
     pub leases_lost: u64,
-    /// Boots given up.
+    /// Incarnations that were declared dead.
     pub boots_dead: u64,
     /// Leaders elected.
     pub elections: u64,
 }
 
-/// A guarantee that does not hold.
+/// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// When.
+    /// The time of the violation.
     pub at: Time,
-    /// What.
+    /// Its description.
     pub what: String,
 }
 
@@ -69,14 +69,14 @@ pub struct Simulation {
     random: Random,
     faults: Option<Faults>,
     hosts: BTreeMap<NodeId, DirectoryHost>,
-    /// The voters' log, as far as it is committed.
+    /// The committed state of the voters' log.
     truth: Directory,
     feed: Feed,
     leader: Option<NodeId>,
     term: u64,
-    /// When there is a leader again.
+    /// The time at which the next leader is elected.
     elect_at: Option<Time>,
-    /// Hosts that reach nobody, until then.
+    /// The isolated hosts, each with the end of its isolation.
     cut: BTreeMap<NodeId, Time>,
     flying: BTreeMap<(Time, u64), Letter>,
     rounds: BTreeMap<(Time, u64), (NodeId, u64)>,
@@ -85,7 +85,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// A convention of `hosts` hosts, the first three of them voters.
+    /// Creates a cluster of `hosts` hosts, of which the first three are voters.
     #[must_use]
     pub fn new(hosts: u64, timing: Timing, faults: Faults, seed: u64) -> Self {
         let mut random = Random::new(seed);
@@ -117,10 +117,10 @@ impl Simulation {
         simulation
     }
 
-    /// Runs for a while, with users and faults.
+    /// Runs for `span`, with users and faults.
     ///
     /// # Errors
-    /// A guarantee did not hold.
+    /// Returns the invariant that was violated.
     pub fn run(&mut self, span: Duration) -> Result<(), Violation> {
         let end = self.now + span;
         while self.now < end {
@@ -130,10 +130,10 @@ impl Simulation {
         Ok(())
     }
 
-    /// Ends all faults, lets the convention come to rest, and checks that it has.
+    /// Ends all faults, waits, and checks that the cluster has become quiescent.
     ///
     /// # Errors
-    /// Something did not come to rest, or a guarantee did not hold meanwhile.
+    /// Fails if the cluster is not quiescent, or if a guarantee was violated meanwhile.
     pub fn settle(&mut self) -> Result<DirectoryReport, Violation> {
         self.faults = None;
         self.cut.clear();
@@ -169,7 +169,7 @@ impl Simulation {
         Ok(self.report)
     }
 
-    /// What happened so far.
+    /// Returns the statistics so far.
     #[must_use]
     pub const fn report(&self) -> DirectoryReport {
         self.report
@@ -233,7 +233,7 @@ impl Simulation {
         }
     }
 
-    /// A believed leader's work.
+    /// Does the work of a host that believes that it is the leader.
     fn lead(&mut self, node: NodeId) {
         let random = self.random.number();
         let round_ends = self.now + Duration::from_millis(1 + self.random.below(80));
@@ -272,7 +272,7 @@ impl Simulation {
         }
     }
 
-    /// Commits a command, if `node` truly leads.
+    /// Commits a command if `node` is the real leader.
     fn commit(&mut self, node: NodeId, command: &Command) -> Option<Answer> {
         (self.leader == Some(node) && self.reaches_majority(node)).then(|| self.apply(command))
     }
@@ -303,7 +303,7 @@ impl Simulation {
         well(node) && (1..=VOTERS).filter(|voter| well(NodeId(*voter))).count() as u64 * 2 > VOTERS
     }
 
-    /// Whether a host runs; one whose freeze has ended runs on.
+    /// Ends a host's freeze if it has expired, and returns whether the host is running.
     fn thawed(&mut self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get_mut(&node) else { return false };
         if host.frozen.is_some_and(|until| self.now >= until) {
@@ -334,7 +334,7 @@ impl Simulation {
                 self.flying.insert((self.now + STEP, key.1), letter);
             } else if let Some(until) = cut_until.filter(|_| letter.from != letter.to) {
                 if self.random.chance(50) {
-                    // It is sent again some time after the cut has ended.
+                    // It is retransmitted some time after the cut has ended.
                     let later = until + Duration::from_millis(self.random.below(1500));
                     self.flying.insert((later, key.1), letter);
                 }

@@ -26,7 +26,7 @@ thread_local! {
 
 /// Resets the clock and forgets all sleepers.
 pub(crate) fn clear() {
-    // What sleeps is dropped outside: it may be woken by that.
+    // The sleepers are dropped after the borrow has ended, because dropping one may wake a task.
     drop(SLEEPERS.replace(Sleepers::default()));
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn advance(now: Time) {
     due.into_iter().for_each(Waker::wake);
 }
 
-/// When the next sleeper wakes.
+/// Returns the time at which the next sleeper wakes.
 pub(crate) fn next() -> Option<Time> {
     SLEEPERS.with_borrow(|sleepers| sleepers.asleep.first_key_value().map(|((at, _), _)| *at))
 }

@@ -1,4 +1,4 @@
-//! An agent in this process, with a worker inside it and a program that talks to its actors.
+//! Tests an agent in this process, with an embedded worker and a program that uses its actors.
 
 use odeon::{HostChange, System, prelude::*};
 use odeon_node::{Agent, AgentConfig, Bind};
@@ -33,7 +33,7 @@ impl Counter {
 #[message(reply = String)]
 struct WhichThread;
 
-/// Keeps the thread if it is the router's, until [`RELEASED`].
+/// Blocks the thread until [`RELEASED`], if it is the router's thread.
 #[message(reply = bool)]
 struct HoldRouter;
 
@@ -84,7 +84,7 @@ async fn references_and_streams_outlive_the_agent() {
     let (agent, _) = start(data.path()).await;
     let system = System::connect_to(agent.socket_path()).await.expect("it listens");
     let (counter, mut hosts) = (system.named::<Counter>("one"), system.hosts().expect("it runs"));
-    // One that lives in this very program.
+    // This actor runs in the client program itself.
     let own = system.create::<Counter>(()).await.expect("it is made");
     assert_eq!((counter.ask(Count).await.unwrap(), own.ask(Count).await.unwrap()), (1, 1));
     assert!(matches!(next(&mut hosts).await, HostChange::Here(_)));
@@ -120,7 +120,7 @@ async fn an_embedded_handler_that_keeps_the_routers_thread_keeps_nothing_back() 
     let (agent, _) = start(data.path()).await;
     let system = System::connect_to(agent.socket_path()).await.expect("it listens");
     let (holder, other) = (system.named::<Lodger>("holder"), system.named::<Lodger>("other"));
-    // A runner may be first, and slow turns send the next ones to the runners for a while.
+    // A runner thread may get the message first, and after slow turns the runners get the next messages for a while.
     let holding = tokio::spawn(async move { while !holder.ask(HoldRouter).timeout(2 * PATIENCE).await.unwrap() {} });
     let begun = Instant::now();
     while !HOLDS.load(Ordering::SeqCst) {

@@ -1,4 +1,4 @@
-//! Every decoder over its corpus and seeded mutations of it; see `docs/testing.md`.
+//! Runs every decoder over its corpus and over seeded mutations of it. See `docs/testing.md`.
 
 use odeon_testkit::fuzz::{CountingAllocator, run};
 use std::{
@@ -17,7 +17,7 @@ fn run_all(targets: &[odeon_protocol::fuzz::Target]) {
     targets.iter().for_each(|target| run(&directory().join("corpus"), *target));
 }
 
-/// A fuzzer, this test and the corpus know the same decoders; `agent_config` is run by the command line's own tests.
+/// The fuzzer, this test and the corpus must list the same decoders. The command line's own tests run `agent_config`.
 #[test]
 fn every_decoder_is_everywhere() {
     let all = [

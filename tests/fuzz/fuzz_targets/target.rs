@@ -1,4 +1,4 @@
-//! Every executable is this file: its name says which decoder it feeds.
+//! Every fuzz executable is built from this file. The executable's name selects the decoder.
 
 #![no_main]
 

@@ -1,6 +1,6 @@
-//! `odeon-instructions PATH COUNT`: sends so many messages along a path, on one thread.
+//! `odeon-instructions PATH COUNT` sends `COUNT` messages along a path, on one thread.
 //!
-//! The runtime and the link are the shipped ones; a simulated process has no threads and sockets, so that each run is the same.
+//! It uses the shipped runtime and link. A simulated process has no threads or sockets, so every run is identical.
 
 use odeon::{Worker, prelude::*, simulation::SimulatedWorker};
 use odeon_protocol::{Boot, NodeId, frame::Splitter};
@@ -59,7 +59,7 @@ fn process(block: u64, tokio: &tokio::runtime::Runtime) -> SimulatedWorker {
     SimulatedWorker::new((NodeId(1), Boot(1)), (block, block + 1), &worker, tokio.handle().clone())
 }
 
-/// An actor of the process. Its creation waits for nothing but its first turn.
+/// Creates an actor in the process. The creation waits only for the actor's first turn.
 fn create<A: odeon::Actor<Args = ()>>(process: &SimulatedWorker) -> ActorRef<A> {
     let mut creating = Box::pin(process.system().create::<A>(()).into_future());
     loop {
@@ -79,14 +79,14 @@ fn tell(process: &SimulatedWorker, whom: &ActorRef<Echo>, count: u64) {
     }
 }
 
-/// Takes what one process has sent to the other.
+/// Delivers the frames that one process has sent to the other.
 fn carry(from: &SimulatedWorker, to: &SimulatedWorker) {
     let mut splitter = Splitter::default();
     *splitter.buffer() = from.outgoing(usize::MAX);
     to.take(std::iter::from_fn(|| splitter.next_frame().expect("whole frames")).collect());
 }
 
-/// An echo of one process, as the other knows it.
+/// Creates an echo actor in one process, and returns the other process's reference to it.
 fn remote_echo(sending: &SimulatedWorker, receiving: &SimulatedWorker) -> ActorRef<Echo> {
     let address = serde_json::to_string(&create::<Echo>(receiving)).expect("an address is a text");
     sending.system().bind(&serde_json::from_str::<ActorRef<Echo>>(&address).expect("as written"))

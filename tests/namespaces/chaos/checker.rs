@@ -1,46 +1,51 @@
-//! Whether a name had at most one holder at any time. Knows diaries and no processes.
+//! Checks that a name had at most one holder at any time. It reads only the actors' logs, and does not access
+//! processes.
 //!
-//! - **CH-1 (no overlap).** Once a handling under an epoch has begun, none of an older epoch of that name begins, and none
-//!   that is under way goes on beyond an `await`.
+//! - **CH-1 (no overlap).** Once a handler has begun under an epoch, no handler of an older epoch of that name begins,
+//!   and none that is running continues past an `await`.
 //! - **CH-2 (one instance).** An epoch has one instance.
-//! - **CH-3 (once).** A message is handled at most once, and not at all if its sender is told that it cannot have been.
-//! - **CH-4 (claims).** What the asks were answered is a history of one counter that starts again under each higher epoch:
-//!   each takes effect at one moment between its begin and its end, epochs and, within one, values only grow, and each
-//!   value is the answer of one ask, or of one whose answer was lost.
-//! - **CH-5 (witnessed).** Each answer stands in the diary of its instance, with the same epoch and value, between its
-//!   ask's begin and end: the diaries lack nothing.
+//! - **CH-3 (once).** A message is handled at most once, and not at all if its sender is notified that it cannot have
+//!   been handled.
+//! - **CH-4 (claims).** The replies are a valid history of one counter that restarts under each higher epoch. Each ask
+//!   takes effect at one instant between its start and its end. Epochs only increase, and so do the values within an
+//!   epoch. Each value is the reply to exactly one ask, although that reply may have been lost.
+//! - **CH-5 (witnessed).** Each reply appears in the log of its instance, with the same epoch and value, between the
+//!   start and the end of its ask. This shows that the logs are complete.
 //!
-//! **A frozen handler.** A process can be stopped after the runtime has let a handler go on and before the handler looks at
-//! the clock, which then says when the process went on. No runtime can know, and the guarantee allows it up to the next
-//! `await`. So a handler that was late is no overlap if the diaries and the pauses say all of this:
+//! **A frozen handler.** A process can be stopped after the runtime has allowed a handler to run, but before the
+//! handler reads the clock. The clock then shows the time at which the process resumed. No runtime can detect this, and
+//! the guarantee allows the handler to run until its next `await`. A late handler is therefore not an overlap if the
+//! logs and the pauses show all of the following:
 //!
-//! - Its process was stopped for longer than a lease, from before the successor began until at most [`THAW`] before it was
-//!   late.
-//! - The runtime can have let it go on before that: its message had been sent by then, or its `await` had lasted its time.
-//! - It did not come past an `await` after it was late.
+//! - Its process was stopped for longer than a lease, from before the successor began until at most [`THAW`] before the
+//!   late timestamp.
+//! - The runtime could have allowed it to run before the stop, because its message had been sent or its `await` had
+//!   elapsed.
+//! - It did not continue past an `await` after the late timestamp.
 
 use super::history::{Ask, End, Handling, History, Name, Time};
 use std::collections::{BTreeMap, HashMap};
 
-/// A process was stopped.
+/// A period in which a process was stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pause {
     pub(crate) pid: u64,
-    /// When it had been told to stop.
+    /// A time at which it had already been sent `SIGSTOP`.
     pub(crate) from: Time,
-    /// When it was told to go on.
+    /// The time at which it was sent `SIGCONT`.
     pub(crate) until: Time,
 }
 
-/// When the leader grants the names of a host that says nothing to others, at the earliest.
+/// The earliest time after which the leader grants a silent host's names to other hosts.
 pub(crate) const LEASE: Time = 2_750_000_000;
-/// How soon after a process goes on its frozen handlers do.
+/// The time within which frozen handlers continue after their process resumes.
 const THAW: Time = 100_000_000;
-/// How long a witness' `await` takes, at least: `HANDLING` of `probe.witness`.
+/// The minimum duration of a witness's `await`. It equals `HANDLING` of `probe.witness`.
 const HANDLING: Time = 20_000_000;
 
 impl Pause {
-    /// Whether it froze a handler that the runtime can have let go on from `ready` on, so that it was late.
+    /// Returns whether this pause explains a late handler that the runtime could have allowed to run from the time
+    /// `ready`.
     const fn froze(&self, ready: Time, successor: Time, late: Time) -> bool {
         self.until - self.from > LEASE
             && ready <= self.from
@@ -50,7 +55,7 @@ impl Pause {
     }
 }
 
-/// What a history broke, and what it consists of.
+/// The violations and the statistics of a history.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// CH-1 and CH-2.
@@ -68,7 +73,7 @@ pub(crate) struct Findings {
     pub(crate) answered: usize,
 }
 
-/// Holds a history against the laws.
+/// Checks a history against the invariants.
 pub(crate) fn check(history: &History, pauses: &[Pause]) -> Findings {
     let mut findings = Findings::default();
     for (name, known) in &history.names {
@@ -91,7 +96,7 @@ impl Findings {
         for handling in &known.handlings {
             let Some(&next) = successors.get(&handling.epoch) else { continue };
             let ended = handling.ended.map(|(at, _)| at);
-            // From when on it can have been let go on, and when it was late.
+            // The earliest time at which the handler could have been allowed to run, and its late timestamp.
             let late = match (handling.began > next, ended) {
                 (true, Some(_)) => None,
                 (true, None) => sent.get(&handling.ask).map(|sent| (*sent, handling.began)),
@@ -147,7 +152,7 @@ impl Findings {
     }
 }
 
-/// Epoch → when the first handling under a higher one began.
+/// Maps each epoch to the time at which the first handler of a higher epoch began.
 fn successors(handlings: &[Handling]) -> BTreeMap<u64, Time> {
     let mut firsts: BTreeMap<u64, Time> = BTreeMap::new();
     for handling in handlings {
@@ -162,13 +167,13 @@ fn successors(handlings: &[Handling]) -> BTreeMap<u64, Time> {
     with_next.filter_map(|(epoch, successor)| Some((epoch, successor?))).collect()
 }
 
-/// An ask that was answered.
+/// An ask that got a reply.
 #[derive(Clone, Copy, Debug)]
 struct Answer {
     id: u64,
     invoked: Time,
     at: Time,
-    /// The epoch and the value: where in the one order of all claims it stands.
+    /// The epoch and the value, which give its position in the total order of all claims.
     key: (u64, u64),
 }
 
@@ -181,7 +186,7 @@ fn answers(known: &Name) -> impl Iterator<Item = Answer> {
     })
 }
 
-/// Two answers that are the same, or in the wrong order: one had come before the other was asked for.
+/// Finds two replies that are equal, or in the wrong order although one arrived before the other's ask was sent.
 fn order(known: &Name) -> Option<String> {
     let mut by_invocation: Vec<Answer> = answers(known).collect();
     let mut by_end = by_invocation.clone();
@@ -203,10 +208,11 @@ fn order(known: &Name) -> Option<String> {
     })
 }
 
-/// A value that no ask can have been answered: those without an answer are too few, or began too late.
+/// Finds a value that cannot have been the reply to any ask, because the asks without a reply are too few or began too
+/// late.
 ///
-/// A missing value was the answer of an ask that began before whatever got a higher one ended. The higher the value, the
-/// later that is, so the missing values and the open asks, each in order, are matched one by one.
+/// A missing value must be the reply to an ask that began before the end of every ask that got a higher value. That
+/// deadline increases with the value, so the missing values and the open asks are matched one by one, each in order.
 fn gap(known: &Name) -> Option<String> {
     let mut sorted: Vec<Answer> = answers(known).collect();
     sorted.sort_unstable_by_key(|answer| answer.key);

@@ -1,9 +1,9 @@
-//! Each law of the checker, kept and broken.
+//! Tests each invariant of the checker with a valid and an invalid history.
 
 use super::*;
 use crate::chaos::recorded;
 
-/// A history of the name `n`, in diaries that are separated by blank lines.
+/// Parses a history of the name `n` from logs that are separated by blank lines.
 fn history(diaries: &str) -> History {
     let mut history = History::default();
     for diary in diaries.split("\n\n") {
@@ -12,7 +12,7 @@ fn history(diaries: &str) -> History {
     history
 }
 
-/// How many times each law is broken, in their order: CH-1 and 2, 3, 4, 5; and frozen handlers.
+/// Checks the numbers of findings, in this order: CH-1 and CH-2 together, CH-3, CH-4, CH-5, and frozen handlers.
 #[track_caller]
 fn check_broken(diaries: &str, pauses: &[Pause], expected: [usize; 5]) {
     let found = check(&history(diaries), pauses);
@@ -21,7 +21,7 @@ fn check_broken(diaries: &str, pauses: &[Pause], expected: [usize; 5]) {
     assert_eq!([overlaps, repeated, claims, unwitnessed, found.frozen as usize], expected, "{found:#?}");
 }
 
-/// Two handlings, one after the other, each by an instance of its own.
+/// Returns the logs of two successive instances.
 fn successive(first: &str, second: &str) -> String {
     format!("witness h n 7\n{first}\n\nwitness h n 8\n{second}")
 }
@@ -46,15 +46,15 @@ fn a_recorded_history_passes_and_with_one_planted_overlap_it_does_not() {
 #[test]
 fn an_older_epoch_ends_before_a_newer_one_begins() {
     check_broken(&successive("begin 3 1 10\nend 3 1 12 1", "begin 4 2 13\nend 4 2 15 1"), &[], [0; 5]);
-    // One that began too late, whether or not it ended, and one that went on too late.
+    // These cases are a handler that began too late, whether or not it finished, and one that continued too late.
     check_broken(&successive("begin 3 1 14\nend 3 1 16 1", "begin 4 2 13\nend 4 2 15 1"), &[], [1, 0, 0, 0, 0]);
     check_broken(&successive("begin 3 1 14", "begin 4 2 13"), &[], [1, 0, 0, 0, 0]);
     check_broken(&successive("begin 3 1 10\nend 3 1 14 1", "begin 4 2 13"), &[], [1, 0, 0, 0, 0]);
-    // It began before, and was held at its await for ever.
+    // This handler began earlier, and never continued past its `await`.
     check_broken(&successive("begin 3 1 10", "begin 4 2 13\nend 4 2 15 1"), &[], [0; 5]);
-    // The instance after the next begins first: its predecessor is late.
+    // A later instance begins first, so its predecessor is late.
     check_broken(&successive("begin 5 1 10", "begin 4 2 13\nend 4 2 15 1"), &[], [1, 0, 0, 0, 0]);
-    // Another name is another matter.
+    // Different names are independent.
     check_broken("witness h n 7\nbegin 3 1 14\n\nwitness h m 8\nbegin 4 2 13", &[], [0; 5]);
 }
 
@@ -76,15 +76,15 @@ fn a_handler_that_was_frozen_runs_on_to_its_await_only() {
     let late_end = |began: Time| successive(&format!("begin 3 1 {began}\nend 3 1 {late} 1"), &successor);
     check_broken(&late_begin(from), &[pause], frozen);
     check_broken(&late_end(from - HANDLING), &[pause], frozen);
-    // Only after its process went on can these have been let go on.
+    // These handlers can only have been allowed to run after their process resumed.
     check_broken(&late_begin(from + 1), &[pause], overlap);
     check_broken(&late_end(from - HANDLING + 1), &[pause], overlap);
-    // This one came past its `await` as well.
+    // This handler also continued past its `await`.
     let both = successive(&format!("begin 3 1 {late}\nend 3 1 {} 1", late + 1), &successor);
     check_broken(&both, &[pause], overlap);
     for other in [
         Pause { pid: 8, ..pause },
-        // No longer than a lease, after the successor had begun, and over for long.
+        // These pauses are no longer than a lease, begin after the successor, or ended long before.
         Pause { from: from + 1, ..pause },
         Pause { from: next + 1, until: pause.until + 2, ..pause },
         Pause { from: from - THAW, until: pause.until - THAW, ..pause },
@@ -117,10 +117,10 @@ fn an_answer_is_what_its_instance_wrote_within_the_time_of_the_ask() {
     check_broken("claimant h1 9\ninvoke 1 9 n\nreturn 1 13 3 1", &[], [0, 0, 0, 1, 0]);
 }
 
-/// When an ask was made, and when it was answered, under which epoch and with which value; open without.
+/// The start of an ask, and the time, epoch and value of its reply. An open ask has no reply.
 type Claimed = (Time, Option<(Time, u64, u64)>);
 
-/// Whether claims are a counter's history.
+/// Checks whether claims are a valid history of a counter.
 #[track_caller]
 fn check_claims(claims: &[Claimed], expected: bool) {
     let asks = claims.iter().zip(1..).map(|(&(invoked, answer), id)| {
@@ -142,7 +142,7 @@ fn claims_never_go_back() {
     check_claims(&two((3, 2), (3, 1), 1), false);
     check_claims(&two((4, 1), (3, 2), 1), false);
     check_claims(&two((3, 1), (3, 1), 1), false);
-    // They overlap: either may have been first, but they are two.
+    // The asks overlap, so either may have been first, but their replies must differ.
     check_claims(&two((4, 1), (3, 2), 0), true);
     check_claims(&two((3, 1), (3, 1), 0), false);
 }
@@ -154,13 +154,14 @@ fn a_value_that_nobody_got_was_the_answer_of_an_open_ask() {
     check_claims(&[(0, Some((5, 3, 2))), (6, None)], false);
     check_claims(&[(0, Some((5, 3, 3))), (4, None)], false);
     check_claims(&[(0, Some((5, 3, 2))), (6, Some((9, 4, 2))), (1, None), (8, None)], true);
-    // Both open asks began after the first answer, which needs one of them.
+    // Both open asks began after the first reply, which needs one of them to have run.
     check_claims(&[(0, Some((5, 3, 2))), (6, Some((9, 4, 2))), (7, None), (8, None)], false);
-    // One that cannot have run.
+    // An ask that cannot have run does not explain a missing value.
     let answered = Ask { id: 1, invoked: 0, end: End::Answered { at: 5, epoch: 3, value: 2 } };
     let denied = Ask { id: 2, invoked: 4, end: End::Failed { may_have_run: false } };
     assert!(gap(&Name { asks: vec![answered, denied], ..Name::default() }).is_some());
-    // The answer under the higher epoch came first; what is missing before it was asked before it came.
+    // The reply under the higher epoch arrived first, so the asks for earlier missing values must have been sent before
+    // it arrived.
     check_claims(&[(0, Some((9, 3, 2))), (0, Some((5, 4, 1))), (6, None)], false);
     check_claims(&[(0, Some((9, 3, 2))), (0, Some((5, 4, 1))), (4, None)], true);
 }

@@ -1,19 +1,19 @@
-//! Which faults come when: a seed says it, but for who leads by then.
+//! Chooses the faults and their times. They depend only on the seed and on the current leader.
 
 use odeon_testkit::Random;
 use std::{fmt, time::Duration};
 
-/// How many hosts there are.
+/// The number of hosts.
 pub(crate) const HOSTS: usize = 5;
 
-/// What happens to a host.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Its workers are killed.
     KillWorkers,
-    /// Its agent is killed, and its workers with it; started again when the fault is over.
+    /// Its agent is killed together with its workers, and is restarted when the fault ends.
     KillAgent,
-    /// Processes are stopped, and go on when the fault is over.
+    /// Processes are stopped, and resume when the fault ends.
     Stop(Who),
     /// It is cut off from all others.
     CutHost(Way),
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
     CutPair(Way),
 }
 
-/// Whose processes are stopped.
+/// The processes that are stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Who {
     Agent,
@@ -29,7 +29,7 @@ pub(crate) enum Who {
     Both,
 }
 
-/// What does not pass.
+/// The directions that are blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     Both,
@@ -37,7 +37,7 @@ pub(crate) enum Way {
     Out,
 }
 
-/// Every kind that there is. Each round brings each of them once, so that a short run sees all of them.
+/// All kinds of fault. Each round injects each kind once, so that a short run covers all of them.
 const KINDS: [Kind; 11] = [
     Kind::KillWorkers,
     Kind::KillAgent,
@@ -61,13 +61,13 @@ pub(crate) struct Fault {
     pub(crate) other: usize,
 }
 
-/// Faults that begin and end together, of at most two hosts that suffer more than the loss of one neighbour: a majority
-/// is left.
+/// Faults that begin and end together. At most two hosts lose more than the link to one neighbour, so a majority
+/// remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) faults: Vec<Fault>,
     pub(crate) lasts: Duration,
-    /// How long it is quiet afterwards.
+    /// The time without faults afterwards.
     pub(crate) calm: Duration,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Step {
 #[derive(Debug)]
 pub(crate) struct Dice {
     random: Random,
-    /// What is left of a round.
+    /// The kinds that remain in this round.
     round: Vec<Kind>,
 }
 
@@ -84,7 +84,7 @@ impl Dice {
         Self { random: Random::new(seed), round: Vec::new() }
     }
 
-    /// The next faults. The leader's host is meant more often than others.
+    /// Chooses the next faults. It targets the leader's host more often than the others.
     pub(crate) fn step(&mut self, leader: usize) -> Step {
         let host = if self.random.chance(40) { leader } else { self.below(HOSTS) };
         let mut faults = vec![self.fault(host)];
@@ -104,7 +104,7 @@ impl Dice {
         Fault { kind: self.round.swap_remove(at), host, other }
     }
 
-    /// Four of five last longer than a lease.
+    /// Chooses a duration. Four in five are longer than a lease.
     fn lasts(&mut self) -> Duration {
         if self.random.chance(80) { self.between(3200, 5000) } else { self.between(200, 2700) }
     }
@@ -119,7 +119,7 @@ impl Dice {
 }
 
 impl Fault {
-    /// Which ways are blocked: (to, from).
+    /// Returns the blocked paths, each as `(to, from)`.
     pub(crate) fn blocked(&self) -> Vec<(usize, usize)> {
         let (others, way): (Vec<usize>, Way) = match self.kind {
             Kind::CutHost(way) => ((0..HOSTS).filter(|other| *other != self.host).collect(), way),

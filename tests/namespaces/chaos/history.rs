@@ -1,14 +1,14 @@
-//! What happened to names, as the diaries of witnesses and claimants tell: see `probe.witness` and `probe.claimant`.
+//! Parses the history of each name from the logs of `probe.witness` and `probe.claimant`.
 
 use std::collections::{BTreeMap, HashMap};
 
-/// Times are nanoseconds of one clock for all processes.
+/// Nanoseconds on a clock that all processes share.
 pub(crate) type Time = u64;
 
 /// One message that an instance of a name handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Handling {
-    /// Which diary it stands in: each instance writes one.
+    /// The index of the log that contains it. Each instance writes one log.
     pub(crate) instance: usize,
     /// The instance's process.
     pub(crate) pid: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Handling {
     /// The message's number.
     pub(crate) ask: u64,
     pub(crate) began: Time,
-    /// When it ended, and the value then; nothing if its process ended before.
+    /// The time at which it finished and the resulting value, or `None` if its process exited first.
     pub(crate) ended: Option<(Time, u64)>,
 }
 
@@ -28,30 +28,30 @@ pub(crate) struct Ask {
     pub(crate) end: End,
 }
 
-/// How an ask ended.
+/// The outcome of an ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// When the answer came, and the epoch and the value in it.
+    /// The time of the reply, and its epoch and value.
     Answered { at: Time, epoch: u64, value: u64 },
-    /// With an error.
+    /// The ask failed.
     Failed { may_have_run: bool },
     /// The outcome is unknown because the caller was killed.
     Open,
 }
 
-/// All that is known of one name.
+/// The history of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) handlings: Vec<Handling>,
     pub(crate) asks: Vec<Ask>,
 }
 
-/// A name had a new holder, who answered.
+/// The first reply from a name's new holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Failover {
-    /// When its first answer came.
+    /// The time of that reply.
     pub(crate) at: Time,
-    /// Whether it lived on another host than the last one that had answered.
+    /// Whether the holder ran on another host than the previous one that replied.
     pub(crate) moved: bool,
 }
 
@@ -59,12 +59,12 @@ pub(crate) struct Failover {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
     pub(crate) names: BTreeMap<String, Name>,
-    /// The host of each instance that wrote a diary.
+    /// The host of each instance that wrote a log.
     pub(crate) instances: Vec<String>,
 }
 
 impl History {
-    /// Takes one diary. A line that is cut off is the last one of a process that was killed, and does not count.
+    /// Adds one log. A truncated line is ignored, because it is the last line of a killed process.
     pub(crate) fn take(&mut self, diary: &str) -> Result<(), String> {
         let whole = diary.rfind('\n').map_or("", |end| &diary[..end]);
         let mut lines = whole.lines().map(|line| line.split(' ').collect::<Vec<&str>>());
@@ -107,7 +107,7 @@ impl History {
     }
 
     fn take_claimant<'a>(&mut self, lines: impl Iterator<Item = Vec<&'a str>>) -> Result<(), String> {
-        // Number → the name, and where its ask stands there.
+        // Maps a message's number to its name and to the index of its ask in that name's history.
         let mut open: HashMap<u64, (String, usize)> = HashMap::new();
         for line in lines {
             let (id, end) = match line[..] {
@@ -130,14 +130,14 @@ impl History {
         Ok(())
     }
 
-    /// What was completed: names that were answered under a higher epoch than before.
+    /// Returns the completed failovers, in which a name replied under a higher epoch than before.
     pub(crate) fn failovers(&self) -> Vec<Failover> {
         self.names.values().flat_map(|known| known.failovers(&self.instances)).collect()
     }
 
-    /// Lets an instance of some name handle one message more, after its successor has begun to; which name.
+    /// Makes an instance of some name handle one more message after its successor has begun, and returns the name.
     ///
-    /// Nothing where no name has had two instances.
+    /// It returns `None` if no name has had two instances.
     pub(crate) fn plant_overlap(&mut self) -> Option<&str> {
         self.names.iter_mut().find_map(|(name, known)| known.plant_overlap().map(|()| name.as_str()))
     }
@@ -164,7 +164,7 @@ impl Name {
         let last = older.max_by_key(|handling| (handling.epoch, handling.began))?.clone();
         let (_, value) = last.ended?;
         let began = newest.began + 1;
-        // No ask has the number 0: it was a tell.
+        // No ask has the number 0, so this message counts as a tell.
         self.handlings.push(Handling { ask: 0, began, ended: Some((began + 1, value + 1)), ..last });
         Some(())
     }
@@ -206,7 +206,7 @@ mod tests {
             let asked = format!("invoke {at} {at} n\nreturn {at} {} {epoch} 1\n", at + 2);
             history.take(&format!("claimant h3 9\n{asked}")).expect("it is a diary");
         }
-        // Who handles without an answer has completed nothing.
+        // An instance that handles a message without replying has not completed a failover.
         history.take("witness h3 n 7\nbegin 7 40 40\n").expect("it is a diary");
         let expected = [Failover { at: 22, moved: false }, Failover { at: 32, moved: true }];
         assert_eq!(history.failovers(), expected);

@@ -1,11 +1,12 @@
-//! What this scenario recorded once of one name, to try the checker on before it is believed.
+//! A recorded history of one name, which is used to test the checker before its result is trusted.
 
 use super::history::History;
 
-/// The diaries of the name's four instances, on three hosts, and what the claimants' say of it; blank lines between them.
+/// The logs of the name's four instances on three hosts, and the claimants' lines about it. Blank lines separate the
+/// logs.
 const DIARIES: &str = include_str!("recorded.txt");
 
-/// What they tell.
+/// Parses the recorded history.
 pub(crate) fn history() -> History {
     let mut history = History::default();
     for diary in DIARIES.split("\n\n") {

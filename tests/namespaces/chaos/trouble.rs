@@ -1,4 +1,4 @@
-//! Brings faults upon hosts and takes them away again. Only processes of the scenario's own agents are meant, by their ids.
+//! Injects and heals faults. It signals only processes of the scenario's own agents, by their ids.
 
 use super::{
     RECOVERY,
@@ -22,23 +22,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What was done, and what came of it.
+/// The injected faults and their effects.
 #[derive(Debug, Default)]
 pub(crate) struct Trouble {
-    /// How many faults of each kind.
+    /// The number of faults of each kind.
     pub(crate) faults: BTreeMap<String, u64>,
     /// When each step began.
     pub(crate) steps: Vec<Time>,
-    /// Each process that was stopped, and was there until it went on.
+    /// The pauses of the processes that still existed when they were resumed.
     pub(crate) pauses: Vec<Pause>,
     /// How often some process of a host was found stopped for longer than a lease.
     pub(crate) long_pauses: u64,
-    /// Steps after which another host led than before.
+    /// The number of steps after which the leader had changed.
     pub(crate) leader_losses: u64,
 }
 
 impl Trouble {
-    /// Makes trouble for so long.
+    /// Injects faults for `lasts`.
     pub(crate) fn make(world: &mut World, dice: &mut Dice, lasts: Duration) -> Self {
         let (mut trouble, end) = (Self::default(), Instant::now() + lasts);
         let mut leader = leader(world);
@@ -51,7 +51,7 @@ impl Trouble {
         trouble
     }
 
-    /// How many steps these failovers followed.
+    /// Counts the steps that these failovers followed.
     pub(crate) fn causes<'a>(&self, failovers: impl IntoIterator<Item = &'a Failover>) -> usize {
         let after = |failover: &Failover| self.steps.partition_point(|began| *began < failover.at);
         failovers.into_iter().map(after).collect::<BTreeSet<usize>>().len()
@@ -84,7 +84,7 @@ impl Trouble {
     }
 }
 
-/// Processes that are stopped, and go on at the latest when this is dropped.
+/// Stopped processes, which resume at the latest when this is dropped.
 #[derive(Debug)]
 struct Frozen {
     processes: Vec<u64>,
@@ -97,8 +97,8 @@ impl Frozen {
         Self { processes, since: now() }
     }
 
-    /// They go on, the workers before their agent. What has ended meanwhile, as workers do whose agent found them silent,
-    /// was not paused.
+    /// Resumes the workers and then their agent. A process that has exited meanwhile, such as a worker that its agent
+    /// killed as unresponsive, does not count as paused.
     fn thaw(mut self) -> Vec<Pause> {
         let stopped = std::mem::take(&mut self.processes).into_iter().rev().filter(|pid| is_stopped(*pid));
         stopped.map(|pid| Pause { pid, from: self.since, until: go_on(pid) }).collect()
@@ -111,14 +111,14 @@ impl Drop for Frozen {
     }
 }
 
-/// Lets a process go on; when that was.
+/// Resumes a process, and returns the time.
 fn go_on(process: u64) -> Time {
     let at = now();
     signal(process, Signal::CONT);
     at
 }
 
-/// Sends a signal to one of the scenario's processes, which may have ended by now.
+/// Sends a signal to one of the scenario's processes, which may have exited by now.
 fn signal(process: u64, signal: Signal) {
     if let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) {
         let _ = kill_process(pid, signal);
@@ -148,14 +148,14 @@ fn is_stopped(process: u64) -> bool {
     stat(process, 0).as_deref() == Some("T")
 }
 
-/// The state of a process (0), or its parent (1).
+/// Returns the state of a process for field 0, or its parent for field 1.
 fn stat(process: u64, field: usize) -> Option<String> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // Before them the program's name stands in brackets, and may have some of its own.
+    // The fields follow the program's name, which is in parentheses and may contain parentheses itself.
     stat.rsplit(')').next()?.split_whitespace().nth(field).map(str::to_owned)
 }
 
-/// Waits until a majority of the hosts agree who leads.
+/// Waits until a majority of the hosts agree on the leader.
 fn leader(world: &World) -> usize {
     wait_within(RECOVERY, "a leader that a majority knows", || {
         let mut votes = [0; HOSTS];
@@ -169,7 +169,7 @@ fn leader(world: &World) -> usize {
     })
 }
 
-/// The time by which witnesses and claimants write.
+/// Reads the clock that witnesses and claimants use in their logs.
 pub(crate) fn now() -> Time {
     let now = clock_gettime(ClockId::Boottime);
     now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()

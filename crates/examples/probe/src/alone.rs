@@ -1,4 +1,4 @@
-//! `probe.alone`: an echo in a process of its own, which may be killed without harm to any other actor.
+//! `probe.alone`: an echo actor in its own process, which can be killed without affecting any other actor.
 
 use crate::echo::{Echo, Echoed};
 use odeon::prelude::*;

@@ -40,7 +40,7 @@ macro_rules! boards {
 pub struct Show;
 
 /// The first version.
-#[expect(missing_docs, reason = "the fields are what they are called")]
+#[expect(missing_docs, reason = "the names of the fields describe them")]
 pub mod v1 {
     use odeon::prelude::*;
 

@@ -97,8 +97,8 @@ async fn ask(at: usize, witness: ActorRef<Witness>, timeout: Duration, diary: Ar
     }
 }
 
-/// A number that no other claim on this machine has: when the first one of this process was made, in microseconds, and
-/// which of its claims it is.
+/// Returns a number that is unique among the claims on this machine. It combines the time of this process's first
+/// claim, in microseconds, with a counter.
 fn next_id() -> u64 {
     static FIRST: OnceLock<u64> = OnceLock::new();
     static NEXT: AtomicU64 = AtomicU64::new(0);

@@ -28,7 +28,7 @@ pub struct Exit {
 #[derive(Clone, Debug)]
 pub struct Hang;
 
-/// Asks for a sign of life.
+/// Checks that the actor is alive.
 #[message(reply = Living)]
 #[derive(Clone, Debug)]
 pub struct Alive;

@@ -3,7 +3,7 @@
 use crate::board::{Show, v1};
 use odeon::prelude::*;
 
-/// Its count is a text.
+/// A board whose count is a string.
 #[data]
 #[derive(Debug, Default)]
 struct UnfitBoard {

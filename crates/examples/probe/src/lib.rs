@@ -67,7 +67,7 @@ pub use steward::{Changes, Enable, Steward, StewardCalls};
 pub use watch::{Bearer, Watch, Watched, Watcher, WatcherCalls};
 pub use witness::{Claim, Held, Witness, WitnessCalls};
 
-/// The worker with all of them.
+/// Returns the default worker, which runs the basic probe actors.
 pub fn worker() -> odeon::Worker {
     odeon::worker![
         Saved, Careful, Echoer, Alone, Counter, Crasher, Parent, Sequence, Relay, Crowd, Steward, Namer, Watcher,

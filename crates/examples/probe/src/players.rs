@@ -120,7 +120,7 @@ struct BoardLedger {
 }
 
 impl Game {
-    /// Until nobody watches any more.
+    /// Plays until the last receiver of `progress` is dropped.
     async fn run(mut self, system: System, play: Play, progress: watch::Sender<u64>) -> Self {
         let (mut asking, mut asked, began) = (JoinSet::new(), 0, Instant::now());
         let mut ticks = interval(Duration::from_millis(2));

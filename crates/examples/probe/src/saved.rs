@@ -21,7 +21,7 @@ struct Overfill;
 #[message]
 struct Stall;
 
-/// What a counter has.
+/// The state of a counter.
 #[data]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
@@ -29,13 +29,13 @@ pub struct Kept {
     pub value: i64,
     /// The number of instances so far, including this one.
     pub starts: u64,
-    /// The epoch of this one.
+    /// The epoch of this instance.
     pub epoch: u64,
     /// Its host.
     pub host: String,
 }
 
-/// How much it has.
+/// Asks for the counter's state.
 #[message(reply = Kept)]
 #[derive(Clone, Debug)]
 pub struct Look;

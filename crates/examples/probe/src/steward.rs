@@ -8,7 +8,7 @@ use odeon::{HostChange, Hosts, prelude::*};
 pub struct Enable {
     /// Its key.
     pub key: String,
-    /// A text.
+    /// Its value, as a string.
     pub value: Option<String>,
 }
 

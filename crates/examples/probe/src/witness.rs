@@ -15,7 +15,7 @@ use odeon::prelude::*;
 #[message(reply = Held)]
 #[derive(Clone, Debug)]
 pub struct Claim {
-    /// Its number, which no other has.
+    /// A unique number.
     pub id: u64,
 }
 
@@ -25,7 +25,7 @@ pub struct Claim {
 pub struct Held {
     /// The instance's epoch.
     pub epoch: u64,
-    /// How many claims this instance has handled, with this one.
+    /// The number of claims that this instance has handled, including this one.
     pub value: u64,
 }
 

@@ -28,10 +28,10 @@ use std::{
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// For anything to become true.
+/// The timeout for any condition.
 const SOON: Duration = Duration::from_secs(20);
 
-/// What a host was asked and sent.
+/// Records the requests and frames that a host receives.
 #[derive(Default)]
 struct Recorder {
     handle: Mutex<Option<ConventionHandle>>,
@@ -76,7 +76,7 @@ impl PeerService for Recorder {
     fn reachable(&self, _: NodeId, _: bool) {}
 }
 
-/// One host of the test: its agent's part in the convention, on a runtime of its own.
+/// A host that runs only the cluster layer of an agent, on its own runtime.
 struct Host {
     handle: ConventionHandle,
     recorder: Arc<Recorder>,
@@ -134,13 +134,13 @@ impl Host {
         self.handle.directory(|directory| directory.name(name).map(|record| (record.state, record.host)))
     }
 
-    /// Nothing reaches it any more, and soon nothing comes from it.
+    /// Isolates the host. It receives nothing from now on, and soon stops sending.
     fn cut_off(&mut self) {
         *self.recorder.handle.lock() = None;
         self.runtime.take().expect("the host runs").shutdown_background();
     }
 
-    /// Ends it gracefully; answers what it can be started with again.
+    /// Stops the host gracefully, and returns the configuration and data directory for a restart.
     fn stop(mut self) -> (AgentConfig, TempDir) {
         self.run(self.handle.stop());
         *self.recorder.handle.lock() = None;
@@ -149,7 +149,7 @@ impl Host {
         (self.config.clone(), dir)
     }
 
-    /// Ends it gracefully, then starts it again on the same data directory.
+    /// Stops the host gracefully, and restarts it with the same data directory.
     fn restart(self, change: impl FnOnce(&mut AgentConfig)) -> Self {
         let (mut config, dir) = self.stop();
         change(&mut config);
@@ -203,7 +203,7 @@ fn log() {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
-/// Three voters, all ready.
+/// Starts three voters, and waits until they are ready.
 fn three() -> [Host; 3] {
     log();
     let one = Host::form("one");
@@ -211,7 +211,7 @@ fn three() -> [Host; 3] {
     let token = one.token(Role::Voter);
     let two = Host::join("two", &one, &token).expect("the second joins");
     two.ready();
-    // Through one that does not lead.
+    // This host joins through a follower.
     let three = Host::join("three", &two, &token).expect("the third joins");
     three.ready();
     for host in [&one, &two, &three] {
@@ -239,7 +239,7 @@ fn one_host_keeps_its_directory_over_a_restart() {
     assert_eq!(host.handle.tokens().len(), 1);
     let status = host.handle.status();
     assert_eq!((status.leader.as_deref(), status.hosts, status.names, status.failover), (Some("one"), 1, 1, false));
-    // The boot before held it; nobody else has started it yet.
+    // The previous incarnation held the name, and no other host has started it yet.
     assert_eq!(host.state("test.type/a").map(|(_, node)| node), Some(me));
     assert!(matches!(host.claim("test.type/b"), Answer::Granted { epoch } if epoch >= 2));
 }
@@ -250,7 +250,7 @@ fn a_data_directory_without_a_convention_forms_none() {
     assert!(error.contains("--bootstrap") && error.contains("--join"), "{error}");
 }
 
-/// Lists of more than twenty hosts are sorted while links come and go.
+/// Covers sorting lists of more than twenty hosts while links connect and disconnect.
 #[test]
 #[ignore = "needs an optimized build and both cores: .ci/long forty-hosts"]
 fn forty_hosts_join_at_once() {
@@ -263,13 +263,13 @@ fn forty_hosts_join_at_once() {
         let joining: Vec<_> = (1..40).map(|number| scope.spawn(move || join(number))).collect();
         joining.into_iter().map(|joined| joined.join().expect("no panic")).collect()
     });
-    // Their 780 pairs shake hands on this one machine, which takes a core 15 s.
+    // The handshakes of all 780 pairs run on this machine, which takes one core 15 s.
     let until = Instant::now() + 5 * SOON;
     for host in hosts.iter().chain([&first]) {
         by(until, "everybody up", || host.handle.status().up == 40);
         assert!(host.handle.over().borrow().is_none());
     }
-    // One after the other would take longer than all the rest.
+    // Stopping them sequentially would take longer than the rest of the test.
     std::thread::scope(|scope| hosts.into_iter().for_each(|host| drop(scope.spawn(move || drop(host)))));
 }
 
@@ -445,7 +445,7 @@ fn a_whole_convention_comes_back() {
     let hosts = three();
     assert!(matches!(hosts[1].claim("test.type/a"), Answer::Granted { .. }));
     let ids: Vec<NodeId> = hosts.iter().map(|host| host.handle.me()).collect();
-    // All of them are down before the first one starts again, and every one has another port.
+    // All hosts stop before the first one restarts, and each gets a new port.
     let stopped: Vec<_> = hosts.into_iter().map(Host::stop).collect();
     let hosts: Vec<Host> = std::thread::scope(|scope| {
         let join: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -454,7 +454,7 @@ fn a_whole_convention_comes_back() {
             .map(|(mut config, dir)| {
                 config.token = None;
                 config.bootstrap = false;
-                // As a resolvable name would, the first address leads to a member wherever it listens now.
+                // Like a DNS name, the first address points to a member's current port.
                 config.join = join.lock().clone();
                 let host = Host::start_in(config, dir).expect("it starts again");
                 join.lock().push(host.handle.listens_on().to_string());
@@ -543,7 +543,7 @@ fn a_way_into_another_convention_is_refused() {
     assert!(error.contains("--join") && error.contains(&other.handle.id().to_string()), "{error}");
 }
 
-/// Stops a host and gives it a certificate as old as `age`, signed as its own was.
+/// Stops a host and gives it a certificate that is `age` old, signed in the same way as its own.
 fn age_certificate(host: Host, authority: &Authority, age: Duration) -> (AgentConfig, TempDir) {
     let (config, dir) = host.stop();
     let data = DataDir::open(dir.path(), &config.name, || unreachable!("it has a key")).expect("its data");
@@ -554,7 +554,7 @@ fn age_certificate(host: Host, authority: &Authority, age: Duration) -> (AgentCo
     (config, dir)
 }
 
-/// When the certificate ends that a host keeps in its data directory.
+/// Returns the expiry of the certificate in a host's data directory.
 fn certified_until(dir: &TempDir) -> SystemTime {
     let text = std::fs::read(dir.path().join("identity.json")).expect("its record");
     let record: serde_json::Value = serde_json::from_slice(&text).expect("JSON");

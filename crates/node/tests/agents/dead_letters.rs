@@ -10,7 +10,7 @@ use odeon_protocol::{
 };
 use std::time::Duration;
 
-/// A tell to an actor that has never been on that process's host.
+/// Builds a tell to an actor that has never existed on the process's host.
 fn to_nobody(process: &Process, body: &[u8]) -> (Direct, Frame) {
     let nobody = process.place(Serial(Serial::first_of(900).0 + 1));
     let header = Header {
@@ -33,7 +33,7 @@ async fn what_comes_back_on_one_host_is_heard_on_another_while_somebody_listens(
     let (near, far) = (Process::client(&hosts[0].agent).await, Process::client(&hosts[1].agent).await);
     let _worker = Process::worker(&hosts[1].agent, &[("t.taker", Policy::default())]).await;
     hosts[0].sees_type("t.taker").await;
-    // Nobody listens: nothing is told, now or later.
+    // Without a listener, the dead letter is reported neither now nor later.
     near.send(&to_nobody(&near, b"before").1);
     near.back(0).await;
     listen(&far, true);
@@ -49,7 +49,7 @@ async fn what_comes_back_on_one_host_is_heard_on_another_while_somebody_listens(
     assert!(letter.text.contains("no such actor") && letter.is_cut(), "{letter:?}");
     assert_eq!(near.back(0).await.header.kind, Kind::Returned, "its sender has it as ever");
 
-    // Within one process; where it came back is for its agent to say.
+    // A dead letter within one process. Its agent fills in the host.
     near.say(&ToAgent::DeadLetter(Box::new(DeadLetter { host: "elsewhere".into(), missed: 3, ..letter.clone() })));
     let letter = far.letter(1).await;
     assert_eq!((&*letter.host, letter.missed, letter.body_bytes), ("h1", 3, 5000));
@@ -78,7 +78,7 @@ async fn a_listener_that_dies_ends_the_telling_and_hosts_that_join_later_tell() 
     assert!(second.agent.ready().await);
     let late = Process::client(&second.agent).await;
     late.letters_wanted(true, 1).await;
-    // To a name that nobody holds, from one host to the other and back.
+    // A message to a name without a holder, which travels to the other host and is returned.
     late.send(&late.named(Kind::Tell, "t.nobody/k", false, 0));
     let letter = listener.letter(0).await;
     assert_eq!((&*letter.host, &letter.to), ("h2", &Address::named("t.nobody/k", false)));
@@ -98,7 +98,7 @@ async fn more_than_so_many_a_second_are_counted_instead() {
         send(sent);
         sent += 1;
     }
-    // Sooner or later one passes again, and says how many did not.
+    // Eventually another dead letter passes the rate limit, and reports how many were dropped.
     let (heard, letter) = until("a letter that says how many are missing", || {
         send(sent);
         sent += 1;

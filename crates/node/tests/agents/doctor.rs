@@ -17,7 +17,7 @@ async fn hosts_see_each_other_and_themselves() {
     assert!(other.name == "h2" && other.asked && other.silence.is_none(), "{facts:?}");
     assert_eq!((other.version.as_ref(), other.feature_level), (Some(&facts.version), Some(facts.feature_level)));
     let clock = other.clock.expect("its clock");
-    // One machine, one clock.
+    // The hosts share this machine's clock.
     assert!(clock.ahead_us.unsigned_abs() <= clock.round_trip_us, "{clock:?}");
     let [dialled] = &facts.dialled_back[..] else { panic!("one dial: {facts:?}") };
     assert_eq!((dialled.address.as_ref(), &dialled.failed), (Some(&facts.address), &None));
@@ -63,7 +63,7 @@ async fn whoever_is_asked_to_dial_too_often_refuses() {
         refused += usize::from(busy);
     }
     assert!(refused > 0, "at most four in a second");
-    // Later it dials again.
+    // The agent accepts dial requests again later.
     let dials = async {
         while looked(&hosts[0]).await.dialled_back.iter().any(|dialled| dialled.failed.is_some()) {
             tokio::task::yield_now().await;

@@ -20,7 +20,7 @@ async fn create(process: &Process, spec: Spec) -> Direct {
     }
 }
 
-/// What an actor got, as the flows' numbers; `None` for a signal to stop.
+/// Returns the sequence numbers of the messages that an actor received, with `None` for a stop signal.
 fn got_by(worker: &Process, place: Direct) -> Vec<Option<u32>> {
     let got = worker.all_got().into_iter().filter(|got| got.by == place.serial);
     got.map(|got| match got.frame.header.kind {
@@ -53,7 +53,7 @@ async fn a_nameless_child_elsewhere_stops_once_its_parents_process_is_lost() {
     }
 }
 
-/// Small messages take one of several ways, large ones another.
+/// Small and large messages take different paths.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_follows_what_was_sent_before_it() {
     let hosts = hosts(2).await;

@@ -198,7 +198,7 @@ async fn what_a_dormant_actor_left_goes_to_its_next_instance_first() {
     client.send(&tell(1));
     let left = worker.got(1).await.frame;
     worker.stop(start.serial);
-    // It comes behind the stop, on the same link: that was taken when it is answered.
+    // This request follows the stop on the same link, so its reply shows that the stop was processed.
     assert!(worker.admin(r#"{"command":"status"}"#).await.is_ok());
     client.send(&tell(2));
     for frame in [worker.all_got()[0].frame.clone(), left] {
@@ -326,7 +326,7 @@ async fn a_troupe_grows_while_its_members_are_busy() {
         worker.got(number as usize - 1).await;
     }
     until("three members", || (worker.starts() == 3).then_some(())).await;
-    // The agent notes a member right after it has told the worker: it has done so when it answers.
+    // The agent records a member right after it notifies the worker, so it has done that when it replies.
     assert!(client.admin(r#"{"command":"status"}"#).await.is_ok());
     let troupes = client.admin(r#"{"command":"troupes"}"#).await.unwrap();
     assert_eq!(troupes[0]["members"].as_array().map(Vec::len), Some(3), "{troupes}");

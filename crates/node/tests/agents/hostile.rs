@@ -27,10 +27,10 @@ use tokio::{
 };
 
 const NONE: &[Extension<'_>] = &[];
-/// An ask between two processes that have nothing to do with the hostile one is answered within this.
+/// The time limit for an ask between two processes that are unrelated to the hostile one.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// An agent, and two processes that mind their own business.
+/// An agent and two well-behaved processes.
 struct World {
     agent: Agent,
     _dir: tempfile::TempDir,
@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// A client that was let in and may now do anything.
+    /// Connects a client that has completed the handshake and can send arbitrary bytes.
     async fn rogue(&self) -> Rogue {
         let (welcome, socket) = Process::raw(&self.agent, Role::Client, Vec::new()).await;
         let serial = Serial(Serial::first_of(welcome.block).0 + 1);
@@ -65,7 +65,8 @@ impl World {
         Rogue { me: Direct { node: welcome.node, boot: welcome.boot, serial }, reader, writer }
     }
 
-    /// The same over the agent's socket, with these descriptors for that memory; and whether it was taken.
+    /// Connects such a client over the agent's socket, offering shared memory with these descriptors. It also returns
+    /// whether the agent accepted the offer.
     async fn rogue_offering(&self, offer: MemoryOffer, descriptors: &[OwnedFd]) -> (Rogue, bool) {
         let mut socket = Socket::from(unix::connect(self.agent.socket_path()).await.expect("the agent"));
         let hello = common::control(&ToAgent::Hello(common::hello(PROTOCOL_VERSION, Role::Client, Vec::new())));
@@ -92,11 +93,11 @@ struct Rogue {
 }
 
 impl Rogue {
-    /// Whether the agent closed the link; what it said before is read.
+    /// Reads all remaining data, and checks that the agent closes the link.
     async fn is_closed(&mut self) {
         let mut said = Vec::new();
         let read = self.reader.read_to_end(&mut said);
-        // An error is an end, too.
+        // A read error also means that the link is closed.
         let _ = timeout(common::PATIENCE, read).await.expect("the agent closes the link");
     }
 
@@ -159,7 +160,7 @@ async fn garbage_ends_the_link_it_came_on() {
         no_message,
     ] {
         let mut rogue = world.rogue().await;
-        // The agent may close before all is written.
+        // The agent may close the link before everything is written.
         let _ = rogue.writer.write_all(&garbage).await;
         rogue.is_closed().await;
         world.is_undisturbed().await;
@@ -201,7 +202,7 @@ async fn who_overwrites_the_memory_that_it_shares_ends_its_own_link() {
 async fn who_never_says_hello_keeps_nobody_out() {
     let world = World::new().await;
     let mut silent: Vec<Socket> = (0..200).map(|_| world.agent.connect()).collect();
-    // The head of a first frame that is announced large and never comes.
+    // Each socket announces a large first frame and never sends its body.
     for socket in &mut silent {
         socket.send_first(&[0xff, 0xff, 0x3f, 0, 1], &[]).await.unwrap();
     }
@@ -274,7 +275,7 @@ async fn a_worker_that_stops_reading_costs_its_own_senders_only() {
 async fn who_asks_and_never_reads_is_cut_off() {
     let world = World::new().await;
     let mut rogue = world.rogue().await;
-    // Each answer repeats the word that it does not know.
+    // Each reply quotes the unknown command.
     let json = format!(r#"{{"command":"{}"}}"#, "x".repeat(256 << 10));
     let request = common::control(&ToAgent::Admin { request: 1, json });
     let (begun, mut sent) = (Instant::now(), 0);

@@ -163,7 +163,7 @@ async fn a_troupe_spreads_and_is_used_from_other_hosts() {
     until("four members", || (far.starts() == 4).then_some(())).await;
 }
 
-/// Neither the sender's host nor the keeper's has a member.
+/// The troupe has no member on the sender's host or on the keeper's host.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_troupe_is_used_and_stopped_from_everywhere() {
     let hosts = hosts(3).await;
@@ -199,7 +199,7 @@ async fn a_named_troupe_is_used_and_stopped_from_everywhere() {
     until("both to be told to stop", || is_told_to_stop(&far, 0).and(is_told_to_stop(&far, 1))).await;
 }
 
-/// Whether the actor that was started so manieth was.
+/// Returns `Some` if the actor with this start index was asked to stop.
 fn is_told_to_stop(worker: &Process, number: usize) -> Option<()> {
     let serial = worker.started(number);
     worker.all_got().iter().any(|got| got.by == serial && got.frame.header.kind == Kind::Signal).then_some(())
@@ -213,7 +213,7 @@ async fn members_of_a_troupe_stop_once_its_keepers_host_is_gone() {
     let client = Process::client(&hosts[0].agent).await;
     hosts[0].sees_type("t.troupe").await;
     create(&client, Spec { policy: Some(policy), ..spec("t.troupe", None) }).await.unwrap();
-    // Its place is known before its worker has heard of it.
+    // The member's address is known before its worker receives the start request.
     far.start(1).await;
     assert_eq!(far.starts(), 2, "those that stay when idle are there from the beginning");
     let keeper = client.me().node;
@@ -262,7 +262,8 @@ async fn a_creation_says_why_no_host_takes_it() {
     assert!(refused.reason == Reason::NoHost && refused.text.contains("gpu"), "{refused}");
 }
 
-/// As if its disk, its memory or a log that nobody reads held its router up: nobody reaches what it holds.
+/// The router is blocked, as a stalled disk, memory pressure or an unread log could cause, so the host's names are
+/// unreachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_leave_a_host_that_forwards_nothing() {
     let hosts = hosts(3).await;
@@ -282,7 +283,7 @@ async fn names_leave_a_host_that_forwards_nothing() {
     };
     let router = hosts[2].agent.connect().runtime().expect("a link inside the process").clone();
     let (goes_on, stands_still) = std::sync::mpsc::channel::<()>();
-    // An error, once the sender is dropped.
+    // `recv` fails once the sender is dropped.
     router.spawn(async move { _ = stands_still.recv() });
     let begun = Instant::now();
     until("the name to live elsewhere", || {

@@ -40,7 +40,7 @@ impl Host {
         Ok(Self { agent: Agent::start(config.clone()).await?, config, _data: data })
     }
 
-    /// Another build takes the place of this one.
+    /// Restarts the host as a build of this feature level.
     async fn replaced(&mut self, level: u16) {
         self.agent.stop().await;
         self.config.feature_level = level;
@@ -52,7 +52,7 @@ impl Host {
         assert!(self.agent.ready().await);
     }
 
-    /// As a leader does before it logs a command of the next level.
+    /// Raises the feature level, as a leader does before it logs a command of the next level.
     async fn raise(&self) -> Result<Answer, ProposeError> {
         let leads = || (self.agent.convention().status().leader.as_deref() == Some("h1")).then_some(());
         until("the first host to lead", leads).await;
@@ -85,7 +85,7 @@ async fn what_is_new_waits_until_every_host_is_upgraded() {
     voter.upgraded().await;
     assert_eq!(behind(first.raise().await), ["h3"], "a host that follows has to understand it too");
     member.upgraded().await;
-    // Nothing needs the level yet: going back is free.
+    // No command needs the new level yet, so a downgrade is still possible.
     voter.replaced(FEATURE_LEVEL).await;
     assert!(voter.agent.ready().await);
     assert_eq!(behind(first.raise().await), ["h2"]);

@@ -3,30 +3,30 @@
 use odeon_protocol::Time;
 use std::time::Duration;
 
-/// For a host that is back to be heard.
+/// The time until the other hosts notice that a host has returned.
 const SHORT: Duration = Duration::from_secs(3);
 
-/// A host may be given up so long after it is back, not counting the time without a leader: that was decided while it was away,
-/// and logged late, by a slow disk or the next leader.
+/// A host may still be declared dead this long after it has returned, not counting time without a leader. The decision
+/// was then made during its absence, and logged late because of a slow disk or by the next leader.
 const LOGGED: Duration = Duration::from_secs(10);
 
-/// When a host was out of the others' reach, or did not run.
+/// The periods in which a host was unreachable or not running.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AwayHost {
-    /// From when, if it is away.
+    /// The start of the current absence.
     since: Option<Time>,
-    /// From when until when it was the last time.
+    /// The start and the end of the previous absence.
     last: Option<(Time, Time)>,
-    /// For how long somebody has led since.
+    /// How long the cluster has had a leader since the previous absence.
     led: Duration,
 }
 
 impl AwayHost {
-    /// It is away from now on, or is not.
+    /// Records whether the host is absent from now on.
     pub fn update(&mut self, away: bool, now: Time) {
         match (self.since, away) {
             (None, true) => {
-                // Who was back for a moment only has perhaps not been heard.
+                // The others may not have noticed a brief return.
                 let continued = self.last.filter(|(_, until)| now.since(*until) < SHORT);
                 self.since = Some(continued.map_or(now, |(from, _)| from));
             }
@@ -42,12 +42,12 @@ impl AwayHost {
         }
     }
 
-    /// Somebody led for a while.
+    /// Records a period in which the cluster had a leader.
     pub fn add_time_with_leader(&mut self, led: Duration) {
         self.led += led;
     }
 
-    /// The longest absence for which it may be given up now.
+    /// Returns the longest absence for which the host may be declared dead now.
     pub fn lasts(&self, now: Time) -> Duration {
         let last = self.last.filter(|_| self.led <= LOGGED).map(|(from, until)| until.since(from));
         self.since.map(|since| now.since(since)).max(last).unwrap_or_default()

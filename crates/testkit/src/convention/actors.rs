@@ -9,15 +9,15 @@ use odeon_protocol::simulated;
 #[message(reply = u64)]
 #[derive(Debug)]
 pub(super) struct Use {
-    /// Its number.
+    /// The message's id.
     pub(super) id: u64,
-    /// Its sender's.
+    /// The sender's id.
     pub(super) by: u64,
-    /// The holder stops after it.
+    /// Whether the holder stops after this message.
     pub(super) last: bool,
 }
 
-/// The same without an answer.
+/// A message like [`Use`], without a reply.
 #[message]
 #[derive(Debug)]
 pub(super) struct Note {
@@ -25,18 +25,18 @@ pub(super) struct Note {
     pub(super) by: u64,
 }
 
-/// Names that are used: their keys are the numbers below.
+/// The number of global names. Their keys are `0..NAMES`.
 pub(super) const NAMES: u64 = 12;
 /// The key of the troupe's name.
 pub(super) const TROUPE: u64 = 100;
 
-/// The key of a whole global name.
+/// Extracts the key from a global name.
 pub(super) fn key_of(name: &str) -> u64 {
     let key = name.rsplit('/').next().and_then(|key| key.parse().ok());
     key.expect("the keys of all names are numbers")
 }
 
-/// Says what it handles, under which epoch; tells others now and then.
+/// The holder of a name. It records each message with its epoch, and occasionally sends a tell to another name.
 #[derive(Debug)]
 pub(super) struct Bearer {
     instance: u64,
@@ -52,7 +52,7 @@ impl Bearer {
     async fn use_it(&mut self, message: Use, ctx: &mut Context<Self>) -> u64 {
         self.says(ctx, Some((message.id, message.by)));
         sleep(Duration::from_millis(random(40))).await;
-        // The gate was looked at again.
+        // The runtime has checked the lease again after the `await`.
         self.says(ctx, None);
         if random(4) == 0 {
             let to = random(NAMES);
@@ -74,7 +74,7 @@ impl Bearer {
     }
 }
 
-/// What actors need to start is away now and then, as long as things break.
+/// Fails occasionally while faults are being injected, like a dependency that actors need to start.
 fn may_start() -> odeon::Result {
     match !stage::is_calm() && random(20) == 0 {
         true => Err(odeon::Error::other("the database is away")),
@@ -82,14 +82,14 @@ fn may_start() -> odeon::Result {
     }
 }
 
-/// Is handled by some member of the troupe.
+/// A message that any member of the troupe handles.
 #[message(reply = u64)]
 #[derive(Debug)]
 struct Share {
     id: u64,
 }
 
-/// Is answered by the holder of that name.
+/// A message that is forwarded to the holder of the name `to`, which replies.
 #[message(reply = u64)]
 #[derive(Debug)]
 struct Pass {
@@ -97,7 +97,7 @@ struct Pass {
     to: u64,
 }
 
-/// One of several that take messages by one name.
+/// A member of the troupe (pool).
 #[derive(Debug)]
 pub(super) struct Member;
 
@@ -116,7 +116,7 @@ impl Member {
 
     fn pass(&mut self, message: Pass, ctx: &mut Context<Self>) -> Forwarded {
         let Pass { id, to } = message;
-        // No other message is of that sender: several members send in no order.
+        // The message gets a unique sender id, because messages from different members are not ordered.
         ctx.forward(&ctx.named::<Bearer>(to.to_string()), Use { id, by: id, last: false })
     }
 
@@ -138,7 +138,7 @@ async fn tells<A: Handler<Note>>(bearer: &ActorRef<A>, (by, to, bears): (u64, u6
     }
 }
 
-/// Whether a message has come back, and not only word that some are lost.
+/// Records a returned message. It returns false if `back` is only a loss report.
 fn came_back(back: &mut Returned) -> bool {
     let why = (back.may_have_run(), back.text().to_owned());
     let Some(note) = back.take::<Note>() else { return false };
@@ -156,33 +156,33 @@ impl Bearer {
     }
 }
 
-/// Has a name used, and perhaps an actor created.
+/// Makes a user send messages to a name, and optionally create a child.
 #[message]
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) number: u64,
-    /// The name's.
+    /// The key of the name.
     pub(super) key: u64,
-    /// The host on which one is created.
+    /// The host on which to create a child.
     pub(super) born_on: Option<String>,
-    /// How often it is told something before it is asked.
+    /// The number of tells before the ask.
     pub(super) tells: u64,
-    /// The troupe is used, too.
+    /// Whether to use the troupe as well.
     pub(super) shares: bool,
 }
 
-/// Tells and asks, and says what came; has children.
+/// Sends tells and asks, records their outcomes, and creates children.
 #[derive(Debug)]
 pub(super) struct User {
     number: u64,
-    /// Its last attempt's number. Whatever comes back to it now came after that was asked for.
+    /// The number of its latest attempt. Any report that it handles now arrived after that attempt was requested.
     since: u64,
 }
 
-/// An ask's limit.
+/// The timeout of an ask.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Asks, with the number that the question is to have.
+/// Records and sends an ask. `ask` builds it from its id.
 async fn asks<A, M>(ask: impl FnOnce(u64) -> Ask<A, M>)
 where
     A: Handler<M>,
@@ -233,7 +233,7 @@ impl User {
         if came_back(&mut back) {
             return;
         }
-        // Members have lost what they had, whatever others have still.
+        // A loss report of a troupe covers only some members. Other members may still handle earlier messages.
         let (to, since) = match back.to().name().map(|name| key_of(name)) {
             Some(to) if to != TROUPE => (to, self.since),
             _ => (TROUPE, 0),
@@ -246,11 +246,11 @@ impl User {
     }
 }
 
-/// Lives for a while.
+/// A child that stops after a while.
 #[derive(Debug)]
 pub(super) struct Child;
 
-/// The child's time is over.
+/// Makes a child stop.
 #[message]
 #[derive(Debug)]
 struct Over;

@@ -73,12 +73,12 @@ use std::{
     time::Duration,
 };
 
-/// What is looked at.
+/// The state that the checks inspect.
 #[derive(Clone, Copy)]
 pub(super) struct Scene<'a> {
     pub(super) now: Time,
     pub(super) machines: &'a [SimulatedHost],
-    /// How long a host is away, or was just now.
+    /// Returns the length of a host's current or recent absence.
     pub(super) absence: &'a dyn Fn(usize) -> Duration,
 }
 
@@ -87,7 +87,8 @@ pub(super) struct Scene<'a> {
 pub(super) struct Checks {
     leases: LeasesCheck,
     copies: CopiesCheck,
-    /// Versions that were seen, by host, start of its agent, and whether it is what the log has or what is shown to readers.
+    /// The directory versions that were checked, by host, incarnation, and whether the view is the log's or the one
+    /// that readers see.
     looked: BTreeMap<(u64, Boot, bool), u64>,
     bearers: Bearers,
     former: Former,
@@ -112,7 +113,7 @@ fn hashed(what: impl Hash) -> u64 {
 }
 
 impl Checks {
-    /// Something was seen.
+    /// Adds an observation to the checksum of the run.
     pub(super) fn note(&mut self, what: impl Hash) {
         self.sum = hashed((self.sum, what));
     }
@@ -122,7 +123,7 @@ impl Checks {
         (0..count).for_each(|_| self.memory.watch_began());
     }
 
-    /// An actor did something; `start` says which start of its agent that host has.
+    /// Checks an event of an actor. `start` returns the current incarnation of a host.
     pub(super) fn saw(
         &mut self,
         (turn, seen): &(StageTurn, StageEvent),
@@ -196,13 +197,13 @@ impl Checks {
         Ok(())
     }
 
-    /// The agent of a host is about to run, and to take what its worker has sent.
+    /// Records that a host's agent is about to run and to accept its worker's messages.
     pub(super) fn agent_runs(&mut self, host: u64) {
         let bearers = &self.bearers;
         self.former.taken(host, |name| bearers.epoch(name));
     }
 
-    /// A copy shows who was granted names.
+    /// Records the grants that a view of the directory shows.
     fn look_at_names(&mut self, names: Vec<(u64, bearers::BearerGrant)>) {
         for (name, grant) in names {
             if self.bearers.granted(name, grant) {
@@ -212,7 +213,7 @@ impl Checks {
         }
     }
 
-    /// Looks at everything.
+    /// Checks the invariants that must hold at every instant.
     pub(super) fn look(&mut self, scene: &Scene<'_>) -> Result<(), String> {
         let machines = scene.machines;
         for index in 0..machines.len() {

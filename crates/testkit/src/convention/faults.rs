@@ -3,46 +3,46 @@
 use crate::Random;
 use std::time::Duration;
 
-/// A way to break something.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConventionFault {
-    /// A host neither hears the others nor is heard.
+    /// A host can neither receive nor send packets.
     Cut,
-    /// A host does not hear the others.
+    /// A host receives no packets.
     Deaf,
-    /// A host is not heard.
+    /// A host's outgoing packets are dropped.
     Mute,
-    /// Two hosts do not reach each other; all others reach both.
+    /// Two hosts cannot reach each other, but all others reach both.
     Split,
-    /// A host's agent and its workers stand still, its clocks go on.
+    /// A host's agent and workers are frozen while its clocks keep running.
     Freeze,
-    /// Its agent alone does.
+    /// Only the agent is frozen.
     FreezeAgent,
-    /// Its workers alone do.
+    /// Only the workers are frozen.
     FreezeWorkers,
-    /// A machine stands still, and one of its clocks with it.
+    /// A machine is suspended, which also stops its monotonic clock.
     Suspend,
     /// An agent and its workers are killed without warning, and the agent is restarted.
     Kill,
     /// A worker is killed without warning.
     KillWorker,
-    /// A machine loses its power, and of what was not synced to its disk any part.
+    /// A machine loses power, and an arbitrary part of its unsynced writes.
     PowerCut,
     /// An agent is stopped gracefully and restarted.
     Stop,
-    /// Much of what a host sends and is sent is lost.
+    /// Many of a host's incoming and outgoing packets are lost.
     Lossy,
-    /// A disk takes long.
+    /// A disk is slow.
     SlowDisk,
-    /// A disk has no room.
+    /// A disk is full.
     FullDisk,
-    /// What a host sends and is sent takes long.
+    /// A host's incoming and outgoing packets are delayed.
     Late,
-    /// A machine's disk is lost: it comes back as a new host.
+    /// A machine loses its disk, and rejoins as a new host.
     LostDisk,
 }
 
-/// All of them.
+/// All faults.
 pub static FAULTS: [ConventionFault; 17] = [
     ConventionFault::Cut,
     ConventionFault::Deaf,
@@ -63,18 +63,18 @@ pub static FAULTS: [ConventionFault; 17] = [
     ConventionFault::LostDisk,
 ];
 
-/// What breaks in a run. The last two came later, and only every other run has them: what the others have found, their seeds
-/// find again.
+/// Returns the faults that a seed can inject. Only odd seeds use the last two, which were added later, so that even
+/// seeds still reproduce the failures that they found before.
 pub(super) fn faults_of(seed: u64) -> &'static [ConventionFault] {
     if seed.is_multiple_of(2) { &FAULTS[..FAULTS.len() - 2] } else { &FAULTS }
 }
 
-/// Those that no leader falls by.
+/// The faults that never depose a leader.
 pub(super) const LIGHT: [ConventionFault; 4] =
     [ConventionFault::Lossy, ConventionFault::SlowDisk, ConventionFault::FreezeWorkers, ConventionFault::KillWorker];
 
 impl ConventionFault {
-    /// How long it lasts where leaders last: long enough that a host is given up for it.
+    /// Chooses a duration for runs with stable leaders. An outage is then long enough for the host to be declared dead.
     pub(super) fn lasts_long(self, random: &mut Random) -> Duration {
         match self {
             Self::Cut | Self::Mute | Self::Deaf | Self::Freeze | Self::FreezeAgent | Self::Suspend => {
@@ -84,7 +84,7 @@ impl ConventionFault {
         }
     }
 
-    /// Whether the host cannot do its part meanwhile.
+    /// Returns whether the fault keeps the host from participating in the cluster.
     pub(super) const fn is_outage(self) -> bool {
         !matches!(
             self,
@@ -92,7 +92,8 @@ impl ConventionFault {
         )
     }
 
-    /// How long it lasts: mostly about as long as a lease, sometimes so long that a start of an agent is given up.
+    /// Chooses a duration. It is usually about as long as a lease, and sometimes long enough for the agent to be
+    /// declared dead.
     pub(super) fn lasts(self, random: &mut Random) -> Duration {
         let millis = match (self, random.below(100)) {
             (Self::Cut | Self::Freeze | Self::FreezeAgent | Self::Suspend | Self::Deaf, 0..4) => {

@@ -40,26 +40,26 @@ pub(super) struct SimulatedHost {
     pub(super) number: u64,
     pub(super) address: SocketAddr,
     pub(super) disk: SimulatedDisk,
-    /// Where it has states of durable actors.
+    /// The disk with the states of durable actors.
     pub(super) states: SimulatedDisk,
-    /// Its clocks run so many millionths too fast.
+    /// How much too fast its clocks run, in parts per million.
     pub(super) fast: i64,
     pub(super) process: Option<SimulatedHostProcess>,
-    /// Its agent does not run: `SIGSTOP`, or suspended as a whole.
+    /// Whether the agent is frozen, by `SIGSTOP` or because the machine is suspended.
     pub(super) stands: bool,
-    /// Its worker processes do not.
+    /// Whether the worker processes are frozen.
     pub(super) workers_stand: bool,
-    /// Its agent was asked to stop.
+    /// Whether the agent was asked to stop.
     pub(super) stops: bool,
     /// It is no member of the convention at present.
     pub(super) is_spare: bool,
     /// An operator is taking it out of the convention.
     pub(super) is_leaving: bool,
     pub(super) programs: Programs,
-    /// Its durable actors come by a deployment.
+    /// Whether its durable actors come from a deployment.
     pub(super) deploys: bool,
     data: PathBuf,
-    /// How often it has lost its disk; each time it got another key.
+    /// The number of times that it has lost its disk. It gets a new key each time.
     wiped: u64,
     monotonic: Time,
     suspended: Duration,
@@ -74,24 +74,24 @@ pub(super) struct SimulatedHostProcess {
     pub(super) agent: Arc<Agent>,
     pub(super) handle: ConventionHandle,
     pub(super) lease: watch::Receiver<Lease>,
-    /// Its own time at its start, by tokio and by the machine.
+    /// The time at which the process started, on tokio's clock and on the machine's.
     origin: (Instant, Time),
-    // Last: what runs on it holds the rest.
+    // This field is dropped last, because the runtime's tasks refer to the other fields.
     runtime: Runtime,
 }
 
-/// What an agent keeps of messages on their way.
+/// The memory that an agent uses for messages in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeptMessages {
-    /// Asks without an answer.
+    /// Asks without a reply.
     pub(super) asks: usize,
     /// Messages that wait for names.
     pub(super) held: usize,
-    /// Bytes for other agents.
+    /// Bytes queued for other agents.
     pub(super) bytes: usize,
 }
 
-/// The key of a host, PEM: PKCS #8 of an Ed25519 seed.
+/// Returns a host's key: an Ed25519 seed in PKCS #8, encoded as PEM.
 fn key(number: u64) -> String {
     const HEAD: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -145,17 +145,17 @@ impl SimulatedHost {
         key(self.number + 16 * self.wiped)
     }
 
-    /// All that it has kept is lost.
+    /// Erases the host's disks.
     pub(super) fn wipe(&mut self) {
         (self.disk, self.states) = (SimulatedDisk::default(), SimulatedDisk::default());
         self.wiped += 1;
-        // A host that has not started yet has no directory.
+        // A host that has never started has no data directory.
         let _ = std::fs::remove_dir_all(&self.data);
     }
 
     /// Prepares its data directory as joining does.
     pub(super) fn join(&self, belonging: Belonging) {
-        // Its first boot follows from its clock.
+        // The id of its first incarnation is derived from its clock.
         self.show_time();
         let data = DataDir::open(&self.data, &self.name(), || Ok(self.key_pem())).expect("an own directory");
         data.update(|kept| *kept = Some(belonging)).expect("a directory that takes it");
@@ -193,7 +193,7 @@ impl SimulatedHost {
         Ok(())
     }
 
-    /// Its clocks are those that everything on this thread reads, as long as it runs.
+    /// Makes this thread read the host's clocks, which advance while its agent runs.
     fn keep_time(&self, (origin, began): (Instant, Time)) {
         let (suspended, booted_at) = (self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
@@ -204,17 +204,17 @@ impl SimulatedHost {
         })));
     }
 
-    /// The clock on which leases are counted.
+    /// Reads the clock that leases use.
     pub(super) fn lease_clock(&self) -> Time {
         if planted::is(Fault::ClockStandsInSuspend) { self.monotonic } else { self.monotonic + self.suspended }
     }
 
-    /// Whether its agent runs now.
+    /// Returns whether the agent is running and not frozen.
     pub(super) fn runs(&self) -> bool {
         self.process.is_some() && !self.stands
     }
 
-    /// Time passes, nothing runs; a machine that is suspended does not count it on one of its clocks.
+    /// Advances the clocks without running anything. The monotonic clock of a suspended machine does not advance.
     pub(super) fn stand(&mut self, span: Duration, suspended: bool) {
         let span = self.own(span);
         if suspended {
@@ -229,7 +229,7 @@ impl SimulatedHost {
         Duration::from_nanos((nanos + nanos / 1_000_000 * self.fast) as u64)
     }
 
-    /// Its agent runs for a while.
+    /// Runs the agent for `span`.
     pub(super) fn run(&mut self, span: Duration) {
         self.stand(span, false);
         let Some(process) = &self.process else { return };
@@ -237,7 +237,7 @@ impl SimulatedHost {
         self.keep_time(process.origin);
         let (began, until) = (process.origin.0, self.monotonic.since(process.origin.1));
         process.runtime.block_on(async move {
-            // After it stood still all timers are late at once.
+            // After a freeze, all overdue timers fire at once.
             let late = until.saturating_sub(began.elapsed());
             if late > span * 3 {
                 advance(late.saturating_sub(span)).await;
@@ -246,7 +246,7 @@ impl SimulatedHost {
         });
     }
 
-    /// As long as its workers run, its clocks are those that everything on this thread reads.
+    /// Makes this thread read the host's clocks, which are fixed while its workers run.
     fn show_time(&self) {
         let (monotonic, suspended, booted_at) = (self.monotonic, self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
@@ -255,7 +255,7 @@ impl SimulatedHost {
         })));
     }
 
-    /// The actors of its worker processes run until all wait, a while after they last did.
+    /// Runs the actors of the worker processes until all are waiting. `span` is the time since they last ran.
     pub(super) fn run_programs(&self, now: Time, span: Duration) {
         let Some(process) = &self.process else { return };
         let _host = tracing::info_span!("host", number = self.number).entered();
@@ -271,7 +271,7 @@ impl SimulatedHost {
             if lives {
                 return true;
             }
-            // A worker that does not stop ends with its agent.
+            // A worker that does not stop is killed when its agent exits.
             let ends_too = self.stops || self.is_leaving || process.handle.over().borrow().is_some();
             if let Some(beside) = program.killed_after().filter(|_| !ends_too) {
                 stage::saw(StageEvent::Killed { beside });
@@ -281,7 +281,7 @@ impl SimulatedHost {
         });
     }
 
-    /// Does something as the agent's process does it.
+    /// Calls a function with the clocks and the runtime of the agent's process.
     pub(super) fn within<T>(&self, what: impl FnOnce(&ConventionHandle) -> T) -> Option<T> {
         let process = self.process.as_ref()?;
         let _host = tracing::info_span!("host", number = self.number).entered();
@@ -290,7 +290,7 @@ impl SimulatedHost {
         Some(what(&process.handle))
     }
 
-    /// Has one of its users ask for a name; false where nobody can now.
+    /// Gives an attempt to one of the host's users. It returns false if none is available.
     pub(super) fn attempt(&self, user: u64, attempt: Attempt) -> bool {
         let Some(process) = self.process.as_ref().filter(|_| !self.workers_stand) else { return false };
         self.show_time();
@@ -302,51 +302,51 @@ impl SimulatedHost {
         })
     }
 
-    /// Whether somebody can use a name.
+    /// Returns whether the host's users are available.
     pub(super) fn has_users(&self) -> bool {
         !self.workers_stand && self.programs.lock().first().is_some_and(WorkerProgram::has_users)
     }
 
-    /// Whether an actor lives at that place of its.
+    /// Returns whether an actor is running at this address on the host.
     pub(super) fn has_actor(&self, place: Direct) -> bool {
         self.within(ConventionHandle::boot) == Some(place.boot)
             && self.programs.lock().iter().any(|program| program.has_actor(place.serial))
     }
 
-    /// Its worker processes.
+    /// Returns the ids of the worker processes.
     pub(super) fn pids(&self) -> Vec<u32> {
         self.programs.lock().iter().map(|program| program.pid).collect()
     }
 
-    /// What its worker processes have counted.
+    /// Returns the counters of the worker processes.
     pub(super) fn accounts(&self) -> Vec<balance::CountedProcess> {
         self.programs.lock().iter().map(|program| program.account(Life::Lives)).collect()
     }
 
-    /// What its agent keeps of messages on their way: asks without an answer, messages that wait for names, bytes for others.
+    /// Returns the agent's pending asks, the messages that wait for names, and the bytes queued for other agents.
     pub(super) fn kept(&self) -> KeptMessages {
         let Some(agent) = self.process.as_ref().map(|process| &process.agent) else { return KeptMessages::default() };
         let kept = self.within(|handle| (agent.waiting(), handle.queued()));
         kept.map_or(KeptMessages::default(), |((asks, held), bytes)| KeptMessages { asks, held, bytes })
     }
 
-    /// What its worker processes have outstanding.
+    /// Returns the number of open flows in the worker processes.
     pub(super) fn flows(&self) -> u64 {
         self.programs.lock().iter().map(WorkerProgram::flows).sum()
     }
 
-    /// What its links to other agents hold, in words.
+    /// Describes the links to other agents that have queued data.
     pub(super) fn full_links(&self) -> Vec<String> {
         let links = self.within(|handle| handle.links()).unwrap_or_default().into_iter();
         links.filter(|link| link.queued > 0).map(|link| format!("{} has {link:?}", self.name())).collect()
     }
 
-    /// What its worker processes have outstanding, in words.
+    /// Describes the outstanding messages of the worker processes.
     pub(super) fn open_flows(&self) -> Vec<String> {
         self.programs.lock().iter().flat_map(WorkerProgram::open_flows).collect()
     }
 
-    /// Asks of its agent what an operator may, whatever comes of it.
+    /// Gives the agent an operator's command, and ignores the result.
     pub(super) fn operate(&self, command: OperatorCommand) {
         if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
             self.within(|_| tokio::spawn(async move { drop(agent.operate(command).await) }));
@@ -397,7 +397,7 @@ impl SimulatedHost {
         }
     }
 
-    /// Its agent ends without a word, and its worker processes with it.
+    /// Kills the agent and its worker processes without warning.
     pub(super) fn kill(&mut self) {
         if let Some(process) = self.process.take() {
             self.keep_time(process.origin);
@@ -411,8 +411,8 @@ impl SimulatedHost {
     }
 }
 
-/// A runtime whose choices follow from the seed. Tokio has that only with a flag, which this repository's own settings give:
-/// without it, a seed's run is not quite the same each time.
+/// Returns a builder for a runtime whose scheduling is determined by the seed. This needs `--cfg tokio_unstable`, which
+/// this repository's Cargo configuration sets. Without it, a seed is not exactly reproducible.
 fn seeded(seed: &[u8]) -> Builder {
     let mut builder = Builder::new_current_thread();
     #[cfg(tokio_unstable)]

@@ -43,7 +43,7 @@ pub use stage::Bears;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// What a run was like.
+/// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConventionReport {
     /// Hosts.
@@ -52,13 +52,13 @@ pub struct ConventionReport {
     pub seconds: u64,
     /// Names granted.
     pub grants: u64,
-    /// Leases lost, as the directory has it.
+    /// Lost leases, according to the directory.
     pub leases_lost: u64,
     /// Changes of the leader.
     pub leaders: u64,
-    /// Starts of agents that were given up.
+    /// Incarnations that were declared dead.
     pub boots_over: u64,
-    /// Asks of names that were answered.
+    /// Asks to names that got a reply.
     pub answered: u64,
     /// Asks that failed.
     pub failed: u64,
@@ -66,18 +66,18 @@ pub struct ConventionReport {
     pub faults: BTreeMap<ConventionFault, u64>,
     /// The operator's actions that were carried out.
     pub operations: BTreeMap<Operation, u64>,
-    /// A sum over everything that was seen, in order.
+    /// An order-dependent checksum of all observations.
     pub sum: u64,
 }
 
-/// What a run found.
+/// A failed run.
 #[derive(Clone, Debug)]
 pub struct ConventionBroken {
-    /// The seed that repeats it.
+    /// The seed that reproduces it.
     pub seed: u64,
-    /// What does not hold.
+    /// The violated invariant.
     pub what: String,
-    /// What was done, in order.
+    /// The history of the run.
     pub story: Vec<String>,
 }
 
@@ -88,107 +88,108 @@ impl fmt::Display for ConventionBroken {
     }
 }
 
-/// An outage of the whole network for so long, and nothing else.
+/// Cuts the whole network for `lasts`, with no other fault.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn outage(seed: u64, lasts: Duration) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(|world| world.outage(lasts))
 }
 
-/// Hosts on two continents, and nothing else.
+/// Adds the latency between two continents, with no other fault.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn far_apart(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::far_apart)
 }
 
-/// One host is cut off from the leader for so long, and from nobody else.
+/// Cuts one host off from only the leader for `lasts`.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn cut_from_leader(seed: u64, lasts: Duration) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(|world| world.cut_from_leader(lasts))
 }
 
-/// Every host ends at once, without a word, and all start again so much later.
+/// Kills all hosts at once, and restarts them after `lasts`.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn down_and_up(seed: u64, lasts: Duration) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(|world| world.down_and_up(lasts))
 }
 
-/// The leader's disk is full for so long, or does not answer, and nothing else happens.
+/// Makes the leader's disk full or unresponsive for `lasts`, with no other fault.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn stuck_disk(seed: u64, fault: ConventionFault, lasts: Duration) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(|world| world.stuck_disk(fault, lasts))
 }
 
-/// Four hosts of three zones, of which two are lost for ever, one after the other.
+/// Four hosts run in three zones, and two hosts are lost permanently, one after the other.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn voters_lost(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 4).run(world::ConventionWorld::voters_lost)
 }
 
-/// Four hosts: a voter's disk stays full until a standby replaces that voter.
+/// Four hosts run, and a voter's disk stays full until a standby replaces that voter.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn voter_full(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 4).run(world::ConventionWorld::voter_full)
 }
 
-/// Each host in turn loses its disk and comes back as a new one.
+/// Each host in turn loses its disk and rejoins as a new host.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn disks_lost(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::disks_lost)
 }
 
-/// Five hosts: one is admitted while the previous leader is cut off.
+/// One of five hosts is admitted while the previous leader is cut off.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn let_in_past_a_former_leader(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 5)
         .run(world::ConventionWorld::let_in_past_a_former_leader)
 }
 
-/// A worker process and some children exit while another host is cut off. If `restarts` is set, that host's agent restarts meanwhile.
+/// A worker process and some children exit while another host is cut off. If `restarts` is set, that host's agent
+/// restarts meanwhile.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn ends_unheard(seed: u64, restarts: bool) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(|world| world.ends_unheard(restarts))
 }
 
-/// An agent is given up as it wakes from standing still for almost as long as it may.
+/// An agent is frozen for almost the maximum time, and is declared dead just as it resumes.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn wakes_too_late(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::wakes_too_late)
 }
 
-/// Agents end one after the other, and start again at once.
+/// Agents are killed one after the other, and restart immediately.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn starts_again_at_once(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::starts_again_at_once)
 }
 
-/// Durable actors on three hosts: they rest and move, a host crashes, then anything breaks.
+/// Durable actors on three hosts are deactivated and moved. Then a host crashes, and then arbitrary faults occur.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn durable_actors(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::durable_actors)
 }
@@ -249,10 +250,11 @@ pub fn rebalancing(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::rebalancing)
 }
 
-/// Durable actors on three hosts get new versions; in some phase of the last rollout a worker, an agent or the leader is killed.
+/// Durable actors on three hosts get new versions. A worker, an agent or the leader is killed in a random phase of the
+/// last rollout.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn deployments(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(|world| world.deployments(false))
 }
@@ -273,10 +275,10 @@ pub fn operators(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 6).run(world::ConventionWorld::operators)
 }
 
-/// Runs one seed with so many hosts, of which not all vote.
+/// Runs one seed with this number of hosts, some of which are not voters.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn run_of(seed: u64, hosts: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), hosts).run(world::ConventionWorld::live)
 }
@@ -284,7 +286,7 @@ pub fn run_of(seed: u64, hosts: u64) -> Result<ConventionReport, ConventionBroke
 /// Runs one seed.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn run(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::new(seed).run(world::ConventionWorld::live)
 }

@@ -9,18 +9,18 @@ use std::{
     time::Duration,
 };
 
-/// From host to host, one way.
+/// A directed path from one host to another.
 pub(super) type HostWay = (SocketAddr, SocketAddr);
 type StreamKey = (HostWay, (u64, u64));
 
 /// The longest time that a packet takes once it has left.
 const DELAY: Duration = Duration::from_millis(4);
-/// A connection without a sign of life for this long breaks; see `odeon_transport::quic::Settings`.
+/// The idle timeout of a connection, as in `odeon_transport::quic::Settings`.
 const IDLE: Duration = Duration::from_secs(3);
-/// A lost packet is sent again after this, then after twice as long, and so on.
+/// The delay before the first retransmission of a lost packet. It doubles with each further one.
 const RETRY_DELAY: Duration = Duration::from_millis(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(800);
-/// Nobody sends longer.
+/// The time after which a packet is no longer retransmitted.
 const GIVEN_UP: Duration = Duration::from_secs(10);
 
 /// See the module documentation.
@@ -28,9 +28,9 @@ const GIVEN_UP: Duration = Duration::from_secs(10);
 pub struct Paths {
     pub(super) network: SimulatedNetwork,
     pub(super) cut: BTreeSet<HostWay>,
-    /// Packets lost, of a hundred.
+    /// The packet loss, in percent.
     pub(super) loss: BTreeMap<HostWay, u64>,
-    /// By how much packets are late.
+    /// The additional delay of packets.
     pub late: BTreeMap<HostWay, Duration>,
     /// The delayed packets that have not left yet.
     held: BTreeMap<(Time, u64), Packet>,
@@ -38,9 +38,9 @@ pub struct Paths {
     pub behind: BTreeMap<HostWay, Time>,
     due: BTreeMap<(Time, u64), SentPacket>,
     number: u64,
-    /// Streams with a packet under way, and what waits behind it.
+    /// For each stream with a packet in flight, the packets that wait behind it.
     streams: BTreeMap<StreamKey, VecDeque<Packet>>,
-    /// When each end of a connection last heard something.
+    /// The time at which each end of a connection last received a packet.
     heard: BTreeMap<(SocketAddr, u64), Time>,
 }
 
@@ -49,12 +49,12 @@ struct SentPacket {
     packet: Packet,
     first: Time,
     again: Duration,
-    /// It passed: it arrives.
+    /// Whether the packet will arrive.
     passed: bool,
 }
 
 impl Paths {
-    /// Sends what agents have said.
+    /// Sends the packets that the agents have queued.
     pub(super) fn send(&mut self, now: Time, random: &mut Random) {
         for packet in self.network.take_sent() {
             let at = self.leaves_at((packet.from, packet.to), now);
@@ -67,7 +67,7 @@ impl Paths {
         }
     }
 
-    /// When a packet leaves that is sent now: never before those that were sent earlier.
+    /// Returns the departure time of a packet that is sent now. It never leaves before an earlier packet.
     pub fn leaves_at(&mut self, way: HostWay, now: Time) -> Time {
         if self.late.is_empty() && self.behind.is_empty() {
             return now;
@@ -103,7 +103,7 @@ impl Paths {
         self.due.insert((now + takes, self.number), sent);
     }
 
-    /// What arrives now.
+    /// Returns the packets that arrive now.
     pub(super) fn arriving(&mut self, now: Time, random: &mut Random) -> Vec<Packet> {
         while let Some(entry) = self.held.first_entry().filter(|entry| entry.key().0 <= now) {
             let packet = entry.remove();
@@ -135,8 +135,8 @@ impl Paths {
         next
     }
 
-    /// Breaks the ends at a host of connections over which it has heard nothing for too long: as their other ends are
-    /// gone or do not run, or no packet gets through. Of what is heard keep-alives are not sent one by one.
+    /// Times out a host's connections that have been silent for too long, because the peer is gone or frozen, or the
+    /// path is cut. Keep-alives are not simulated as individual packets.
     pub(super) fn break_silent(&mut self, now: Time, at: SocketAddr, runs: &BTreeSet<SocketAddr>) {
         let ends = self.network.ends(at);
         self.heard.retain(|(host, line), _| *host != at || ends.iter().any(|end| end.0 == *line));

@@ -31,13 +31,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// From its start until it says hello.
+/// The time from the launch of a process to its handshake.
 const START: Duration = Duration::from_millis(60);
-/// What a socket holds.
+/// The size of a socket's buffer.
 const SOCKET_BYTES: usize = 64 << 10;
-/// How long a report may wait for company.
+/// The maximum time for which a report waits to be batched.
 const LAZY: Duration = Duration::from_millis(2);
-/// Users in each process.
+/// The number of users in each process.
 const USERS: usize = 4;
 /// `SIGKILL`.
 const KILLED: ExitCause = ExitCause::WorkerKilled { signal: 9 };
@@ -45,7 +45,7 @@ const KILLED: ExitCause = ExitCause::WorkerKilled { signal: 9 };
 /// The processes of one host.
 pub(super) type Programs = Arc<Mutex<Vec<WorkerProgram>>>;
 
-/// One of them.
+/// A simulated worker process.
 #[derive(Debug)]
 pub(super) struct WorkerProgram {
     pub(super) pid: u32,
@@ -56,27 +56,28 @@ pub(super) struct WorkerProgram {
     users: Arc<Mutex<Vec<ActorRef<User>>>>,
     kill: CancellationToken,
     ended: watch::Sender<Option<ExitCause>>,
-    /// Carries the pipe's bytes, and stops the process when its agent wants that.
+    /// The tasks that copy the pipe's bytes, and that stop the process at its agent's request.
     tasks: JoinSet<()>,
     report_at: Option<Time>,
-    /// For so long its agent has run and it has not stood still alone, since it last did.
+    /// How long it has run together with its agent since it was last frozen alone.
     beside: Duration,
-    /// A fault has killed it, not its agent.
+    /// Whether it was killed by a fault, and not by its agent.
     by_fault: bool,
 }
 
-/// Bytes between a process and its agent's tasks.
+/// The bytes in transit between a process and its agent's tasks.
 #[derive(Debug, Default)]
 struct ProgramPipe {
     incoming: Mutex<Vec<BytesMut>>,
     outgoing: Mutex<BytesMut>,
     more: Notify,
-    /// All its actors have stopped, as its agent wanted.
+    /// Whether all its actors have stopped at the agent's request.
     stopped: AtomicBool,
 }
 
-/// Starts processes among these. One with arguments is deployed, and has the durable actors; else the agent's own one has them.
-/// The arguments are the number of the version, and optionally that of its processes.
+/// Returns a function that launches processes and adds them to `programs`. A process with arguments belongs to a
+/// deployment. The durable actors run there if `deploys` is set, and otherwise in the agent's own worker. The arguments
+/// are the number of the version, and optionally the number of its processes.
 pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
     let programs = programs.clone();
     SpawnSimulated(Arc::new(move |command| {
@@ -112,7 +113,7 @@ async fn join(
         joined = joining => joined,
         () = kill.cancelled() => return,
     };
-    // Without one the agent sees that it has ended: it was refused.
+    // If the process was refused, the agent sees it exit.
     let Ok(process) = joined.map(Arc::new) else { return };
     let (pipe, users) = (Arc::<ProgramPipe>::default(), Arc::<Mutex<Vec<_>>>::default());
     let (reader, writer) = socket.split().expect("two halves");
@@ -140,7 +141,7 @@ async fn join(
         beside: Duration::ZERO,
         by_fault: false,
     });
-    // The agent's own one first.
+    // The agent's own worker comes first.
     programs.lock().sort_by_key(|program| !program.args.is_empty());
 }
 
@@ -172,7 +173,7 @@ async fn create_users(process: Arc<SimulatedWorker>, users: Arc<Mutex<Vec<ActorR
 }
 
 impl WorkerProgram {
-    /// Its actors run until all wait; false once it has ended.
+    /// Runs the actors until all are waiting. It returns false once the process has exited.
     pub(super) fn run(&mut self, now: Time) -> bool {
         if self.kill.is_cancelled() {
             return false;
@@ -199,42 +200,42 @@ impl WorkerProgram {
         !(outgoing.is_empty() && self.pipe.stopped.load(Ordering::Relaxed))
     }
 
-    /// Whether it was killed: that happens to one that stands still, too.
+    /// Returns whether the process was killed, which can also happen while it is frozen.
     pub(super) fn is_killed(&self) -> bool {
         self.kill.is_cancelled()
     }
 
-    /// Kills it, as a fault does.
+    /// Kills the process as an injected fault.
     pub(super) fn kill(&mut self) {
         self.by_fault = true;
         self.kill.cancel();
     }
 
-    /// Its agent runs for a while, and it does too or stands still alone.
+    /// Records that the agent has run for `span`, and whether this process was frozen meanwhile.
     pub(super) fn run_beside(&mut self, span: Duration, stands: bool) {
         self.beside = if stands { Duration::ZERO } else { self.beside + span };
     }
 
-    /// For how long it had run beside its agent when that killed it.
+    /// If its agent killed it, returns how long the two had been running together.
     pub(super) fn killed_after(&self) -> Option<Duration> {
         (self.is_killed() && !self.by_fault).then_some(self.beside)
     }
 
-    /// What it has counted.
+    /// Returns its counters.
     pub(super) fn account(&self, life: Life) -> balance::CountedProcess {
         balance::CountedProcess { name: format!("process {}", self.pid), life, counts: self.process.counts() }
     }
 
-    /// It is over: its agent learns how.
+    /// Ends the process, and reports the cause to its agent.
     pub(super) fn end(&self) {
         let cause = if self.kill.is_cancelled() { KILLED } else { ExitCause::WorkerExited { code: 0 } };
         stage::ended(self.account(Life::Ended));
         self.process.end();
-        // Its agent may have ended.
+        // The agent may have exited.
         let _ = self.ended.send(Some(cause));
     }
 
-    /// Has a name used; false where nobody can now.
+    /// Gives an attempt to a user. It returns false if the user is not available.
     pub(super) fn attempt(&self, user: u64, attempt: Attempt) -> bool {
         let (users, number) = (self.users.lock(), attempt.number);
         let user = users.get(user as usize % USERS);
@@ -250,22 +251,22 @@ impl WorkerProgram {
         self.tasks.spawn(task(self.process.system().clone()));
     }
 
-    /// Whether all of its users are there.
+    /// Returns whether all its users are running.
     pub(super) fn has_users(&self) -> bool {
         !self.is_killed() && self.users.lock().len() == USERS
     }
 
-    /// Whether that actor lives in it.
+    /// Returns whether this actor runs in the process.
     pub(super) fn has_actor(&self, serial: Serial) -> bool {
         self.process.has_actor(serial)
     }
 
-    /// Its flows with something outstanding, in words.
+    /// Describes its flows that have outstanding messages.
     pub(super) fn open_flows(&self) -> Vec<String> {
         self.process.open_flows()
     }
 
-    /// Flows that it knows, and asks that it owes an answer.
+    /// Returns the number of its open flows and of the asks that it has not replied to.
     pub(super) fn flows(&self) -> u64 {
         self.process.system().stats().flows
     }

@@ -7,15 +7,16 @@ use super::{
 use odeon::{Address, prelude::*};
 use std::ops::Range;
 
-/// Their keys. What is left after dividing by three says the type: always saved, saved lazily, always saved and retiring.
+/// The keys of the actors. The key modulo three selects the type: saved always, saved lazily, or saved always and
+/// retiring.
 pub(super) const SAVERS: Range<u64> = 300..306;
-/// A lazy one is saved so long after a change.
+/// The time after a change within which a lazy actor is saved.
 pub(super) const WITHIN: Duration = Duration::from_millis(200);
 
-/// What happens to one of them.
+/// An event of a durable actor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SaverEvent {
-    /// An instance begins with the state that this message has led to; 0 for none.
+    /// An instance starts with the state that the message `with` produced, or with 0 if there is no state.
     Begins {
         epoch: u64,
         with: u64,
@@ -42,7 +43,7 @@ pub(super) struct Put {
     id: u64,
 }
 
-/// Asks one of them, and says what came of it.
+/// Asks a durable actor, and records the outcome.
 pub(super) async fn put(system: System, key: u64) {
     stage::saw(StageEvent::Saver(key, SaverEvent::Asked));
     let answer = system.recipient(Address::named(name_of(key), true)).ask(Put { id: stage::number() }).await;

@@ -5,10 +5,10 @@
 use crate::balance;
 use std::{cell::RefCell, mem, time::Duration};
 
-/// A host, and the process whose actors run there.
+/// The host and the process whose actors are running.
 pub(super) type StageTurn = (u64, u32);
 
-/// The name that somebody holds, by its key, and the epoch under which it does.
+/// A held name and the epoch under which it is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Bears {
     /// The key of the name.
@@ -17,22 +17,22 @@ pub struct Bears {
     pub epoch: u64,
 }
 
-/// Something that an actor did, or that was done to its process.
+/// An event of an actor or of its process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum StageEvent {
-    /// The holder of a name begins to handle a message, or goes on with it.
+    /// The holder of a name begins or resumes handling a message.
     Handles {
         bears: Bears,
-        /// Which of all instances of the run.
+        /// An id that is unique among the instances of the run.
         instance: u64,
-        /// The message and who sent it, where it begins.
+        /// The message and its sender, if the handler is beginning.
         begins: Option<(u64, u64)>,
     },
     /// A member of the troupe begins to handle a message.
     Takes(u64),
-    /// The holder of a name answers an ask.
+    /// The holder of a name replies to an ask.
     Answers { id: u64, bears: Bears },
-    /// Of the durable actor with that key.
+    /// An event of the durable actor with this key.
     Saver(u64, super::savers::SaverEvent),
     /// An event of the journal with that key.
     Journal(u64, super::journals::JournalEvent),
@@ -40,27 +40,27 @@ pub(super) enum StageEvent {
     Relay(super::relays::RelayEvent),
     /// An event of a watch or a topic.
     Live(super::observers::LiveEvent),
-    /// A user is asked to do something, by that number.
+    /// A user is given the attempt with this number.
     Wanted(u64),
-    /// It has done it.
+    /// The user has finished the attempt.
     Done(u64),
-    /// Somebody asks.
+    /// An ask is sent.
     Asks(u64),
-    /// The answer: or whether the message may have been handled.
+    /// An ask has finished. A failure includes whether the message may have been handled.
     Answered { id: u64, failed: Option<(bool, String)> },
     /// A tell is sent to a name. If the sender holds a name, the message is rejected once that name has been granted again.
     Tells { id: u64, by: u64, to: u64, bears: Option<Bears> },
-    /// The message was accepted, before whatever has a higher number.
+    /// A message was accepted. `at` is its position in the order of all events.
     Accepted { id: u64, at: u64 },
-    /// It came back: whether it may have been handled, and why.
+    /// A message was returned. `why` has whether it may have been handled, and the reason.
     Returned { id: u64, why: (bool, String) },
-    /// So many messages of a user to a name were lost; they were accepted before whatever has that number or a higher one.
+    /// `count` messages from a user to a name were reported as lost. They were accepted before the position `since`.
     Lost { by: u64, to: u64, count: u32, since: u64 },
-    /// An actor has created another one.
+    /// An actor has created a child.
     Born(String),
-    /// It is told of that one's end.
+    /// A parent is notified of a child's exit.
     Ended(String),
-    /// An agent has killed a worker that had run beside it for so long.
+    /// An agent has killed a worker that had been running together with it for this long.
     Killed { beside: Duration },
 }
 
@@ -82,12 +82,12 @@ fn with<T>(change: impl FnOnce(&mut ConventionStage) -> T) -> T {
     STAGE.with_borrow_mut(change)
 }
 
-/// An empty stage.
+/// Resets the stage.
 pub(super) fn clear() {
     STAGE.replace(ConventionStage::default());
 }
 
-/// A number that no other thing of the run has; the next one is higher.
+/// Returns a number that is higher than all earlier ones in the run.
 pub(super) fn number() -> u64 {
     with(|stage| {
         stage.numbers += 1;
@@ -95,17 +95,17 @@ pub(super) fn number() -> u64 {
     })
 }
 
-/// From now on nothing is broken.
+/// Records that all faults have healed.
 pub(super) fn calm() {
     with(|stage| stage.calm = true);
 }
 
-/// Whether nothing is broken any more.
+/// Returns whether all faults have healed.
 pub(super) fn is_calm() -> bool {
     with(|stage| stage.calm)
 }
 
-/// From now on actors of that process run.
+/// Sets the process whose actors run from now on.
 pub(super) fn set_turn(turn: StageTurn) {
     with(|stage| stage.turn = turn);
 }
@@ -115,17 +115,17 @@ pub(super) fn saw(what: StageEvent) {
     with(|stage| stage.seen.push((stage.turn, what)));
 }
 
-/// What was seen since the last call, and whose turn it was.
+/// Returns the events since the last call, each with its turn.
 pub(super) fn take_seen() -> Vec<(StageTurn, StageEvent)> {
     with(|stage| mem::take(&mut stage.seen))
 }
 
-/// A process has ended.
+/// Records the final counters of a process.
 pub(super) fn ended(process: balance::CountedProcess) {
     with(|stage| stage.ended.push(process));
 }
 
-/// The processes that have ended since the last call.
+/// Returns the processes that have exited since the last call.
 pub(super) fn take_ended() -> Vec<balance::CountedProcess> {
     with(|stage| mem::take(&mut stage.ended))
 }

@@ -36,11 +36,11 @@ use std::{
     time::Duration,
 };
 
-/// Between two looks at everything.
+/// The interval at which all invariants are checked.
 const STEP: Duration = Duration::from_millis(2);
-/// So long things break.
+/// The period in which faults are injected.
 const BREAKS: Duration = Duration::from_secs(60);
-/// For the convention to be formed, and to agree again after the last fault.
+/// The time allowed for the cluster to form, and to agree again after the last fault.
 const AGREES: Duration = Duration::from_secs(30);
 
 /// See the module documentation.
@@ -48,22 +48,22 @@ pub(super) struct ConventionWorld {
     seed: u64,
     random: Random,
     now: Time,
-    /// Leaders last here, so that hosts that are away for long are given up.
+    /// Whether leaders are stable in this run, so that hosts with a long absence are declared dead.
     calm: bool,
     machines: Vec<SimulatedHost>,
     paths: Paths,
     lasting: Vec<Lasting>,
-    /// Nobody uses names by himself any more.
+    /// Whether the random use of names has stopped.
     quiet: bool,
-    /// By host.
+    /// The absences of each host.
     away: Vec<AwayHost>,
-    /// A host that has lost its disk, and waits to be let in again.
+    /// A host that has lost its disk and waits to be admitted again.
     newcomer: Option<Newcomer>,
     waiting: Vec<Vec<Packet>>,
     checks: Checks,
     report: ConventionReport,
     leader: Option<String>,
-    /// Since when an even number of hosts votes.
+    /// The time since which the number of voters has been even.
     even: Option<Time>,
     story: Vec<String>,
     data: tempfile::TempDir,
@@ -76,7 +76,7 @@ impl ConventionWorld {
         Self::of(seed, random, hosts)
     }
 
-    /// With so many hosts.
+    /// Creates a world with this number of hosts.
     pub(super) fn of(seed: u64, mut random: Random, hosts: u64) -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let machines: Vec<_> = (1..=hosts)
@@ -139,7 +139,7 @@ impl ConventionWorld {
         }
     }
 
-    /// Things break, and heal.
+    /// Injects random faults and heals them.
     pub(super) fn live(&mut self) -> Result<(), String> {
         self.form()?;
         let until = self.now + if self.calm { 2 * BREAKS } else { BREAKS };
@@ -169,7 +169,7 @@ impl ConventionWorld {
         self.story.push(format!("{:9.3} {line}", self.now.since(Time::ZERO).as_secs_f64()));
     }
 
-    /// The first host forms a convention, the others are admitted.
+    /// Bootstraps the first host and admits the others.
     fn form(&mut self) -> Result<(), String> {
         self.start(0, true)?;
         while may_run(&self.machines[0]).is_none() {
@@ -189,13 +189,13 @@ impl ConventionWorld {
         self.tell(format!("h{} starts", index + 1));
         // An agent cannot start on a full disk, so the operator frees space first.
         self.machines[index].disk.set_full(false);
-        // Where another fault ends while it was to lose its power.
+        // Another fault may restart the host while a power cut is pending.
         self.machines[index].disk.restore_power(|| false);
         let started = self.machines[index].start(self.now, &self.paths.network, bootstrap);
         started.map_err(|error: StartError| format!("h{} does not start: {error}", index + 1))
     }
 
-    /// Time goes on a little.
+    /// Advances the simulation by one [`STEP`].
     fn step(&mut self) -> Result<(), String> {
         self.now = self.now + STEP;
         self.end_faults()?;
@@ -222,7 +222,8 @@ impl ConventionWorld {
         let (now, away) = (self.now, &self.away);
         let absence = |host: usize| away[host].lasts(now);
         self.checks.look(&Scene { now, machines: &self.machines, absence: &absence })?;
-        // Afterwards: a leader's last answer may be on its way, of which only its own copy shows what it granted.
+        // This follows the checks, because a leader's last reply may be in flight, and only its own view shows what it
+        // granted.
         self.end_powerless();
         self.use_names();
         sleepers::advance(now);
@@ -234,12 +235,12 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// Whether something is due that is done each so many milliseconds.
+    /// Returns whether a task with a period of `millis` is due.
     const fn is_each(&self, millis: u64) -> bool {
         self.now.as_nanos().is_multiple_of(millis * 1_000_000)
     }
 
-    /// Connections over which nothing was heard for long break.
+    /// Times out the connections that have been silent for too long.
     fn break_silent(&mut self) {
         if !self.is_each(50) {
             return;
@@ -257,14 +258,14 @@ impl ConventionWorld {
         self.waiting[host].clear();
     }
 
-    /// A machine ends as it is, and so does its disk.
+    /// Cuts a machine's power, which kills its processes and loses some unsynced writes.
     fn lose_power(&mut self, host: usize) {
         self.kill(host);
         let random = &mut self.random;
         self.machines[host].disk.restore_power(|| random.chance(50));
     }
 
-    /// Machines without power are gone.
+    /// Kills the machines whose power has failed.
     fn end_powerless(&mut self) {
         for host in 0..self.machines.len() {
             if self.machines[host].process.is_some() && !self.machines[host].disk.has_power() {
@@ -274,7 +275,7 @@ impl ConventionWorld {
         }
     }
 
-    /// Agents that have stopped end. One whose start was given up begins the next one.
+    /// Removes the agents that have stopped. An agent that was declared dead starts a new incarnation.
     fn end_stopped(&mut self) -> Result<(), String> {
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];
@@ -294,7 +295,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// Now and then somebody uses a name.
+    /// Occasionally makes a random user send messages to a name.
     fn use_names(&mut self) {
         if self.quiet || !self.is_each(40) {
             return;
@@ -308,7 +309,7 @@ impl ConventionWorld {
         machine.attempt(user, Attempt { number: stage::number(), key, born_on, tells, shares });
     }
 
-    /// What actors have done since the last step.
+    /// Checks the events of actors since the last step.
     fn look_at_actors(&mut self) -> Result<(), String> {
         let start = |host: u64| {
             let machine = self.machines.iter().find(|machine| machine.number == host);

@@ -1,4 +1,4 @@
-//! One agent of the crowd: its gossip and its facts, driven as `odeon-node` drives them.
+//! One agent of the crowd. Its gossip and anti-entropy are driven in the same way as in `odeon-node`.
 
 use odeon_cluster::{
     HostView, Liveness, Load,
@@ -12,12 +12,12 @@ use odeon_protocol::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// What an agent sent.
+/// The traffic that an agent has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct AgentTraffic {
     pub(super) datagrams: u64,
     pub(super) datagram_bytes: u64,
-    /// Digests and what was lacking.
+    /// The bytes of digests and deltas.
     pub(super) exchanged_bytes: u64,
 }
 
@@ -28,13 +28,13 @@ pub(super) struct CrowdAgent {
     pub(super) since: Time,
     pub(super) gossip: Gossip,
     pub(super) facts: Facts,
-    /// Packets lost on their way from and to it, of a hundred.
+    /// The loss of its incoming and outgoing packets, in percent.
     pub(super) loss: u64,
-    /// Its control connections, and when the dial is through.
+    /// Its control connections, each with the time at which it is established.
     pub(super) links: BTreeMap<NodeId, Time>,
-    /// When its next tick is planned.
+    /// The time of its next scheduled tick.
     pub(super) tick_at: Option<Time>,
-    /// A change of the directory is on its way to it.
+    /// Whether a change of the directory is in flight to it.
     pub(super) learns: bool,
     pub(super) sent: AgentTraffic,
     suspicions: u64,
@@ -65,31 +65,32 @@ impl CrowdAgent {
         }
     }
 
-    /// Its copy of the directory is as the directory now.
+    /// Updates its view of the members to the current directory.
     pub(super) fn learn(&mut self, members: &BTreeMap<NodeId, Boot>, now: Time) {
         self.learns = false;
         self.facts.set_members(members.keys().copied());
         self.gossip.set_members(members.iter().map(|(node, boot)| (*node, *boot)), now);
     }
 
-    /// Its load changes, as it does on a busy host; whether that is announced.
+    /// Changes its load, as on a busy host, and returns whether the change is announced.
     pub(super) fn work(&mut self) -> bool {
         self.actors += 1;
         self.facts.set_load(Load { actors: self.actors, waiting: 7 * self.actors, workers: 1, cores: 4 })
     }
 
-    /// Takes a datagram; who is to be asked for facts.
+    /// Processes a datagram, and returns the host to ask for facts, if any.
     pub(super) fn receive(&mut self, body: &[u8], now: Time) -> Option<NodeId> {
         match Datagram::decode(body)? {
-            // One that is not taken is counted.
+            // Gossip counts the datagrams that it rejects.
             Datagram::Swim(body) => drop(self.gossip.received(&body, now)),
-            // What is put off is left to the exchanges here.
+            // The simulation leaves deferred requests to the periodic exchanges.
             Datagram::Hint(hint) => return (self.facts.wants(&hint, now) == Some(Duration::ZERO)).then_some(hint.node),
         }
         None
     }
 
-    /// How often it has suspected somebody, and heard that it had been found down, since this was asked last.
+    /// Returns how often it has suspected another host, and how often it has learned that it was marked as down, since
+    /// the last call.
     pub(super) fn news(&mut self) -> (u64, u64) {
         let (suspicions, found_down) = (self.gossip.suspicions(), self.gossip.found_down());
         let news = (suspicions - self.suspicions, found_down - self.found_down);
@@ -97,14 +98,14 @@ impl CrowdAgent {
         news
     }
 
-    /// What it has, as it travels.
+    /// Returns its encoded digest.
     pub(super) fn digest(&mut self) -> Vec<u8> {
         let digest = encode(&self.facts.digest());
         self.sent.exchanged_bytes += digest.len() as u64;
         digest
     }
 
-    /// What the sender of a digest lacks, as it travels.
+    /// Returns the encoded facts that the sender of a digest lacks.
     pub(super) fn answer(&mut self, digest: &[u8]) -> Vec<u8> {
         let delta = decode(digest).map(|digest| encode(&self.facts.answer(&digest))).unwrap_or_default();
         self.sent.exchanged_bytes += delta.len() as u64;
@@ -117,7 +118,7 @@ impl CrowdAgent {
         }
     }
 
-    /// Whether it sees each of the members up, and knows what it can do.
+    /// Returns whether it sees all members as up, and whether it knows the facts of all of them.
     pub(super) fn knows_all(&self, members: &BTreeMap<NodeId, Boot>) -> (bool, bool) {
         let states = self.gossip.states();
         let up = members.keys().all(|node| states.get(node) == Some(&Liveness::Up));
@@ -128,7 +129,7 @@ impl CrowdAgent {
         (up && states.len() == members.len(), facts)
     }
 
-    /// Those that a control connection is open to.
+    /// Returns the hosts to which it has an established control connection.
     pub(super) fn connected(&self, now: Time) -> Vec<NodeId> {
         self.links.iter().filter(|(_, open)| **open <= now).map(|(node, _)| *node).collect()
     }

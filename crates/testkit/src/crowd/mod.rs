@@ -19,68 +19,69 @@ use odeon_protocol::{Boot, NodeId, Time};
 use std::{collections::BTreeMap, mem, time::Duration};
 use world::CrowdWorld;
 
-/// All hosts join within this.
+/// All hosts join within this time.
 const STORM: Duration = Duration::from_secs(10);
-/// Nobody waits longer for all to know all.
+/// The timeout for all hosts to know each other.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks at what everybody thinks of everybody.
+/// The interval at which every agent's view of every host is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A start, a loss, a change of the directory is known to all after this; until then, all may think what they like.
+/// The time within which all agents must know of a launch, a loss or a change of the directory. Any view is accepted
+/// until then.
 const KNOWN: Duration = Duration::from_secs(15);
-/// What was killed starts again after this, and at most as much later.
+/// A killed host restarts after between one and two times this duration.
 const AWAY: Duration = Duration::from_secs(20);
 
-/// What was seen that should not be.
+/// The numbers of wrong judgements that were observed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CrowdFaults {
-    /// An agent suspected a healthy host, on its own account.
+    /// An agent suspected a healthy host because of its own probes.
     pub suspicions: u64,
-    /// The same of lossy agents.
+    /// Such suspicions by agents with packet loss.
     pub suspicions_by_lossy: u64,
-    /// A healthy host heard that it had been taken for down.
+    /// A healthy host learned that it had been marked as down.
     pub evictions: u64,
-    /// The same of a lossy one.
+    /// A host with packet loss learned that it had been marked as down.
     pub evictions_of_lossy: u64,
-    /// A healthy host was seen down by a healthy agent; counted for each pair, at every look.
+    /// A healthy agent saw a healthy host as down. This is counted for each pair at every check.
     pub seen_down: u64,
-    /// A killed host was not seen down by a healthy agent when it should have been.
+    /// A healthy agent did not see a killed host as down in time.
     pub not_found: u64,
 }
 
-/// How long it took, after the last of the hosts had joined, until what was said of all was known to all.
+/// The time from the last join until all agents had the information about all hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CrowdDelays {
-    /// Everybody is up.
+    /// Until all hosts are seen as up.
     pub up: Duration,
-    /// What everybody can do.
+    /// Until the facts of all hosts are known.
     pub facts: Duration,
 }
 
-/// What one agent sends in a second.
+/// The amount that one agent sends per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SendRate {
-    /// Half of the agents send at most this.
+    /// The median over all agents.
     pub median: u64,
-    /// None sends more.
+    /// The maximum over all agents.
     pub max: u64,
 }
 
-/// What agents send.
+/// The traffic that agents send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Datagrams: who seems alive, and whose facts have changed.
+    /// Datagrams, which carry liveness and hints about changed facts.
     pub datagrams: SendRate,
-    /// Their bytes, without what QUIC adds.
+    /// Their bytes, without QUIC's overhead.
     pub datagram_bytes: SendRate,
-    /// Bytes of digests, and of what was lacking.
+    /// The bytes of digests and deltas.
     pub exchanged_bytes: SendRate,
 }
 
-/// A convention.
+/// A simulated convention (cluster).
 #[derive(Debug)]
 pub struct Crowd {
     world: CrowdWorld,
-    /// What was killed, when, and when it starts again.
+    /// The killed hosts that have not restarted yet.
     away: Vec<KilledHost>,
 }
 
@@ -93,13 +94,14 @@ struct KilledHost {
 }
 
 impl Crowd {
-    /// Nobody is there yet.
+    /// Creates a cluster without hosts.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { world: CrowdWorld::new(seed), away: Vec::new() }
     }
 
-    /// So many hosts join within ten seconds. Nothing if they have not all heard of each other two minutes later.
+    /// Makes this number of hosts join within ten seconds. It returns `None` if they do not all know each other two
+    /// minutes later.
     pub fn storm(&mut self, hosts: u32) -> Option<CrowdDelays> {
         for _ in 0..hosts {
             self.world.join();
@@ -108,7 +110,7 @@ impl Crowd {
         self.all_know()
     }
 
-    /// Waits until all know all.
+    /// Waits until all hosts know each other.
     pub fn all_know(&mut self) -> Option<CrowdDelays> {
         let (since, mut up) = (self.world.now, None);
         while self.world.now.since(since) < PATIENCE {
@@ -124,7 +126,7 @@ impl Crowd {
         None
     }
 
-    /// Nothing happens for so long; what that costs.
+    /// Runs without faults for `span`, and returns the traffic.
     pub fn calm(&mut self, span: Duration) -> Traffic {
         let sent = |world: &CrowdWorld| world.agents.iter().map(|(node, agent)| (*node, agent.sent)).collect();
         let before: BTreeMap<NodeId, AgentTraffic> = sent(&self.world);
@@ -143,8 +145,8 @@ impl Crowd {
         }
     }
 
-    /// For so long, `percent` of a hundred hosts a minute are killed and start again later, leave, or join; in the end all
-    /// are there. How many that were.
+    /// Runs for `span` while, each minute, `percent` of the hosts leave, join, or are killed and later restarted. All
+    /// killed hosts have restarted at the end. It returns the number of changes.
     pub fn churn(&mut self, percent: u32, span: Duration) -> u64 {
         let hosts = u32::try_from(self.world.agents.len()).unwrap_or(u32::MAX);
         let pause = Duration::from_secs(6000) / (hosts * percent).max(1);
@@ -160,7 +162,7 @@ impl Crowd {
         count
     }
 
-    /// One host comes or goes.
+    /// Adds, removes or kills one host.
     fn change(&mut self) {
         let settled = |agent: &&CrowdAgent| self.world.now.since(agent.since) > KNOWN;
         let may: Vec<(NodeId, Boot)> =
@@ -178,7 +180,8 @@ impl Crowd {
         }
     }
 
-    /// One of `among` hosts loses `percent` of what it sends and of what it is sent, for so long. How many that were.
+    /// Makes one in `among` hosts lose `percent` of its incoming and outgoing packets for `span`. It returns the number
+    /// of these hosts.
     pub fn lossy(&mut self, among: usize, percent: u64, span: Duration) -> usize {
         let mut nodes: Vec<NodeId> = self.world.agents.keys().copied().collect();
         nodes.retain(|node| !self.world.voters.contains(node));
@@ -199,18 +202,18 @@ impl Crowd {
         agents.for_each(|(_, agent)| agent.loss = percent);
     }
 
-    /// What was wrong since this was asked last.
+    /// Returns the wrong judgements since the last call.
     pub fn take_wrong(&mut self) -> CrowdFaults {
         mem::take(&mut self.world.wrong)
     }
 
-    /// A sum over everything that happened, in order.
+    /// Returns an order-dependent checksum of all events.
     #[must_use]
     pub fn sum(&self) -> u64 {
         self.world.sum
     }
 
-    /// Lets so much time pass, and looks at what everybody thinks of everybody.
+    /// Runs for `span`, and regularly checks every agent's view of every host.
     fn look_for(&mut self, span: Duration) {
         let end = self.world.now + span;
         while self.world.now < end {

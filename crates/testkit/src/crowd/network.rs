@@ -5,27 +5,27 @@ use odeon_cluster::gossip::Datagram;
 use odeon_protocol::{NodeId, Time};
 use std::time::Duration;
 
-/// How long a packet takes at most, in microseconds.
+/// The maximum latency of a packet, in microseconds.
 const DELAY: u64 = 10_000;
-/// What is lost of a request is sent again after this.
+/// The delay before a lost request is retransmitted.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Nobody waits longer for an answer.
+/// The timeout for a reply.
 const EXCHANGE: Duration = Duration::from_secs(2);
-/// Between two exchanges of facts of one agent.
+/// The interval between an agent's exchanges of facts.
 const SECOND: Duration = Duration::from_secs(1);
-/// From a change of the own facts until it is announced.
+/// The delay before an agent announces a change of its own facts.
 const GATHER: Duration = Duration::from_millis(20);
-/// So many does a newcomer ask first.
+/// The number of peers that a new host asks first.
 const CATCH_UP_PEERS: usize = 8;
 
 impl CrowdWorld {
-    /// Sends a datagram; where there is no connection it is dialled.
+    /// Sends a datagram, and dials if there is no connection.
     pub(super) fn datagram(&mut self, from: NodeId, to: NodeId, body: Vec<u8>) {
         let Some(agent) = self.agents.get_mut(&from) else { return };
         agent.sent.datagrams += 1;
         agent.sent.datagram_bytes += body.len() as u64;
         let open = agent.links.get(&to).copied();
-        // While one is being dialled, the others are dropped.
+        // Further datagrams are dropped while the connection is being established.
         let passes = open.is_none_or(|open| open <= self.now) && !self.is_lost(from, to);
         let open = open.unwrap_or_else(|| self.dial(from, to));
         if passes {
@@ -61,7 +61,7 @@ impl CrowdWorld {
         self.random.chance(one) || self.random.chance(other)
     }
 
-    /// A request or its answer: what is lost is sent again.
+    /// Sends a request or a reply, with retransmission.
     pub(super) fn reliably(&mut self, from: NodeId, to: NodeId, event: CrowdEvent) {
         let mut after = self.delay();
         while self.is_lost(from, to) && after < EXCHANGE {
@@ -70,7 +70,7 @@ impl CrowdWorld {
         self.at(self.now + after, to, event);
     }
 
-    /// What an agent does for its facts each second.
+    /// Runs an agent's anti-entropy tasks, once per second.
     pub(super) fn second(&mut self, node: NodeId) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let (announced, boot, peers) = (agent.work(), agent.boot, agent.connected(self.now));

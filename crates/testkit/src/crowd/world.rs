@@ -6,11 +6,11 @@ use odeon_cluster::{Liveness, gossip::Datagram};
 use odeon_protocol::{Boot, NodeId, Time};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The first hosts, which every agent has a connection to; they stay.
+/// The number of first hosts, which never leave and to which every agent is connected.
 const VOTERS: usize = 3;
-/// How long a change of the directory is on its way to an agent at most, in milliseconds.
+/// The maximum time for a change of the directory to reach an agent, in milliseconds.
 const LEARN: u64 = 500;
-/// From an agent's start until it asks the others for their facts.
+/// The time from an agent's launch until it asks the others for their facts.
 const CATCH_UP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -31,11 +31,11 @@ pub(super) struct CrowdWorld {
     pub(super) now: Time,
     pub(super) random: Random,
     pub(super) agents: BTreeMap<NodeId, CrowdAgent>,
-    /// The directory: who belongs.
+    /// The members, according to the directory.
     pub(super) members: BTreeMap<NodeId, Boot>,
     pub(super) voters: Vec<NodeId>,
     pub(super) wrong: CrowdFaults,
-    /// A sum over everything that happened, in order.
+    /// An order-dependent checksum of all events.
     pub(super) sum: u64,
     due: BTreeMap<(Time, u64), (NodeId, CrowdEvent)>,
     number: u64,
@@ -65,7 +65,7 @@ impl CrowdWorld {
         self.start(node, Boot(1));
     }
 
-    /// An agent starts: the directory says so, and it follows the directory.
+    /// Starts an agent, records it in the directory, and makes it follow the directory.
     pub(super) fn start(&mut self, node: NodeId, boot: Boot) {
         self.agents.insert(node, CrowdAgent::new(node, boot, self.now, self.random.number()));
         for voter in self.voters.clone() {
@@ -78,7 +78,7 @@ impl CrowdWorld {
         self.at(self.now + CATCH_UP, node, CrowdEvent::CatchUp);
     }
 
-    /// An agent is gone without a word.
+    /// Kills an agent without warning.
     pub(super) fn kill(&mut self, node: NodeId) {
         self.agents.remove(&node);
         for agent in self.agents.values_mut() {
@@ -111,7 +111,7 @@ impl CrowdWorld {
         self.due.insert((at, self.number), (node, event));
     }
 
-    /// Lets so much time pass.
+    /// Advances the simulation by `span`.
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some(entry) = self.due.first_entry().filter(|entry| entry.key().0 <= end) {
@@ -151,7 +151,7 @@ impl CrowdWorld {
         }
     }
 
-    /// Counts what an agent newly thinks of others, and newly heard that others thought of it, and should not.
+    /// Counts an agent's new suspicions of healthy hosts, and the new reports that it was wrongly marked as down.
     fn judge(&mut self, node: NodeId) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let (suspicions, found_down) = agent.news();
@@ -164,16 +164,16 @@ impl CrowdWorld {
         let suspects = agent.gossip.states().into_iter().filter(|(_, state)| *state == Liveness::Suspect);
         let healthy = suspects.filter(|(of, _)| self.is_healthy(*of)).count() as u64;
         let count = if lossy { &mut self.wrong.suspicions_by_lossy } else { &mut self.wrong.suspicions };
-        // Whom of its suspects it suspects itself is not told: at most so many.
+        // Gossip does not report which suspects are the agent's own, so this is an upper bound.
         *count += suspicions.min(healthy);
     }
 
-    /// Running, and not lossy.
+    /// Returns whether a host is running and has no packet loss.
     pub(super) fn is_healthy(&self, node: NodeId) -> bool {
         self.agents.get(&node).is_some_and(|agent| agent.loss == 0)
     }
 
-    /// What one agent has to say goes out, and its next tick is planned.
+    /// Sends an agent's pending datagrams, and schedules its next tick.
     fn post(&mut self, node: NodeId) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let due = agent.gossip.due().map(|due| due.max(self.now));

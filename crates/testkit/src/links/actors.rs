@@ -13,11 +13,11 @@ pub(super) struct Next {
     pub(super) from: u32,
     pub(super) to: u32,
     pub(super) number: u64,
-    /// Makes some of them large. Text, as bytes would be written one at a time.
+    /// Padding that makes some messages large. It is a string because bytes would be serialized one at a time.
     pub(super) filler: String,
 }
 
-/// The same as a question.
+/// A message like [`Next`], sent as an ask.
 #[message(reply = u64)]
 #[derive(Debug)]
 pub(super) struct Question {
@@ -27,7 +27,7 @@ pub(super) struct Question {
     pub(super) filler: String,
 }
 
-/// The same, with the answer as large as the question.
+/// An ask whose reply is as large as the request.
 #[message(reply = String)]
 #[derive(Debug)]
 pub(super) struct Echo {
@@ -37,7 +37,7 @@ pub(super) struct Echo {
     pub(super) filler: String,
 }
 
-/// Has a sender send.
+/// Makes a sender send messages.
 #[message]
 #[derive(Debug)]
 pub(super) struct Go {
@@ -47,16 +47,16 @@ pub(super) struct Go {
     pub(super) count: u64,
     /// Microseconds between two messages.
     pub(super) gap_us: u64,
-    /// After so many messages it rests; 0 for never.
+    /// The sender pauses after this many messages, or never if it is 0.
     pub(super) rest_every: u64,
-    /// Every so many messages one is a question; 0 for none.
+    /// One in this many messages is an ask, or none if it is 0.
     pub(super) ask_every: u64,
-    /// Every so many messages one is large; 0 for none.
+    /// One in this many messages is large, or none if it is 0.
     pub(super) large_every: u64,
 }
 
 impl Go {
-    /// What makes a message as large as it is to be: of one to six chunks more than it takes to be large.
+    /// Returns a message's padding. A large message exceeds the threshold for large frames by one to six chunks.
     fn filler(&self, number: u64) -> String {
         let large = self.large_every > 0 && number.is_multiple_of(self.large_every);
         let size = LARGE_FRAME_BYTES + (number % 6) as usize * CHUNK_BYTES + number as usize;
@@ -64,7 +64,7 @@ impl Go {
     }
 }
 
-/// Sends what [`Go`] says, one message a turn, so that what comes back is heard in between.
+/// Carries out a [`Go`]. It sends one message per turn, so that it can handle returned messages in between.
 #[derive(Debug, Default)]
 pub(super) struct Source {
     me: u32,
@@ -116,7 +116,7 @@ impl Source {
     }
 }
 
-/// Notes what arrives.
+/// Records the messages that it receives.
 #[derive(Debug)]
 pub(super) struct Sink;
 

@@ -3,10 +3,10 @@
 use odeon_protocol::{Direct, NodeId, WorkerId};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Where a global name is.
+/// The location and the state of a global name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReceiverPlace {
-    /// Nowhere: the next message starts it.
+    /// The actor is not running, and the next message starts it.
     Dormant,
     Starting(NodeId, WorkerId, Direct),
     Live(NodeId, WorkerId, Direct),
@@ -14,7 +14,7 @@ pub(super) enum ReceiverPlace {
 }
 
 impl ReceiverPlace {
-    /// Where it is in some state.
+    /// Returns the location, unless the name is dormant.
     pub(super) fn at(self) -> Option<(NodeId, WorkerId, Direct)> {
         match self {
             Self::Dormant => None,
@@ -25,7 +25,7 @@ impl ReceiverPlace {
     }
 }
 
-/// A name.
+/// The record of a global name.
 #[derive(Clone, Debug)]
 pub(super) struct ReceiverName {
     /// The receiver's number.
@@ -38,7 +38,7 @@ pub(super) struct ReceiverName {
 #[derive(Debug, Default)]
 pub(super) struct LinksDirectory {
     pub(super) names: BTreeMap<Arc<str>, ReceiverName>,
-    /// Receivers without a name.
+    /// The anonymous receivers.
     pub(super) anonymous: BTreeMap<Direct, u32>,
     epoch: u64,
 }
@@ -49,7 +49,7 @@ impl LinksDirectory {
         self.epoch
     }
 
-    /// The name whose holder is there.
+    /// Finds the name whose holder has this address.
     pub(super) fn bearer(&self, at: Direct) -> Option<(Arc<str>, ReceiverName)> {
         let mut names = self.names.iter();
         names
@@ -57,8 +57,8 @@ impl LinksDirectory {
             .map(|(key, name)| (key.clone(), name.clone()))
     }
 
-    /// The receivers of which something may go down with a worker, or with a whole host: those without a name that live
-    /// there, and all with one, as an earlier instance or its agent may have their messages.
+    /// Returns the receivers that may lose messages with a worker or a whole host. These are the anonymous receivers
+    /// there and all named ones, because an earlier instance or its agent may have their messages.
     pub(super) fn receivers_at(&self, node: NodeId, blocks: Option<&[u64]>) -> Vec<u32> {
         let fits =
             |place: Direct| place.node == node && blocks.is_none_or(|blocks| blocks.contains(&place.serial.block()));

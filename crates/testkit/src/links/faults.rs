@@ -2,28 +2,28 @@
 
 use std::time::Duration;
 
-/// What goes wrong.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinksFault {
-    /// Nothing passes between two hosts.
+    /// All packets between two hosts are dropped.
     Cut,
-    /// Nothing passes one way.
+    /// All packets in one direction are dropped.
     OneWayCut,
-    /// Packets between two hosts are lost.
+    /// Some packets between two hosts are lost.
     Loss,
     /// The connection between two agents closes.
     Close,
-    /// An agent does not run for a while.
+    /// An agent is frozen for a while.
     PauseAgent,
-    /// A worker does not run for a while.
+    /// A worker is frozen for a while.
     PauseWorker,
     /// A worker's process is killed.
     KillWorker,
-    /// A host goes down with all on it, and comes back.
+    /// A host is killed with all its processes, and restarts.
     KillHost,
     /// A receiver becomes slow.
     Slow,
-    /// A receiver with a global name stops; the next message starts it somewhere.
+    /// A receiver with a global name stops. The next message starts it on any host.
     Stop,
 }
 
@@ -41,12 +41,12 @@ pub const FAULTS: [LinksFault; 10] = [
     LinksFault::Stop,
 ];
 
-/// What is going on when a fault comes.
+/// The situation in which a fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultPhase {
     /// Messages are outstanding.
     Flowing,
-    /// A sender waits for room, or for an answer.
+    /// A sender waits for room in its window, or for a reply.
     WindowFull,
     /// Messages wait for a name to be found or started.
     Unplaced,
@@ -54,9 +54,9 @@ pub enum FaultPhase {
     Stopping,
     /// Two hosts have no connection.
     Unconnected,
-    /// A sender waits to learn what a loss has taken.
+    /// A sender waits to learn which messages were lost.
     Fencing,
-    /// A large message is on its way, and perhaps a part of it there.
+    /// A large message is in flight, and may have partly arrived.
     Large,
 }
 
@@ -71,7 +71,7 @@ pub const PHASES: [FaultPhase; 7] = [
     FaultPhase::Large,
 ];
 
-/// How long a cut lasts: mostly short, sometimes longer than anybody waits.
+/// Chooses the duration of a cut. It is usually short, and sometimes longer than all timeouts.
 pub(super) fn cut(random: &mut crate::Random) -> Duration {
     let (from, to) = match random.below(10) {
         0..=4 => (50, 1_000),

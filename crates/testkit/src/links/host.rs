@@ -1,4 +1,4 @@
-//! One host of a run: an agent's router, its lanes to others, and processes with actors.
+//! A simulated host, with its agent's router, its lanes to other hosts, and its worker processes.
 
 use super::actors::{Sink, Source};
 use bytes::{Buf, BytesMut};
@@ -17,9 +17,9 @@ use std::{
     time::Duration,
 };
 
-/// What a socket between an agent and a process holds.
+/// The size of the socket buffer between an agent and a process.
 const SOCKET_BYTES: usize = 64 << 10;
-/// How long a report may wait for company.
+/// The maximum time for which a report waits to be batched.
 const LAZY: Duration = Duration::from_millis(2);
 
 /// A process and its socket.
@@ -32,21 +32,21 @@ pub(super) struct LinksWorker {
     to_process: VecDeque<(Time, BytesMut)>,
     report_at: Option<Time>,
     pub(super) paused_until: Time,
-    /// Killed; what it said before is still being read.
+    /// Whether it was killed. The agent still reads the data that it sent before.
     pub(super) dead: bool,
     /// Its senders.
     pub(super) sources: Vec<u32>,
 }
 
 impl LinksWorker {
-    /// A number for an actor that the agent places there.
+    /// Returns a serial for an actor that the agent places in this process.
     pub(super) fn next_serial(&mut self) -> Serial {
         self.next_placed += 1;
         Serial(self.next_placed)
     }
 }
 
-/// Takes what the lanes deliver.
+/// Collects the frames that the lanes deliver.
 #[derive(Debug, Default)]
 pub(super) struct LanesInbox(Mutex<Vec<(NodeId, Vec<BytesMut>)>>);
 
@@ -89,7 +89,7 @@ impl LinksHost {
         }
     }
 
-    /// Lanes to a start of another host's agent.
+    /// Opens lanes to an incarnation of another host.
     pub(super) fn link(&mut self, node: NodeId, boot: Boot) {
         let lanes = Lanes::new(node, boot, self.inbox.clone());
         self.agent.link(lanes.clone());
@@ -119,7 +119,7 @@ impl LinksHost {
         id
     }
 
-    /// Has a worker start an actor; answers its place.
+    /// Makes a worker start an actor, and returns the actor's address.
     pub(super) fn start(&mut self, id: WorkerId, kind: &str, name: Option<(&Arc<str>, u64)>) -> Option<Direct> {
         let worker = self.workers.get_mut(&id).filter(|worker| !worker.dead)?;
         let serial = worker.next_serial();
@@ -139,7 +139,8 @@ impl LinksHost {
         Some(Direct { node: self.node, boot: self.boot, serial })
     }
 
-    /// Moves what is due between agent and processes, and lets actors run. Whether anything happened.
+    /// Moves the due bytes between the agent and its processes, and runs the actors. It returns whether anything
+    /// happened.
     pub(super) fn step(&mut self, now: Time) -> bool {
         let mut moved = false;
         for worker in self.workers.values_mut().filter(|worker| !worker.dead && worker.paused_until <= now) {
@@ -189,7 +190,7 @@ impl LinksHost {
         moved
     }
 
-    /// Workers that were killed and have nothing more to say: their agent notices.
+    /// Removes the killed workers whose data has all been read, and notifies their agent.
     pub(super) fn bury(&mut self) -> Vec<(WorkerId, LinksWorker)> {
         let over = |worker: &LinksWorker| worker.dead && worker.to_agent.is_empty();
         let ids: Vec<_> = self.workers.iter().filter(|(_, worker)| over(worker)).map(|(id, _)| *id).collect();
@@ -200,13 +201,13 @@ impl LinksHost {
         ids.into_iter().filter_map(bury).collect()
     }
 
-    /// Whether a large frame is on its way from here or within.
+    /// Returns whether a large frame is in flight from this host or within it.
     pub(super) fn has_large(&mut self) -> bool {
         let lanes = self.lanes.values().any(|lanes| lanes.simulated().has_large());
         lanes || self.agent.has_begun() || self.workers.values().any(|worker| worker.process.has_begun())
     }
 
-    /// When something is due here next.
+    /// Returns the time of this host's next event.
     pub(super) fn next(&self, now: Time) -> Option<Time> {
         let awake = |at: Time, paused: Time| at.max(paused).max(now);
         let of = |worker: &LinksWorker| {
@@ -219,7 +220,7 @@ impl LinksHost {
         self.workers.values().filter_map(of).min()
     }
 
-    /// Whether no process pauses, nothing is outstanding in any, and nothing held.
+    /// Returns whether no process is frozen or has outstanding messages, and the agent holds no message.
     pub(super) fn is_at_rest(&self, now: Time) -> bool {
         let rests = |worker: &LinksWorker| worker.paused_until <= now && worker.process.system().stats().flows == 0;
         self.agent.held_bytes() == 0 && self.workers.values().all(rests)

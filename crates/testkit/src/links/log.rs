@@ -9,7 +9,7 @@
 use odeon_protocol::{Reason, hash::fnv1a};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Sender and receiver.
+/// A sender and a receiver.
 pub(super) type SeenPair = (u32, u32);
 
 #[derive(Debug, Default)]
@@ -18,14 +18,14 @@ struct SeenMessage {
     accepted: BTreeSet<u64>,
     handled: Vec<u64>,
     back: BTreeMap<u64, bool>,
-    /// Questions that failed, and whether they may have run.
+    /// The failed asks, and whether each may have run.
     failed: BTreeMap<u64, bool>,
     lost: u64,
-    /// Accepted before something was told lost: from then on none of them may turn up.
+    /// The messages that were accepted before a loss was reported. None of them may be handled afterwards.
     written_off: BTreeSet<u64>,
-    /// Tasks of the sender that are not through.
+    /// The number of the sender's unfinished tasks.
     tasks: u64,
-    /// Its sender went down.
+    /// Whether the sender was lost.
     over: bool,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct LinksLog {
     flows: BTreeMap<SeenPair, SeenMessage>,
     /// Receivers by their addresses.
     pub(super) receivers: BTreeMap<String, u32>,
-    /// Receivers whose process or host went down.
+    /// The receivers whose process or host was lost.
     lost_receivers: BTreeSet<u32>,
     sum: u64,
     /// Large messages that were handled.
@@ -48,7 +48,7 @@ impl LinksLog {
         self.flows.entry(flow).or_default()
     }
 
-    /// Takes what happens into the sum by which runs are compared.
+    /// Adds an event to the checksum by which runs are compared.
     fn note(&mut self, what: &str, flow: SeenPair, number: u64) {
         let text = format!("{}{what}{flow:?}{number}", self.sum);
         self.sum = fnv1a(&text);
@@ -68,7 +68,7 @@ impl LinksLog {
         seen.next
     }
 
-    /// How many messages were given a number.
+    /// Returns the number of messages that were given a sequence number.
     pub(super) fn sent(&mut self, flow: SeenPair) -> u64 {
         self.flow(flow).next
     }
@@ -80,7 +80,7 @@ impl LinksLog {
         }
     }
 
-    /// A question has been answered, or has failed and perhaps run.
+    /// Records the reply to an ask, or its failure and whether it may have run.
     pub(super) fn answered(&mut self, flow: SeenPair, number: u64, failed: Option<bool>) {
         self.note("answered", flow, number);
         let seen = self.flow(flow);
@@ -134,7 +134,7 @@ impl LinksLog {
         }
     }
 
-    /// So many messages of a sender to that address are told lost.
+    /// Records a report that `count` messages from a sender to this address are lost.
     pub(super) fn lost(&mut self, from: u32, address: &str, count: u32) {
         let Some(to) = self.receivers.get(address).copied() else {
             return self.faults.push(format!("K-4: {count} messages of {from} to {address} are told lost"));
@@ -142,20 +142,20 @@ impl LinksLog {
         self.note("lost", (from, to), u64::from(count));
         let seen = self.flow((from, to));
         seen.lost += u64::from(count);
-        // The sender has one message in hand at most, accepted perhaps since.
+        // The sender has at most one message in progress, which may have been accepted after the loss.
         let last = seen.accepted.last().copied().unwrap_or(0);
         let back = &seen.back;
         seen.written_off.extend(seen.accepted.iter().filter(|number| **number < last && !back.contains_key(number)));
     }
 
-    /// The senders are gone.
+    /// Records that these senders were lost.
     pub(super) fn over(&mut self, from: &[u32]) {
         for (_, seen) in self.flows.iter_mut().filter(|((sender, _), _)| from.contains(sender)) {
             seen.over = true;
         }
     }
 
-    /// A process or host with that receiver is gone.
+    /// Records that a process or a host with this receiver was lost.
     pub(super) fn receiver_lost(&mut self, to: u32) {
         self.lost_receivers.insert(to);
     }
@@ -164,7 +164,7 @@ impl LinksLog {
         self.flows.values().all(|seen| seen.tasks == 0 || seen.over)
     }
 
-    /// What does not add up at rest.
+    /// Checks the invariants that must hold once the simulation is quiescent.
     pub(super) fn check(&mut self) {
         for (flow, seen) in &self.flows {
             if seen.over {
@@ -198,12 +198,12 @@ impl LinksLog {
         }
     }
 
-    /// Messages that were given a number.
+    /// Returns the total number of messages that were given a sequence number.
     pub(super) fn messages(&self) -> u64 {
         self.flows.values().map(|seen| seen.next).sum()
     }
 
-    /// Messages told lost, and messages that came back.
+    /// Returns the numbers of handled, returned and lost messages.
     pub(super) fn ends(&self) -> (u64, u64, u64) {
         let handled = self.flows.values().map(|seen| seen.handled.len() as u64).sum();
         let back = self.flows.values().map(|seen| seen.back.len() as u64).sum();

@@ -20,7 +20,7 @@ pub use faults::{FAULTS, FaultPhase, LinksFault, PHASES};
 
 use std::collections::BTreeMap;
 
-/// What a run was like.
+/// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinksReport {
     /// Simulated seconds.
@@ -29,28 +29,28 @@ pub struct LinksReport {
     pub messages: u64,
     /// Messages handled.
     pub handled: u64,
-    /// Large ones of those.
+    /// Large messages that were handled.
     pub large: u64,
-    /// Messages that came back.
+    /// Messages that were returned.
     pub returned: u64,
-    /// Messages told lost with their receiver.
+    /// Messages that were reported as lost with their receiver.
     pub lost: u64,
-    /// How often each fault met each phase.
+    /// How often each fault occurred in each phase.
     pub met: BTreeMap<(LinksFault, FaultPhase), u64>,
     /// Faults injected.
     pub faults: u64,
-    /// A sum over everything that was seen, in order.
+    /// An order-dependent checksum of all observations.
     pub sum: u64,
 }
 
-/// What a run found.
+/// A failed run.
 #[derive(Clone, Debug)]
 pub struct LinksBroken {
-    /// The seed that repeats it.
+    /// The seed that reproduces it.
     pub seed: u64,
-    /// What does not hold.
+    /// The violated invariants.
     pub faults: Vec<String>,
-    /// What was done, in order.
+    /// The history of the run.
     pub story: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ impl std::fmt::Display for LinksBroken {
 /// Runs one seed.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariants that were violated.
 pub fn run(seed: u64) -> Result<LinksReport, LinksBroken> {
     world::LinksWorld::new(seed).run()
 }

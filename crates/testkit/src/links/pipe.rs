@@ -9,43 +9,43 @@ use odeon_protocol::{Time, limits::LANES};
 use odeon_transport::quic::lanes::simulation::LanesGreeting;
 use std::time::Duration;
 
-/// Without a sign of life for so long a connection breaks.
+/// The idle timeout of a connection.
 pub(super) const IDLE: Duration = Duration::from_secs(2);
 
-/// On its way to one of the ends.
+/// Data in flight to one end of a connection.
 #[derive(Clone, Debug)]
 pub(super) enum PipeItem {
     Batch { lane: usize, first: u64, bytes: Bytes },
     Received([u64; LANES]),
 }
 
-/// A connection: what each end said first, and what is under way to each.
+/// A connection, with the greeting of each end and the data in flight to each end.
 #[derive(Clone, Debug)]
 pub(super) struct PipeConnection {
     pub(super) greetings: [LanesGreeting; 2],
-    /// When each end hears the other's greeting, until it has.
+    /// The time at which each end receives the other's greeting, or `None` once it has.
     pub(super) greets_at: [Option<Time>; 2],
-    /// The number of each lane's next batch, by the end that sends.
+    /// The number of each lane's next batch, by sending end.
     pub(super) next: [[u64; LANES]; 2],
     pub(super) under_way: [Vec<(Time, PipeItem)>; 2],
-    /// When each end acknowledges next, if it has received something.
+    /// The time of each end's next acknowledgement, if it has received something.
     pub(super) acks_at: [Option<Time>; 2],
 }
 
-/// Between two agents.
+/// The network between two agents.
 #[derive(Debug, Default)]
 pub(super) struct AgentPipe {
     pub(super) connection: Option<PipeConnection>,
-    /// What of a broken connection still arrives: at which end, when, under which greeting.
+    /// The data of a broken connection that still arrives, with its end, its arrival time and its greeting.
     pub(super) late: Vec<(usize, Time, LanesGreeting, PipeItem)>,
-    /// Until when nothing passes towards each end.
+    /// The time until which the path to each end is cut.
     pub(super) cut_until: [Time; 2],
-    /// Since when that is so.
+    /// The time at which each cut began.
     pub(super) cut_since: [Time; 2],
-    /// Until when every tenth packet is lost.
+    /// The time until which one packet in ten is lost.
     pub(super) lossy_until: Time,
     pub(super) down_since: Time,
-    /// When each end is told of a long absence next.
+    /// The time at which each end is next notified of a long disconnection.
     pub(super) tell_at: [Time; 2],
     pub(super) dial_at: Time,
 }
@@ -55,14 +55,14 @@ impl AgentPipe {
         self.cut_until.iter().any(|until| *until > now)
     }
 
-    /// Sends something to an end. It arrives after a while, behind what was sent before on the same lane.
+    /// Sends an item to an end. It arrives after a delay, and after earlier items on the same lane.
     pub(super) fn send(&mut self, to: usize, item: PipeItem, now: Time, random: &mut Random) {
         let lost = now < self.lossy_until && random.chance(10);
         let cut = self.cut_until[to];
         let Some(connection) = &mut self.connection else { return };
         let mut at = now + Duration::from_micros(200 + random.below(800));
         if let PipeItem::Batch { bytes, .. } = &item {
-            // 100 MB in a second.
+            // The bandwidth is 100 MB/s.
             at = at + Duration::from_nanos(10 * bytes.len() as u64);
         }
         if lost {
@@ -78,7 +78,7 @@ impl AgentPipe {
         connection.under_way[to].push((before.map_or(at, |before| before.max(at)), item));
     }
 
-    /// A cut begins: what is under way waits for its end.
+    /// Begins a cut. Data in flight is delayed until the cut ends.
     pub(super) fn cut(&mut self, to: usize, now: Time, until: Time) {
         if self.cut_until[to] <= now {
             self.cut_since[to] = now;
@@ -92,7 +92,7 @@ impl AgentPipe {
         }
     }
 
-    /// The connection is gone. Some of what was under way arrives all the same, late.
+    /// Breaks the connection. Some of the data in flight still arrives late.
     pub(super) fn break_off(&mut self, now: Time, random: &mut Random) {
         let Some(connection) = self.connection.take() else { return };
         (self.down_since, self.tell_at) = (now, [now; 2]);
@@ -118,7 +118,7 @@ impl AgentPipe {
         }
     }
 
-    /// When something happens here next, if nothing new does.
+    /// Returns the time of the next scheduled event.
     pub(super) fn next(&self) -> Option<Time> {
         let mut times: Vec<Time> = self.late.iter().map(|late| late.1).collect();
         if let Some(connection) = &self.connection {

@@ -8,12 +8,12 @@ use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct LinksStage {
-    /// How long each receiver takes for a message.
+    /// The time that each receiver takes for a message.
     pub(super) slowness: BTreeMap<u32, Duration>,
-    /// How long receivers take to start, and to stop.
+    /// The times that receivers take to start and to stop.
     pub(super) start_takes: Duration,
     pub(super) stop_takes: Duration,
-    /// Senders whose message waits to be accepted.
+    /// The number of senders that are waiting for a message to be accepted.
     pub(super) waiting: usize,
     pub(super) log: LinksLog,
 }
@@ -22,7 +22,7 @@ thread_local! {
     static STAGE: RefCell<LinksStage> = RefCell::default();
 }
 
-/// Looks at or changes the stage. Must not be called within itself.
+/// Gives access to the stage. Calls must not be nested.
 pub(super) fn with<T>(change: impl FnOnce(&mut LinksStage) -> T) -> T {
     STAGE.with_borrow_mut(change)
 }

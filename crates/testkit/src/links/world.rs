@@ -21,39 +21,39 @@ use std::{
 
 const HOSTS: u64 = 3;
 const WORKERS: u64 = 2;
-/// Receivers: those with a global name first.
+/// The number of receivers with a global name. They come before the anonymous ones.
 const NAMED: u32 = 3;
 const RECEIVERS: u32 = 5;
-/// Faults come within so long.
+/// The period in which faults are injected.
 const TROUBLE: Duration = Duration::from_secs(60);
-/// Afterwards everything has to come to rest within so long.
+/// The time allowed for the simulation to become quiescent afterwards.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Messages of a run, at least.
+/// The minimum number of messages in a run.
 const MESSAGES: u64 = 2_200;
 /// How long a fault waits for its phase.
 const PHASE_COMES: Duration = Duration::from_secs(2);
-/// A dead host's names are given up after so long, and the host itself.
+/// The time after which a lost host's names are freed. `DEAD` is the time after which the host is declared dead.
 const LEASE: Duration = Duration::from_secs(3);
 const DEAD: Duration = Duration::from_secs(6);
 
-/// What is to happen.
+/// A scheduled action.
 #[derive(Clone, Debug)]
 enum LinksAction {
-    /// A fault, as soon as that is going on; at the latest then.
+    /// Injects a fault as soon as the phase occurs, and at the given time at the latest.
     Inject(LinksFault, FaultPhase, Time),
-    /// The controller of that start of a host looks a name up.
+    /// The controller of this incarnation resolves a name.
     Resolve(NodeId, Boot, Arc<str>, bool),
-    /// A host hears that a grant is over.
+    /// A host learns that a grant has ended.
     Unresolved(NodeId, Arc<str>, u64),
-    /// A host hears that processes of another one are gone.
+    /// A host learns that processes on another host were lost.
     BlocksLost(NodeId, NodeId, Boot, Vec<u64>),
-    /// A host hears that a name was lost with its host.
+    /// A host learns that a name was lost with its host.
     PlaceLost(NodeId, Arc<str>, Direct, u64),
     HostDead(NodeId, NodeId, Boot),
-    /// The directory gives a grant up.
+    /// The directory revokes a grant.
     Free(Arc<str>, u64),
     AddWorker(NodeId, Boot),
-    /// A sender that was started there begins with its task.
+    /// A sender that was started at this address begins its task.
     Begin(NodeId, WorkerId, Direct, SendOrder),
     Return(NodeId),
     Quick(u32),
@@ -72,10 +72,10 @@ pub(super) struct LinksWorld {
     actions: BTreeMap<(Time, u64), LinksAction>,
     scheduled: u64,
     boots: u64,
-    /// Every sender's task, and those whose senders went down.
+    /// The task of every sender. `orphans` has the remaining tasks of lost senders.
     orders: BTreeMap<u32, SendOrder>,
     orphans: Vec<SendOrder>,
-    /// Processes that are over, with what they had counted.
+    /// The final counters of the processes that have exited.
     ended: Vec<balance::CountedProcess>,
     report: LinksReport,
     story: Vec<String>,
@@ -146,7 +146,7 @@ impl LinksWorld {
         self.actions.insert((self.now + span, self.scheduled), action);
     }
 
-    /// A short while.
+    /// Returns a short random delay.
     fn soon(&mut self) -> Duration {
         Duration::from_micros(200 + self.random.below(8_000))
     }
@@ -155,7 +155,7 @@ impl LinksWorld {
         self.story.push(format!("{:9.3} s  {what}", self.now.as_nanos() as f64 / 1e9 - 1.0));
     }
 
-    /// Runs to the end, and says what was found.
+    /// Runs the simulation to its end, and returns the result.
     pub(super) fn run(mut self) -> Result<LinksReport, LinksBroken> {
         let (begun, end) = (self.now, self.now + TROUBLE + PATIENCE);
         while self.now < end && !self.is_over(begun) && stage::with(|stage| stage.log.faults.is_empty()) {
@@ -188,13 +188,14 @@ impl LinksWorld {
         Ok(report)
     }
 
-    /// Frees what the processes hold.
+    /// Frees the memory of the processes.
     fn end(&mut self) {
         let hosts = self.hosts.values_mut();
         hosts.for_each(|host| std::mem::take(&mut host.workers).values().for_each(|worker| worker.process.end()));
     }
 
-    /// Nothing goes on: an actor in the middle of a message sleeps, and so may the mailbox behind it be full.
+    /// Returns whether the simulation is quiescent. No actor may be sleeping in a handler, because its mailbox may
+    /// still have messages.
     fn is_at_rest(&self) -> bool {
         let rests = |host: &LinksHost| host.is_at_rest(self.now);
         sleepers::next().is_none() && self.hosts.values().all(rests) && stage::with(|stage| stage.log.is_finished())
@@ -204,19 +205,19 @@ impl LinksWorld {
         self.now.since(begun) >= TROUBLE && self.actions.len() == 1 && self.is_at_rest()
     }
 
-    /// When something happens next.
+    /// Returns the time of the next event.
     fn next(&self) -> Time {
         let actions = self.actions.first_key_value().map(|((at, _), _)| *at);
         let hosts = self.hosts.values().filter_map(|host| host.next(self.now)).min();
         let pipes = self.pipes.values().filter_map(AgentPipe::next).min();
         let all = [actions, hosts, pipes, sleepers::next()];
-        // What is due and cannot be done waits for somebody who pauses.
+        // An overdue event is waiting for a frozen process.
         let overdue = self.now + Duration::from_millis(1);
         let later = |at: Time| if at <= self.now { overdue } else { at };
         all.into_iter().flatten().map(later).min().expect("the next tick is known")
     }
 
-    /// Does everything that is due now.
+    /// Processes all events that are due.
     fn settle(&mut self) {
         while let Some(entry) = self.actions.first_entry()
             && entry.key().0 <= self.now
@@ -241,7 +242,7 @@ impl LinksWorld {
         }
     }
 
-    /// What the routers want.
+    /// Processes the requests of a host's router.
     fn listen(&mut self, node: NodeId) {
         let host = self.host(node);
         let (boot, wanted) = (host.boot, host.agent.wants());
@@ -288,7 +289,7 @@ impl LinksWorld {
         }
     }
 
-    /// Workers whose end their agents notice now.
+    /// Handles the exits of workers that a host's agent notices now.
     fn bury(&mut self, node: NodeId) {
         let now = self.now;
         let host = self.host(node);
@@ -310,7 +311,7 @@ impl LinksWorld {
         }
     }
 
-    /// Names that lived in a lost worker are nowhere now.
+    /// Frees the names that a lost worker held.
     fn free_names(&mut self, node: NodeId, blocks: &[u64]) {
         let gone = |name: &ReceiverName| {
             let at = name.place.at();

@@ -10,29 +10,29 @@
 
 mod world;
 
-/// What a run was like.
+/// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatesReport {
-    /// Saves that were kept.
+    /// Committed saves.
     pub saves: u64,
-    /// Instances that had their state.
+    /// Instances that loaded their state.
     pub loads: u64,
-    /// Times that copies were on other hosts.
+    /// Times that the replicas moved to other hosts.
     pub moves: u64,
     /// Disks lost.
     pub wiped: u64,
-    /// Hosts that ended.
+    /// Hosts that crashed.
     pub ended: u64,
 }
 
-/// What a run found.
+/// A failed run.
 #[derive(Clone, Debug)]
 pub struct StatesBroken {
-    /// The seed that repeats it.
+    /// The seed that reproduces it.
     pub seed: u64,
-    /// What does not hold.
+    /// The violated invariant.
     pub fault: String,
-    /// What happened, in order.
+    /// The history of the run.
     pub story: Vec<String>,
 }
 
@@ -46,7 +46,7 @@ impl std::fmt::Display for StatesBroken {
 /// Runs one seed.
 ///
 /// # Errors
-/// What does not hold.
+/// Returns the invariant that was violated.
 pub fn run(seed: u64) -> Result<StatesReport, StatesBroken> {
     world::StatesWorld::new(seed).run()
 }

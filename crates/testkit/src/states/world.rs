@@ -21,16 +21,16 @@ use std::{
 
 const HOSTS: u64 = 5;
 const NAMES: u64 = 3;
-/// Between two looks of all hosts.
+/// The interval of every host's periodic tasks.
 const TICK: Duration = Duration::from_millis(20);
-/// For which there are faults, and after which all has to be at rest.
+/// The period in which faults are injected. Everything must be quiescent by `REST_AFTER`.
 const FAULTS_FOR: Duration = Duration::from_secs(40);
 const REST_AFTER: Duration = Duration::from_secs(70);
 
-/// All saves that led to a state: the last of each instance.
+/// The saves that led to a state, as the last save of each instance.
 type History = BTreeMap<u64, u64>;
 
-/// A copy's disk.
+/// The disk of a replica.
 #[derive(Clone, Debug, Default)]
 struct Disk {
     mark: ReplicaMark,
@@ -79,7 +79,7 @@ struct Host {
     replica: Option<(ReplicaView, Opening)>,
     /// A copy of its disk from the end of an earlier boot.
     old_disk: Option<Disk>,
-    /// Copies that it has read, and for which arrangement.
+    /// The number of a replica set, and the replicas that this host has read for it.
     read: (u64, BTreeSet<NodeId>),
 }
 
@@ -90,7 +90,7 @@ struct Instance {
     epoch: u64,
     host: usize,
     number: u64,
-    /// Nothing before it was loaded.
+    /// `None` until the state is loaded.
     history: Option<History>,
     is_over: bool,
 }
@@ -109,17 +109,17 @@ pub(super) struct StatesWorld {
     random: Random,
     now: Time,
     directory: Directory,
-    /// What the directory has said, the latest last.
+    /// The replica sets that the directory has had, oldest first.
     said: Vec<StateCopies>,
     hosts: Vec<Host>,
-    /// By the time at which it arrives.
+    /// The messages in flight, by arrival time.
     messages: BTreeMap<(Time, u64), (usize, usize, Message)>,
     sent: u64,
     epoch: u64,
     instances: Vec<Instance>,
-    /// What each request of a client was: the instance, and its save.
+    /// The instance and the save that each client request belongs to.
     asked: Vec<(usize, Option<u64>)>,
-    /// Saves that were kept: name, epoch, number.
+    /// The committed saves, each as a name, an epoch and a number.
     kept: Vec<(u64, u64, u64)>,
     report: StatesReport,
     story: Vec<String>,
@@ -236,7 +236,7 @@ impl StatesWorld {
         answer == Answer::Done
     }
 
-    /// As the leader does when these vote.
+    /// Proposes the replica set that the leader would choose for these voters.
     fn move_copies(&mut self, voters: &[usize]) {
         let voters: BTreeSet<NodeId> = voters.iter().copied().map(node).collect();
         let command =
@@ -244,7 +244,7 @@ impl StatesWorld {
         command.into_iter().for_each(|command| _ = self.propose(command));
     }
 
-    /// A message arrives once, twice or never, sooner or later.
+    /// Sends a message, which may be lost or delayed.
     fn send(&mut self, (from, to): (usize, usize), message: Message) {
         let has_faults = self.now < Time::ZERO + FAULTS_FOR;
         if has_faults && self.random.chance(3) {
@@ -271,7 +271,7 @@ impl StatesWorld {
         }
     }
 
-    /// Its process ends: what it was about to do is gone, its disk is not.
+    /// Crashes a host's process. Its pending work is lost, but its disk is kept.
     fn end(&mut self, host: usize) {
         if mem::replace(&mut self.hosts[host].is_up, false) {
             self.report.ended += 1;
@@ -283,7 +283,7 @@ impl StatesWorld {
         }
     }
 
-    /// It begins with a directory that is as old as its log.
+    /// Starts a host. Its view of the directory is only as recent as its log.
     fn start(&mut self, host: usize) {
         if !self.hosts[host].is_up {
             let age = self.random.below(4).min(self.said.len() as u64 - 1) as usize;
@@ -314,7 +314,7 @@ impl StatesWorld {
         }
     }
 
-    /// Names get new holders, and holders, earlier ones too, save.
+    /// Grants names to new holders, and makes current and former holders save.
     fn act(&mut self) {
         if self.random.chance(6) {
             let (name, host) = (self.random.below(NAMES), self.random.below(HOSTS) as usize);
@@ -358,7 +358,7 @@ impl StatesWorld {
         self.tell(host, Some(ClientEvent::Ask { request, reply }));
     }
 
-    /// Tells the client of a host, and does what it says.
+    /// Passes an event to a host's store client, and carries out the client's actions.
     fn tell(&mut self, host: usize, event: Option<ClientEvent<usize>>) {
         let now = self.now;
         let Host { is_up: true, client, view, .. } = &mut self.hosts[host] else { return };
@@ -366,7 +366,7 @@ impl StatesWorld {
             match action {
                 ClientAction::Ask { copy, turn, number, requests } => {
                     self.send((host, host_of(copy)), Message::Ask { number, turn, requests });
-                    // Where no answer comes, the agent says so in the end.
+                    // If no reply arrives, the agent eventually reports a timeout.
                     let answer = Err("no answer".to_owned());
                     self.sent += 1;
                     let late = (self.now + Duration::from_millis(700), self.sent);
@@ -386,7 +386,7 @@ impl StatesWorld {
         }
     }
 
-    /// ST-2.
+    /// Checks ST-2 for a committed save.
     fn saved(&mut self, at: usize, number: u64) {
         let Instance { name, epoch, .. } = self.instances[at];
         self.report.saves += 1;
@@ -402,7 +402,7 @@ impl StatesWorld {
         }
     }
 
-    /// ST-1.
+    /// Checks ST-1 for a loaded state.
     fn loaded(&mut self, at: usize, history: Option<History>) {
         let Instance { name, epoch, host, .. } = self.instances[at];
         let history = history.unwrap_or_default();
@@ -458,7 +458,7 @@ impl StatesWorld {
         }
     }
 
-    /// What an agent does from time to time: learns of the directory, and sees to its copy.
+    /// Runs an agent's periodic tasks: it updates its view of the directory and maintains its replica.
     fn look(&mut self, at: usize) {
         if !self.hosts[at].is_up {
             return;

@@ -4,7 +4,7 @@ use odeon_testkit::convention::checks::ledger::LedgerCheck;
 
 const FLOW: (u64, u64) = (1, 2);
 
-/// With two tells of a user in process 7, which were accepted.
+/// Returns a ledger with two accepted tells from a user in process 7.
 fn ledger() -> LedgerCheck {
     let mut ledger = LedgerCheck::default();
     for id in [10, 20] {

@@ -28,14 +28,14 @@ fn an_absence_counts_for_a_while_after_it_is_over() {
         (10, true, 0),
         (41, true, 31),
         (41, false, 31),
-        // It is back for long enough to be heard, and away again before the log says that it was given up.
+        // The host returns for long enough to be noticed, and is absent again before its death is logged.
         (45, true, 31),
         (46, false, 31),
         (50, false, 31),
         (52, false, 0),
         (60, true, 0),
         (61, false, 1),
-        // So shortly that it is the same absence.
+        // The return was so brief that the same absence continues.
         (62, true, 2),
         (90, true, 30),
     ] {

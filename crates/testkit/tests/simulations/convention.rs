@@ -1,4 +1,4 @@
-//! Agents under faults, seed by seed. With `ODEON_SHOW=info` the agents' logs are shown.
+//! Simulates agents under faults. `ODEON_SHOW=info` shows the agents' logs.
 
 use odeon_protocol::planted;
 use odeon_testkit::{
@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, env, thread, time::Duration};
 
 fn show() {
     if let Some(level) = env::var("ODEON_SHOW").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
-        // It may be set already.
+        // Another test may have set the subscriber already.
         let _ = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level).try_init();
     }
 }
@@ -45,13 +45,14 @@ fn every_guarantee_holds_and_all_agree_in_the_end() {
 
 #[test]
 fn a_run_is_repeated_from_its_seed() {
-    // The last two once differed: a host lost its disk just when another one's clock was read, or its leader stopped leading.
+    // The last two seeds once were not reproducible. In them, a host lost its disk just as another host's clock was
+    // read, or as its leader stepped down.
     for seed in seeds::cases(0..6).into_iter().chain([362, 1240]) {
         assert_eq!(convention::run(seed).unwrap(), convention::run(seed).unwrap());
     }
 }
 
-/// Nobody was away from the others: all were.
+/// No host was cut off from a majority, because all hosts were cut off.
 #[test]
 fn an_outage_of_the_whole_network_gives_nobody_up() {
     show();
@@ -175,7 +176,7 @@ fn every_guarantee_holds_where_hosts_stand_by() {
 
 #[test]
 fn each_planted_fault_is_found() {
-    // Each on a thread of its own: a fault is planted into what runs on its thread.
+    // Each search has its own thread, because a planted fault is thread-local.
     let search = |fault| thread::spawn(move || (fault, seeds::first_to_find(fault, convention::run)));
     let searches: Vec<_> = planted::OF_LEASES.into_iter().map(search).collect();
     for search in searches {

@@ -59,7 +59,7 @@ fn all_know_all_and_nobody_healthy_is_taken_for_down() {
     crowd.all_know().expect("all know all once nothing is lost any more");
 }
 
-/// Far more than should be, so that what is rare is seen.
+/// The packet loss is unrealistically widespread, so that rare cases occur.
 #[test]
 fn a_tenth_of_all_hosts_is_lossy_and_nobody_healthy_is_taken_for_down() {
     let mut crowd = Crowd::new(seed());

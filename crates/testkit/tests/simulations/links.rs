@@ -1,4 +1,4 @@
-//! Messages under faults, seed by seed.
+//! Simulates messages under faults.
 
 use odeon_protocol::planted;
 use odeon_testkit::{
@@ -42,7 +42,7 @@ fn a_run_is_repeated_from_its_seed() {
     }
 }
 
-/// The last messages of these wait in a mailbox of their sender's own process once nothing else is outstanding.
+/// In these seeds, the last messages wait in a mailbox in their sender's own process when nothing else is outstanding.
 #[test]
 fn a_run_is_over_only_once_no_mailbox_holds_a_message() {
     for seed in [4114, 4172, 4655, 6115] {
@@ -52,7 +52,7 @@ fn a_run_is_over_only_once_no_mailbox_holds_a_message() {
 
 #[test]
 fn each_planted_fault_is_found() {
-    // Each on a thread of its own: a fault is planted into what runs on its thread.
+    // Each search has its own thread, because a planted fault is thread-local.
     let search = |fault| thread::spawn(move || (fault, seeds::first_to_find(fault, links::run)));
     let searches: Vec<_> = planted::OF_MESSAGES.into_iter().map(search).collect();
     for search in searches {

@@ -1,4 +1,4 @@
-//! Saved states under faults, seed by seed.
+//! Simulates durable states under faults.
 
 use odeon_protocol::planted;
 use odeon_testkit::{

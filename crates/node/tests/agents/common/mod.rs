@@ -35,7 +35,7 @@ use tokio::{
 
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Waits until `condition` gives something.
+/// Polls `condition` until it returns a value, for at most [`PATIENCE`].
 pub async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -47,7 +47,7 @@ pub async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T
     }
 }
 
-/// An agent that forms a convention of its own.
+/// Starts an agent that bootstraps its own cluster.
 pub async fn agent(name: &str) -> (Agent, TempDir) {
     let dir = TempDir::new().unwrap();
     let mut config = AgentConfig::new(name, dir.path());
@@ -91,13 +91,13 @@ impl Host {
         .await;
     }
 
-    /// The host falls silent: to the others it is as if it had lost its power.
+    /// Makes the host unresponsive. To the other hosts, it looks like a power failure.
     pub async fn fall_silent(&self) {
         self.agent.convention().stop().await;
     }
 }
 
-/// A host more, which is not ready yet.
+/// Adds a host, and does not wait until it is ready.
 pub async fn join(through: &Host, name: &str, token: &str) -> Host {
     let dir = TempDir::new().unwrap();
     let mut config = AgentConfig::new(name, dir.path());
@@ -108,7 +108,7 @@ pub async fn join(through: &Host, name: &str, token: &str) -> Host {
     Host { agent: Agent::start(config).await.unwrap(), _dir: dir }
 }
 
-/// Hosts of one convention, `h1`, `h2`, …, all voters.
+/// Starts a cluster of voters named `h1`, `h2` and so on.
 pub async fn hosts(count: usize) -> Vec<Host> {
     let (first, dir) = agent("h1").await;
     let token = first
@@ -127,16 +127,16 @@ pub async fn hosts(count: usize) -> Vec<Host> {
     hosts
 }
 
-/// What an actor of a [`Process`] does with messages.
+/// How the actors of a [`Process`] react to messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
-    /// Keeps tells, answers asks with its serial as JSON.
+    /// Records tells, and replies to asks with the actor's serial as JSON.
     Answers,
-    /// Keeps everything, answers nothing.
+    /// Records all messages and never replies.
     Hangs,
 }
 
-/// A message as it came.
+/// A received message.
 #[derive(Clone, Debug)]
 pub struct Got {
     pub frame: Frame,
@@ -150,9 +150,9 @@ struct State {
     answers: HashMap<u64, FromAgent>,
     control: Vec<FromAgent>,
     frames: Vec<Frame>,
-    /// Starts fail with this.
+    /// The error with which actor starts fail.
     refuse: Option<(String, bool)>,
-    /// Starts are not answered.
+    /// Whether start requests get no reply.
     slow: bool,
     does: Option<Does>,
     closed: bool,
@@ -182,7 +182,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Freezing<R> {
         into: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
         if self.frozen.load(Ordering::Acquire) {
-            // Looked at again as often as the runtime likes: nothing else wakes it.
+            // Nothing else wakes this reader, so a timer polls it again.
             let waker = context.waker().clone();
             tokio::spawn(async move {
                 sleep(Duration::from_millis(5)).await;
@@ -210,7 +210,7 @@ impl Process {
         Self::join(agent, Role::Worker, types).await
     }
 
-    /// What the agent says to a worker of another protocol version.
+    /// Returns the agent's response to a worker of another protocol version.
     pub async fn of_version(agent: &Agent, protocol: u8) -> String {
         match Self::greet(agent, protocol, (Role::Worker, Vec::new())).await.0 {
             FromAgent::Refused { text } => text,
@@ -232,7 +232,7 @@ impl Process {
         (decode(&Frame::read(bytes.freeze()).unwrap().body()).unwrap(), socket)
     }
 
-    /// An admitted process of which nothing is run yet.
+    /// Performs the handshake of a process, and returns its socket without starting any task.
     pub async fn raw(agent: &Agent, role: Role, types: Vec<TypeInfo>) -> (Welcome, Socket) {
         match Self::greet(agent, PROTOCOL_VERSION, (role, types)).await {
             (FromAgent::Welcome(welcome), socket) => (welcome, socket),
@@ -263,7 +263,7 @@ impl Process {
         Self { welcome, outbox, state, next: AtomicU64::new(1), frozen, tasks }
     }
 
-    /// The process dies: its link is cut. It reads nothing that is sent from now on.
+    /// Simulates a crash by closing the link. The process reads nothing that is sent afterwards.
     pub async fn die(self) {
         for task in self.tasks {
             task.abort();
@@ -300,7 +300,7 @@ impl Process {
         self.outbox.try_push_bytes(Class::Urgent, control(message).bytes()).unwrap();
     }
 
-    /// The same, behind all that was sent before, as processes say that somebody is to stop.
+    /// Sends a control message behind all earlier frames, as a process does when it asks an actor to stop.
     pub fn say_last(&self, message: &ToAgent) {
         let frame = control(message);
         let frame = frame.with_header(Header { class: Class::Bulk, ..frame.header });
@@ -311,14 +311,14 @@ impl Process {
         self.outbox.try_push_bytes(Class::Urgent, frame.bytes()).unwrap();
     }
 
-    /// A message to a name.
+    /// Builds a message to a name.
     pub fn named(&self, kind: Kind, name: &str, starts: bool, correlation: u64) -> Frame {
         let flags = if starts { flags::STARTS } else { 0 };
         let header = Header { flags, codec: Codec::Postcard, from: self.me(), correlation, ..Header::new(kind) };
         Frame::new(header, &[Extension::To(name)], b"body")
     }
 
-    /// A message to a place.
+    /// Builds a message to a direct address.
     pub fn direct(&self, kind: Kind, to: Direct, correlation: u64) -> Frame {
         let header = Header { to, codec: Codec::Postcard, from: self.me(), correlation, ..Header::new(kind) };
         const NONE: &[Extension<'_>] = &[];
@@ -347,7 +347,7 @@ impl Process {
         }
     }
 
-    /// The frame with that correlation: a reply, failure or returned message.
+    /// Waits for the frame with this correlation id: a reply, a failure or a returned message.
     pub async fn back(&self, correlation: u64) -> Frame {
         until("an answer to an ask", || {
             let mut state = self.state.lock();
@@ -363,12 +363,12 @@ impl Process {
         (back.reason().unwrap().0, back.header.has(flags::MAY_HAVE_RUN))
     }
 
-    /// The start with that number, counted from 0.
+    /// Waits for the start request with this index.
     pub async fn start(&self, number: usize) -> Start {
         until("an actor's start", || self.state.lock().starts.get(number).cloned()).await
     }
 
-    /// The actor that was started so manieth.
+    /// Returns the serial of the actor that the start request with this index created.
     pub fn started(&self, number: usize) -> Serial {
         self.state.lock().starts[number].serial
     }
@@ -389,7 +389,7 @@ impl Process {
         until(what, || self.state.lock().control.iter().find(|message| wanted(message)).cloned()).await
     }
 
-    /// The dead letter with that number, counted from 0.
+    /// Waits for the dead letter with this index.
     pub async fn letter(&self, number: usize) -> DeadLetter {
         until("a dead letter", || self.letters().get(number).cloned()).await
     }
@@ -402,7 +402,7 @@ impl Process {
         self.state.lock().control.iter().filter_map(letter).collect()
     }
 
-    /// Waits until the process was told so as often as `times`.
+    /// Waits until the process has been notified `times` times that dead letters are wanted, or not wanted.
     pub async fn letters_wanted(&self, wanted: bool, times: usize) {
         let told = FromAgent::DeadLettersWanted { wanted };
         until("whether dead letters are wanted", || {
@@ -411,7 +411,7 @@ impl Process {
         .await;
     }
 
-    /// It reads no more until what is returned is dropped.
+    /// Stops reading until the returned guard is dropped.
     pub fn freeze(&self) -> impl Drop + use<> {
         struct Frozen(Arc<AtomicBool>);
         impl Drop for Frozen {
@@ -423,18 +423,18 @@ impl Process {
         Frozen(self.frozen.clone())
     }
 
-    /// Sends when there is room towards the agent.
+    /// Waits for room in the queue to the agent, and sends the frame.
     pub async fn send_when_room(&self, frame: &Frame) {
         self.outbox.push_bytes(Class::Normal, frame.bytes()).await.unwrap();
     }
 
-    /// A message or ask that came back for that reason.
+    /// Finds a tell or an ask that was returned for this reason.
     pub fn any_back(&self, reason: Reason) -> Option<Frame> {
         let state = self.state.lock();
         state.frames.iter().find(|frame| frame.reason().is_some_and(|(why, _)| why == reason)).cloned()
     }
 
-    /// How many messages came.
+    /// Returns the number of received messages.
     pub fn count(&self) -> usize {
         self.state.lock().got.len()
     }
@@ -508,7 +508,7 @@ fn give_back(outbox: &Outbox, frame: &Frame) {
     outbox.try_push_bytes(Class::Urgent, Frame::new(header, &extensions, &frame.body()).bytes()).unwrap();
 }
 
-/// A creation of an actor.
+/// Builds a request to create an actor.
 pub fn spec(type_name: &str, name: Option<&str>) -> odeon_protocol::control::Spec {
     odeon_protocol::control::Spec {
         type_name: type_name.into(),

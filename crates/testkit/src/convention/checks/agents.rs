@@ -2,7 +2,7 @@
 
 use odeon_node::AgentEnd;
 
-/// An agent has ended.
+/// Checks the reason for which an agent has exited.
 pub fn check_exit(how: Result<(), AgentEnd>, was_asked: bool) -> Result<(), String> {
     match how {
         Err(AgentEnd::BootOver) => Ok(()),

@@ -5,14 +5,14 @@ use crate::convention::machine::SimulatedHost;
 use odeon_cluster::voters;
 use odeon_node::convention::ConventionHandle;
 
-/// Who does not, if anybody.
+/// Describes the first disagreement between the hosts, if there is one.
 pub(in crate::convention) fn disagreement(machines: &[SimulatedHost]) -> Option<String> {
     let (mut known, machines) = (Vec::new(), machines.iter().filter(|machine| !machine.is_spare).collect::<Vec<_>>());
     for machine in &machines {
         if may_run(machine).is_none() {
             return Some(format!("{} holds no lease", machine.name()));
         }
-        // By then the change that its arrival brought about, of the voters, is committed.
+        // Once a host is ready, the change of voters that its arrival caused is committed.
         if machine.within(ConventionHandle::is_ready) != Some(true) {
             return Some(format!("{} is not ready", machine.name()));
         }

@@ -25,7 +25,7 @@ pub(super) struct Bearers {
 }
 
 impl Bearers {
-    /// A voter has logged a grant; whether it is news.
+    /// Records a grant that a voter has logged, and returns whether it is new.
     pub(super) fn granted(&mut self, name: u64, grant: BearerGrant) -> bool {
         let is_news = self.epoch(name) < grant.epoch;
         if is_news {
@@ -34,17 +34,17 @@ impl Bearers {
         is_news
     }
 
-    /// The newest epoch of a name; 0 before the first.
+    /// Returns the newest epoch of a name, or 0 before its first grant.
     pub(super) fn epoch(&self, name: u64) -> u64 {
         self.newest.get(&name).map_or(0, |grant| grant.epoch)
     }
 
-    /// Whether a name was last granted to that start of a host's agent.
+    /// Returns whether a name was last granted to this incarnation.
     pub(super) fn is_at(&self, name: u64, (node, boot): (NodeId, Boot)) -> bool {
         self.newest.get(&name).is_some_and(|grant| (grant.node, grant.boot) == (node, boot))
     }
 
-    /// An instance handles a message, in that start of a host's agent.
+    /// Checks that an instance may handle a message in this incarnation.
     pub(super) fn handles(
         &mut self,
         (Bears { name, epoch }, instance): (Bears, u64),

@@ -22,7 +22,8 @@ impl ChildrenCheck {
         self.all.entry(child.to_owned()).or_default().process = process;
     }
 
-    /// A parent in that process is told. It may not have heard of the child's birth.
+    /// Records that a parent in this process was notified of a child's exit. The child's creation may not have been
+    /// recorded.
     pub(in crate::convention) fn ended(&mut self, child: &str, process: u32) -> Result<(), String> {
         let known = self.all.entry(child.to_owned()).or_default();
         if std::mem::replace(&mut known.ended, true) {
@@ -31,7 +32,7 @@ impl ChildrenCheck {
         Ok(())
     }
 
-    /// A child of these processes of whose end nobody was told.
+    /// Finds a child of these processes whose exit was not reported.
     pub(in crate::convention) fn open(&self, processes: &BTreeSet<u32>) -> Option<&str> {
         let open = |child: &CheckedChild| !child.ended && processes.contains(&child.process);
         self.all.iter().find(|(_, child)| open(child)).map(|(name, _)| &**name)

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-/// The copies' contents and epochs, by version.
+/// The content hash and the epoch of the directory, by version.
 #[derive(Debug, Default)]
 pub(super) struct CopiesCheck(BTreeMap<u64, (u64, u64)>);
 
 impl CopiesCheck {
-    /// The copy of that host is of this version.
+    /// Checks a host's view of the directory against the other views.
     pub(super) fn look(&mut self, version: u64, epoch: u64, content: u64, name: &str) -> Result<(), String> {
         if self.0.get(&version).is_some_and(|known| *known != (content, epoch)) {
             return Err(format!("the copy of {name} differs from another one of version {version}"));

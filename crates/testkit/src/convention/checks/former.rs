@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub struct Former {
-    /// What holders have sent since their agents last ran.
+    /// The messages that holders have sent since their agents last ran.
     pub sent: Vec<FormerSent>,
     void: BTreeSet<u64>,
 }
@@ -24,19 +24,20 @@ pub struct FormerSent {
 }
 
 impl Former {
-    /// The holder of a name sends a message out of its process, or the answer to one.
+    /// Records that the holder of a name sends a message or a reply out of its process.
     pub fn sends(&mut self, id: u64, host: u64, bears: Bears) {
         self.sent.push(FormerSent { id, host, bears });
     }
 
-    /// The agent of a host is about to take what was sent there; `newest` says the epochs of names by now.
+    /// Records that a host's agent is about to accept the messages sent on that host. `newest` returns the current
+    /// epoch of a name.
     pub fn taken(&mut self, host: u64, newest: impl Fn(u64) -> u64) {
         let taken = self.sent.extract_if(.., |sent| sent.host == host);
         let is_former = |sent: &FormerSent| newest(sent.bears.name) > sent.bears.epoch;
         self.void.extend(taken.filter(is_former).map(|sent| sent.id));
     }
 
-    /// The message is handled, or its answer accepted.
+    /// Checks that this message may be handled, or its reply accepted.
     pub fn accepted(&self, id: u64) -> Result<(), String> {
         match self.void.contains(&id) {
             true => Err(format!("message {id}, or its answer, is accepted from the former holder of a name")),

@@ -4,10 +4,10 @@ use super::Scene;
 use odeon_protocol::{Boot, NodeId};
 use std::time::Duration;
 
-/// A host that was away for less than this is not given up: the limit is 30 s.
+/// A host that was absent for less than this must not be declared dead. The product's limit is 30 s.
 const AWAY: Duration = Duration::from_secs(25);
 
-/// That start is given up just now.
+/// Checks that this incarnation, which was just declared dead, was absent for long enough.
 pub(super) fn look(scene: &Scene<'_>, node: NodeId, boot: Boot) -> Result<(), String> {
     let Scene { machines, absence, .. } = *scene;
     let runs = |host: &usize| {

@@ -4,11 +4,12 @@ use crate::convention::machine::SimulatedHost;
 use odeon_protocol::{Boot, NodeId};
 use std::collections::BTreeMap;
 
-/// The newest that any voter has logged of a member: its boot, its lease's generation, whether it is given up.
+/// The newest state of each member that any voter has logged: its incarnation, its lease generation, and whether it is
+/// dead.
 #[derive(Debug, Default)]
 pub(super) struct LeasesCheck(BTreeMap<NodeId, (Boot, u64, bool)>);
 
-/// Under which lease a host may run its named actors now.
+/// Returns the lease under which a host may run its named actors now.
 pub(in crate::convention) fn may_run(machine: &SimulatedHost) -> Option<(NodeId, Boot, u64)> {
     let process = machine.process.as_ref().filter(|_| !machine.workers_stand)?;
     let lease = *process.lease.borrow();
@@ -17,7 +18,8 @@ pub(in crate::convention) fn may_run(machine: &SimulatedHost) -> Option<(NodeId,
 }
 
 impl LeasesCheck {
-    /// A copy says so of a member: how many leases it has lost since, and whether its start is given up just now.
+    /// Records a member's state in a view. It returns the number of newly lost leases, and whether the incarnation was
+    /// just declared dead.
     pub(super) fn logged(&mut self, node: NodeId, boot: Boot, generation: u64, dead: bool) -> (u64, bool) {
         let newest = self.0.entry(node).or_insert((boot, generation, dead));
         let lost = if newest.0 == boot { generation.saturating_sub(newest.1) } else { 0 };

@@ -11,20 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 struct LedgerMessage {
     process: u32,
-    /// Of a tell: its sender, and the name.
+    /// For a tell, its sender and the receiving name.
     flow: Option<(u64, u64)>,
-    /// Its sender bears a name, and may be refused.
+    /// Whether the sender holds a name, in which case the message may be rejected.
     of_bearer: bool,
-    /// It was accepted before whatever has a higher number.
+    /// The position of its acceptance in the order of all events.
     accepted: Option<u64>,
     handled: bool,
     returned: bool,
-    /// Its sender was told that it had not been handled, and why.
+    /// The reason, if the sender was notified that the message was not handled.
     refused: Option<String>,
 }
 
 impl LedgerMessage {
-    /// Its sender is told that it was not handled.
+    /// Records that the sender was notified that the message was not handled.
     fn refuse(&mut self, id: u64, why: &str) -> Result<(), String> {
         self.refused = Some(why.to_owned());
         match self.handled {
@@ -34,12 +34,12 @@ impl LedgerMessage {
     }
 }
 
-/// What a user was told of the messages that a name has lost.
+/// The losses that were reported to one user for one name.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LedgerLoss {
     /// The number of messages.
     pub count: u64,
-    /// Of those that were accepted before, none is on its way.
+    /// No message that was accepted before this position is still in flight.
     since: u64,
 }
 
@@ -47,7 +47,7 @@ pub struct LedgerLoss {
 #[derive(Debug, Default)]
 pub struct LedgerCheck {
     all: BTreeMap<u64, LedgerMessage>,
-    /// What users are to do, and have not done: in which process.
+    /// The process of each unfinished attempt, by the attempt's number.
     wanted: BTreeMap<u64, u32>,
     /// The reported losses, by sender and name.
     pub lost: BTreeMap<(u64, u64), LedgerLoss>,
@@ -57,27 +57,27 @@ pub struct LedgerCheck {
 }
 
 impl LedgerCheck {
-    /// A user in that process is to do something.
+    /// Records that a user in this process was given an attempt.
     pub(super) fn wanted(&mut self, number: u64, process: u32) {
         self.wanted.insert(number, process);
     }
 
-    /// It has done it.
+    /// Records that an attempt has finished.
     pub(super) fn done(&mut self, number: u64) {
         self.wanted.remove(&number);
     }
 
-    /// Somebody in that process asks.
+    /// Records an ask from this process.
     pub(super) fn asks(&mut self, id: u64, process: u32) {
         self.all.insert(id, LedgerMessage { process, ..LedgerMessage::default() });
     }
 
-    /// Somebody in that process tells a name something.
+    /// Records a tell from this process to a name.
     pub fn tells(&mut self, id: u64, process: u32, (flow, of_bearer): ((u64, u64), bool)) {
         self.all.insert(id, LedgerMessage { process, flow: Some(flow), of_bearer, ..LedgerMessage::default() });
     }
 
-    /// The process that sent a message.
+    /// Returns the process that sent a message.
     pub(super) fn sent_by(&self, id: u64) -> Option<u32> {
         self.all.get(&id).map(|message| message.process)
     }
@@ -103,14 +103,14 @@ impl LedgerCheck {
         Ok(())
     }
 
-    /// A tell came back.
+    /// Records that a tell was returned.
     pub fn returned(&mut self, id: u64, (may_have_run, why): &(bool, String)) -> Result<(), String> {
         let message = self.all.entry(id).or_default();
         message.returned = true;
         if *may_have_run { Ok(()) } else { message.refuse(id, why) }
     }
 
-    /// A user is told that so many messages of a flow are lost; they were accepted before whatever has that number.
+    /// Records a report that `count` messages of a flow are lost. They were accepted before the position `since`.
     pub fn lost(&mut self, flow: (u64, u64), (count, since): (u32, u64)) -> Result<(), String> {
         if self.calm_from.is_some() {
             return Err(format!("all was well, and {count} messages from user {} to name {} are lost", flow.0, flow.1));
@@ -120,7 +120,7 @@ impl LedgerCheck {
         Ok(())
     }
 
-    /// An ask has ended: with an answer, or it failed.
+    /// Records the reply to an ask, or its failure.
     pub(super) fn ended(&mut self, id: u64, failed: Option<&(bool, String)>) -> Result<(), String> {
         let ask = self.all.entry(id).or_default();
         match failed {
@@ -137,17 +137,17 @@ impl LedgerCheck {
         }
     }
 
-    /// What a user of these processes is to do and has not done.
+    /// Finds an unfinished attempt of a user in these processes.
     pub(in crate::convention) fn open(&self, processes: &BTreeSet<u32>) -> Option<u64> {
         self.wanted.iter().find(|(_, process)| processes.contains(process)).map(|(number, _)| *number)
     }
 
-    /// Nothing is broken any more, and nothing on its way; what is sent now has this number or a higher one.
+    /// Records that all faults have healed and nothing is in flight. Later messages have ids from `first` upwards.
     pub fn calm_from(&mut self, first: u64) {
         self.calm_from = Some(first);
     }
 
-    /// Whether every tell has had its end, now that nothing is on its way, of those in these processes.
+    /// Checks that every tell from these processes has an outcome. Nothing may be in flight.
     pub fn all_have_ended(&self, processes: &BTreeSet<u32>) -> Result<(), String> {
         let mut missing = BTreeMap::<(u64, u64), Vec<u64>>::new();
         let of_users =

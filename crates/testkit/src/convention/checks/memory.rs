@@ -10,19 +10,19 @@ use std::{collections::VecDeque, time::Duration};
 
 /// Covers an ask's timeout in a run, the time that a host may be unreachable, and the agents' allowance for transit.
 const ASKS_LIVE: Duration = Duration::from_secs(50);
-/// A message may have rested with a holder whose host was away, and wait for its name after.
+/// A message may first wait at a holder whose host is absent, and then wait for its name to be placed.
 const MESSAGES_LIVE: Duration = Duration::from_secs(100);
 
-/// They wait among the messages, one behind those of each flow.
+/// Barriers wait among the messages, one at the end of each flow.
 const FENCES: usize = 16;
 
 /// A watch renews its ask before the previous one expires.
 const ASKS_PER_WATCH: usize = 2;
 
-/// Between two looks.
+/// The interval between two checks.
 const LOOK_NANOS: u64 = 100_000_000;
 
-/// When messages were sent, the oldest first.
+/// The times at which messages were sent, oldest first.
 #[derive(Debug, Default)]
 pub(in crate::convention) struct Memory {
     asks: VecDeque<Time>,
@@ -31,7 +31,7 @@ pub(in crate::convention) struct Memory {
 }
 
 impl Memory {
-    /// A message is sent.
+    /// Records that a message was sent.
     pub(in crate::convention) fn sent(&mut self, is_ask: bool, now: Time) {
         self.messages.push_back(now);
         if is_ask {

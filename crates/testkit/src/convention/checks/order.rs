@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-/// The newest message that a name has handled of a sender.
+/// The id of the newest handled message, by name and sender.
 #[derive(Debug, Default)]
 pub(super) struct OrderCheck(BTreeMap<(u64, u64), u64>);
 
 impl OrderCheck {
-    /// A name handles a message of that sender.
+    /// Checks the order of a message that a name handles.
     pub(super) fn handled(&mut self, id: u64, (name, by): (u64, u64)) -> Result<(), String> {
         let newest = self.0.entry((name, by)).or_default();
         if *newest > id {

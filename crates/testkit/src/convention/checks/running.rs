@@ -5,11 +5,11 @@ use odeon_cluster::directory::NameState;
 use odeon_node::convention::ConventionHandle;
 use odeon_protocol::Direct;
 
-/// A name without its actor, if there is one.
+/// Finds a name whose actor is not running.
 pub(in crate::convention) fn without_bearer(machines: &[SimulatedHost]) -> Option<String> {
     let lives = |place: Direct| {
         let at = machines.iter().find(|machine| machine.within(ConventionHandle::me) == Some(place.node));
-        // A troupe lives with the agent.
+        // A troupe runs in the agent, and not in a worker.
         let keeps = |machine: &SimulatedHost| {
             place.serial.is_troupe() && machine.within(ConventionHandle::boot) == Some(place.boot)
         };

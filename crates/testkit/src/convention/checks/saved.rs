@@ -15,15 +15,15 @@ use crate::convention::savers::{SaverEvent, WITHIN, is_lazy};
 use odeon_protocol::Time;
 use std::{collections::BTreeMap, iter, time::Duration};
 
-/// For a save to reach the disks, and timers to ring.
+/// The time allowed for a save to reach the disks and for timers to fire.
 const SAVING: Duration = Duration::from_millis(100);
 
-/// How much is broken.
+/// The faults that are being injected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::convention) enum Trouble {
     #[default]
     None,
-    /// One host or process has ended at that time.
+    /// One host or process crashed at this time.
     Crash(Time),
     Any,
 }
@@ -33,7 +33,7 @@ pub(in crate::convention) enum Trouble {
 pub(in crate::convention) struct SavedCheck {
     pub(in crate::convention) trouble: Trouble,
     pub(in crate::convention) answered: u64,
-    /// For each message that was taken: the one before it, and when.
+    /// For each handled message, the previous message and the time.
     taken: BTreeMap<u64, (u64, Time)>,
     savers: BTreeMap<u64, SaverHistory>,
     /// The answers of actors that save `always`, since the last backup began: key, message and time.
@@ -49,7 +49,7 @@ pub(in crate::convention) type Promises = BTreeMap<u64, Vec<u64>>;
 struct SaverHistory {
     epoch: u64,
     last: u64,
-    /// What every later state has to hold.
+    /// The messages that every later state has to include.
     promised: Vec<u64>,
 }
 

@@ -3,10 +3,10 @@
 use crate::convention::stage::StageTurn;
 use std::time::Duration;
 
-/// A worker that goes on has long heard and said by then what there was to hear and say. As long it has at its beginning.
+/// The time within which a worker that has just started or resumed has caught up with its agent's messages.
 const HEARD: Duration = Duration::from_millis(500);
 
-/// A worker is killed that had run beside its agent for so long.
+/// Checks the kill of a worker that had been running together with its agent for the duration `beside`.
 pub fn killed((host, process): StageTurn, beside: Duration) -> Result<(), String> {
     match beside < HEARD {
         true => Ok(()),

@@ -8,16 +8,16 @@ use odeon_protocol::{Boot, NodeId, Time, level::FEATURE_LEVEL};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
-/// A leader that has not answered by then may be gone.
+/// The time after which a leader that has not replied is assumed to be gone.
 const ANSWERS: Duration = Duration::from_secs(12);
 
-/// What a leader has answered, once it has.
+/// A leader's reply, once it has arrived.
 type AdmissionAnswer = Arc<Mutex<Option<Result<Belonging, String>>>>;
 
-/// A host that is to be let in.
+/// A host that waits to be admitted.
 pub(super) struct Newcomer {
     pub(super) host: usize,
-    /// Who it was before; that one is evicted first.
+    /// Its previous identity, which is evicted first.
     was: Option<NodeId>,
     asked: Option<(Time, AdmissionAnswer)>,
 }
@@ -40,7 +40,7 @@ impl ConventionWorld {
         followed.or_else(|| self.machines.iter().position(leads))
     }
 
-    /// Waits until a host is let in.
+    /// Waits until a host is admitted.
     pub(super) fn admit(&mut self, mut newcomer: Newcomer) -> Result<(), String> {
         let until = self.now + AGREES;
         while !self.is_let_in(&mut newcomer) {
@@ -52,7 +52,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// A host that has lost its disk starts as soon as it is let in.
+    /// Starts a host that has lost its disk as soon as it is admitted.
     pub(super) fn reconcile_newcomer(&mut self) -> Result<(), String> {
         if !self.is_each(50) {
             return Ok(());

@@ -9,10 +9,10 @@ use crate::convention::{
 use odeon_protocol::Time;
 use std::time::Duration;
 
-/// By so much packets are late, or by up to five times that: `Lasting::other` says it.
+/// The unit of packet delay. `Lasting::other` selects a multiple of up to five.
 const LATE: Duration = Duration::from_millis(40);
 
-/// A fault that lasts.
+/// An active fault.
 pub(super) struct Lasting {
     pub(super) fault: ConventionFault,
     pub(super) host: usize,
@@ -42,8 +42,8 @@ impl ConventionWorld {
         (self.random.one(all).unwrap_or(ConventionFault::Lossy), host)
     }
 
-    /// Whether that cannot happen there now. A disk is lost once: until all agree again, a second loss may leave no majority that
-    /// has the log.
+    /// Returns whether this fault cannot be injected on the host now. Only one disk is lost, because until all hosts
+    /// agree again, a second loss could leave no majority that has the log.
     fn is_busy(&self, fault: ConventionFault, host: usize) -> bool {
         let mut there = self.lasting.iter().filter(|lasting| lasting.host == host);
         match fault {
@@ -59,7 +59,7 @@ impl ConventionWorld {
         self.report.faults.contains_key(&ConventionFault::LostDisk)
     }
 
-    /// Breaks something.
+    /// Injects a random fault.
     pub(super) fn inject(&mut self) {
         let (fault, host) = self.choose();
         let other = (host + 1 + self.random.below(self.machines.len() as u64 - 1) as usize) % self.machines.len();
@@ -103,7 +103,7 @@ impl ConventionWorld {
                 self.start(over.host, false)?;
             }
             ConventionFault::Kill | ConventionFault::Stop => {
-                // It may be stopping still, or have been started by the end of the other fault.
+                // The agent may still be stopping, or the end of another fault may have restarted it.
                 self.kill(over.host);
                 self.start(over.host, false)?;
             }
@@ -116,7 +116,8 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// The leader's disk does not answer, or is full, for so long: another leads meanwhile, and the host keeps its lease.
+    /// Makes the leader's disk unresponsive or full for `lasts`. Another host must become the leader, and the first
+    /// must keep its lease.
     pub(in crate::convention) fn stuck_disk(&mut self, fault: ConventionFault, lasts: Duration) -> Result<(), String> {
         self.form()?;
         let led = self.leader.clone().ok_or("nobody leads")?;
@@ -140,7 +141,7 @@ impl ConventionWorld {
         self.until_agreed(AGREES)
     }
 
-    /// What the faults that last now mean for the ways between hosts, and for who is away.
+    /// Updates the network paths and the absences from the active faults.
     pub(super) fn set_ways(&mut self) {
         self.paths.cut.clear();
         self.paths.loss.clear();
@@ -173,12 +174,12 @@ impl ConventionWorld {
                 | ConventionFault::LostDisk => {}
             }
         }
-        // After a disk was lost one host may vote alone: whom it does not reach is away.
+        // After a disk was lost, there may be a single voter. Any host that it cannot reach is then absent.
         let anybody = self.has_lost_disk();
         for (host, was) in self.away.iter_mut().enumerate() {
             let away = self.lasting.iter().any(|lasting| match lasting.fault {
                 ConventionFault::Split => lasting.host == host || lasting.other == host,
-                // Perhaps that of the leader, whom nobody reaches then.
+                // The delayed host may be the leader, which no host can then reach.
                 ConventionFault::Late => true,
                 fault => (lasting.host == host || anybody) && fault.is_outage(),
             });

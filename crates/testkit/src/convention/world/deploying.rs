@@ -59,7 +59,7 @@ impl ConventionWorld {
         machine.within(|_| tokio::spawn(deployed));
     }
 
-    /// The old worker, the new one, the agent, or the leader.
+    /// Kills the old worker, the new worker, the agent or the leader.
     fn kill_one(&mut self, host: usize, version: u64) -> Result<(), String> {
         let leader = self.machines.iter().position(|machine| Some(machine.name()) == self.leader).unwrap_or(host);
         let victim = self.random.below(4);
@@ -80,7 +80,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// In each step a durable actor is asked with that chance.
+    /// Runs until `is_over` holds. In each step, it asks a durable actor with a probability of `percent`.
     fn put_until(&mut self, percent: u64, is_over: impl Fn(&Self) -> bool) -> Result<(), String> {
         let until = self.now + AGREES;
         while !is_over(self) {
@@ -93,7 +93,7 @@ impl ConventionWorld {
             }
             let (asker, key) =
                 (self.random.below(3) as usize, SAVERS.start + self.random.below(SAVERS.end - SAVERS.start));
-            // Not those that retire after each message: they would not keep up.
+            // This skips the actors that retire after each message, because they could not keep up.
             if self.random.chance(percent) && key % 3 != 2 {
                 self.put(asker, key);
             }
@@ -119,7 +119,7 @@ impl ConventionWorld {
             .collect()
     }
 
-    /// It prepares, waits for its turn, steps over, is done.
+    /// Returns a host's phase in a rollout: preparing, waiting for its turn, switching or done.
     fn phase(&self, host: usize, attempt: u64) -> Option<u64> {
         Some(self.record(host)).filter(|record| record.attempts == attempt)?;
         let duty = self.machines[host]

@@ -8,14 +8,14 @@ use odeon_protocol::peer::{PeerReply, PeerRequest, Renewal, Renewed};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
-/// What a leader has answered.
+/// The replies of a leader.
 type DiskAnswers = Arc<Mutex<Vec<PeerReply>>>;
 
-/// For another leader to let a host in, and for that one to ask for its lease.
+/// The time for another leader to admit a host, and for that host to request its lease.
 const CUT_OFF: Duration = Duration::from_secs(15);
 
 impl ConventionWorld {
-    /// Each host in turn loses its disk, and comes back as a new one.
+    /// Each host in turn loses its disk and rejoins as a new host.
     pub(in crate::convention) fn disks_lost(&mut self) -> Result<(), String> {
         self.form()?;
         for host in 0..self.machines.len() {
@@ -24,7 +24,7 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// A host loses its disk while nothing else is broken, and comes back as a new one.
+    /// A host loses its disk while no other fault is active, and rejoins as a new host.
     pub(super) fn lose_disk(&mut self, host: usize) -> Result<(), String> {
         self.tell(format!("h{} has lost its disk", host + 1));
         *self.report.faults.entry(ConventionFault::LostDisk).or_default() += 1;
@@ -39,8 +39,8 @@ impl ConventionWorld {
         self.until_agreed(AGREES)
     }
 
-    /// A leader is cut off, so that it knows neither who leads next nor who is let in meanwhile: it does not tell a host that was
-    /// that it is no member.
+    /// A leader is cut off, so it learns of neither its successor nor a newly admitted host. It must not tell that host
+    /// that it is not a member.
     pub(in crate::convention) fn let_in_past_a_former_leader(&mut self) -> Result<(), String> {
         self.form()?;
         let led = self.who_leads().ok_or("nobody leads")?;
@@ -68,7 +68,7 @@ impl ConventionWorld {
         self.until_agreed(AGREES)
     }
 
-    /// A host renews its lease with another one, as with its leader.
+    /// Sends a lease renewal to another host, as if that host were the leader.
     fn renew_with(&self, host: usize, leader: usize, answers: &DiskAnswers) {
         let (leader, answers) = (self.machines[leader].key().node(), answers.clone());
         self.machines[host].within(|handle| {
@@ -81,7 +81,7 @@ impl ConventionWorld {
         });
     }
 
-    /// A machine that is down gets an empty disk, and is to be let in as a new host.
+    /// Gives a stopped machine an empty disk, so that it has to be admitted as a new host.
     pub(super) fn replace_disk(&mut self, host: usize) -> Newcomer {
         let was = self.machines[host].key().node();
         self.machines[host].wipe();

@@ -13,7 +13,7 @@ impl ConventionWorld {
         self.quiet = true;
         self.form()?;
         self.idle_for(300)?;
-        // One host is drained and restarted; the others ask.
+        // One host is drained and restarted while the others send asks.
         let leaving = self.random.below(3) as usize;
         let (askers, host) = ([(leaving + 1) % 3, (leaving + 2) % 3], self.machines[leaving].name());
         self.put_for(1000, &askers)?;
@@ -65,7 +65,7 @@ impl ConventionWorld {
         (0..millis / 2).try_for_each(|_| self.step())
     }
 
-    /// For so long these hosts ask durable actors, of which one is moved now and then.
+    /// Makes these hosts ask durable actors for `millis`, and occasionally moves one of the actors.
     pub(super) fn put_for(&mut self, millis: u64, askers: &[usize]) -> Result<(), String> {
         let until = self.now + Duration::from_millis(millis);
         while self.now < until {

@@ -7,11 +7,11 @@ use odeon_node::convention::ConventionHandle;
 use odeon_protocol::{Boot, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
-/// For names to be used, and children to be born.
+/// The time for names to be used and children to be created.
 const LIVES: Duration = Duration::from_secs(5);
-/// Children live for less.
+/// The length of the partition. It exceeds the lifetime of a child.
 const UNHEARD: Duration = Duration::from_secs(8);
-/// For an agent to see what its copy of the directory has learnt.
+/// The time for an agent to react to a change in its view of the directory.
 const NEWS: Duration = Duration::from_millis(40);
 
 impl ConventionWorld {
@@ -35,8 +35,8 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// An agent stands still for as long as it may, and is given up as it wakes. Nobody takes up a link again that was closed
-    /// for that: it would forget what it has taken.
+    /// An agent is frozen for the maximum time, and is declared dead as it resumes. A link that was closed for this
+    /// reason must not be reopened, because the new link would not know which messages were already accepted.
     pub(in crate::convention) fn wakes_too_late(&mut self) -> Result<(), String> {
         self.form()?;
         self.pass(LIVES)?;
@@ -57,7 +57,7 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// `closed` are the machines that had no link any more to that start when they knew that it was over.
+    /// `closed` has the machines that had no link to the incarnation when they knew that it was dead.
     fn links_stay_closed(&self, start: (NodeId, Boot), closed: &mut BTreeSet<usize>) -> Result<(), String> {
         for (number, machine) in self.machines.iter().enumerate() {
             let is_over = machine.within(|handle| handle.directory(|all| !all.boot_lives(start.0, start.1)));
@@ -66,7 +66,7 @@ impl ConventionWorld {
             if is_over != Some(true) {
                 closed.remove(&number);
             } else if to_start.peek().is_none() {
-                // One whose connection had begun before is closed at the next look.
+                // A link whose connection was already being set up is closed at the agent's next check.
                 closed.insert(number);
             } else if closed.contains(&number) && to_start.any(|link| link.connected) {
                 return Err(format!("{} takes up a link to a start that is over", machine.name()));
@@ -75,7 +75,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// Agents end and start again at once. What is sent to them goes to their new starts as soon as these are known.
+    /// Agents are killed and restart immediately. Messages must go to the new incarnations as soon as those are known.
     pub(in crate::convention) fn starts_again_at_once(&mut self) -> Result<(), String> {
         self.form()?;
         for _ in 0..self.machines.len() {

@@ -4,13 +4,13 @@ use super::{AGREES, ConventionWorld};
 use crate::convention::{checks::may_run, faults::ConventionFault, world::breaking::Lasting};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// For names to be granted before everything ends.
+/// The time for names to be granted before all hosts are killed.
 const LIVES: Duration = Duration::from_secs(10);
 /// Longer than any run.
 const FAR: Duration = Duration::from_secs(3600);
 
 impl ConventionWorld {
-    /// Nobody reaches anybody for a while.
+    /// Cuts all hosts off from each other for `lasts`.
     pub(in crate::convention) fn outage(&mut self, lasts: Duration) -> Result<(), String> {
         self.form()?;
         let until = self.now + lasts;
@@ -23,7 +23,7 @@ impl ConventionWorld {
         self.until_agreed(AGREES)
     }
 
-    /// Every packet takes 80 ms, from the first one on: nobody loses a lease, and somebody leads all the time.
+    /// Every packet takes 80 ms from the start. No host may lose its lease, and the leader must not change.
     pub(in crate::convention) fn far_apart(&mut self) -> Result<(), String> {
         let far = |host| Lasting { fault: ConventionFault::Late, host, other: 1, until: self.now + FAR };
         self.lasting.extend((0..self.machines.len()).map(far).collect::<Vec<_>>());
@@ -40,7 +40,8 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// One host and the leader do not reach each other for a while, and all others reach both: nobody loses anything.
+    /// One host and the leader cannot reach each other for `lasts`, but all others reach both. No host may lose its
+    /// lease or its names.
     pub(in crate::convention) fn cut_from_leader(&mut self, lasts: Duration) -> Result<(), String> {
         self.form()?;
         let leader = self.who_leads().ok_or("nobody leads")?;
@@ -59,7 +60,7 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// Every machine is killed, or loses its power, and starts again so much later, in any order.
+    /// Every machine is killed or loses power. They restart after `lasts`, in random order.
     pub(in crate::convention) fn down_and_up(&mut self, lasts: Duration) -> Result<(), String> {
         self.form()?;
         let until = self.now + LIVES;
@@ -93,7 +94,7 @@ impl ConventionWorld {
         self.all_answer(AGREES)
     }
 
-    /// The names that the first host knows.
+    /// Returns the names that the first host knows.
     fn declared(&self) -> BTreeSet<Arc<str>> {
         let names = |machine: &super::SimulatedHost| {
             machine.within(|handle| handle.directory(|all| all.names().map(|name| name.name.clone()).collect()))

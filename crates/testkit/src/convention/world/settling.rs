@@ -12,11 +12,11 @@ use crate::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// Tells before each ask once nothing is broken.
+/// The number of tells before each ask, after all faults have healed.
 const TELLS: u64 = 2;
 
 impl ConventionWorld {
-    /// Until a host that has lost its disk is let in again, if there is one.
+    /// Waits until a host that has lost its disk is admitted again, if there is one.
     pub(super) fn until_nobody_is_new(&mut self) -> Result<(), String> {
         let until = self.now + AGREES;
         while let Some(newcomer) = &self.newcomer {
@@ -28,12 +28,12 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// Until every host runs, holds its lease, and knows the same as all others.
+    /// Waits until every host is running, holds its lease and agrees with all others.
     pub(super) fn until_agreed(&mut self, within: Duration) -> Result<(), String> {
         self.until_none(within, "there is no agreement", disagreement)
     }
 
-    /// Until a look finds nothing wrong any more.
+    /// Waits until `wrong` finds no problem.
     fn until_none(
         &mut self,
         within: Duration,
@@ -52,15 +52,15 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// Every name is asked on every host: each answers, and then nothing is outstanding.
+    /// Asks every name from every host. Each must reply, and no message may remain outstanding.
     pub(super) fn all_answer(&mut self, within: Duration) -> Result<(), String> {
         self.quiet = true;
         stage::calm();
         self.until_nothing_is_open(within)?;
-        // Though nobody asks for it.
+        // The actors must start without being sent a message.
         self.until_none(within, "the actor of a name does not live", without_bearer)?;
-        // Until every controller has seen the last change, too, and a troupe whose member did not start while things broke
-        // no longer rests, which takes a second.
+        // Wait until every controller has seen the last change, and until the one-second backoff has expired for a
+        // troupe whose member failed to start during the faults.
         for _ in 0..550 {
             self.step()?;
         }
@@ -82,7 +82,7 @@ impl ConventionWorld {
         }
     }
 
-    /// By what was seen, and by what all processes of the run have counted.
+    /// Checks that every message has an outcome, both in the observed events and in the counters of all processes.
     fn every_message_has_ended(&self) -> Result<(), String> {
         self.checks.ledger.all_have_ended(&self.pids())?;
         let mut processes = stage::take_ended();
@@ -118,7 +118,7 @@ impl ConventionWorld {
         }
     }
 
-    /// The worker processes that live.
+    /// Returns the ids of the running worker processes.
     pub(super) fn pids(&self) -> BTreeSet<u32> {
         self.machines.iter().flat_map(SimulatedHost::pids).collect()
     }

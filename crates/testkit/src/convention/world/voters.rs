@@ -8,11 +8,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// The zones of the hosts.
 const ZONES: [&str; 4] = ["a", "a", "b", "c"];
-/// A silent voter of three keeps its vote so long.
+/// One of three voters keeps its vote if it is silent for this long.
 const SHORT: Duration = Duration::from_secs(8);
-/// It is replaced by then.
+/// A silent voter is replaced within this time.
 const LONG: Duration = Duration::from_secs(14);
-/// A change of voters takes no longer where nothing else happens.
+/// The maximum time for a change of voters without other faults.
 const CHANGE: Duration = Duration::from_secs(2);
 
 impl ConventionWorld {
@@ -52,7 +52,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// The disk of a voter is full: its vote goes to the host that stands by, and it stands by itself once there is room.
+    /// A voter's disk is full. A standby must replace it, and it must become a standby itself once it has space.
     pub(in crate::convention) fn voter_full(&mut self) -> Result<(), String> {
         self.form()?;
         let full = self.a_follower()?;
@@ -69,18 +69,18 @@ impl ConventionWorld {
         }
     }
 
-    /// Something for the log.
+    /// Proposes a command, so that the log has to be written.
     fn write(&self) {
         let leader = self.machines.iter().find(|machine| Some(machine.name()) == self.leader);
         let write = |handle: &odeon_node::convention::ConventionHandle| {
             let handle = handle.clone();
-            // Who was cut off answers nothing.
+            // A leader that was cut off does not reply.
             tokio::spawn(async move { drop(handle.propose(Command::RevokeToken { token: TokenId(1) }).await) });
         };
         leader.map(|machine| machine.within(write));
     }
 
-    /// The hosts that vote, as their leader says.
+    /// Returns the voters, according to the leader.
     fn voters(&self) -> BTreeSet<usize> {
         let leader = self.machines.iter().find(|machine| Some(machine.name()) == self.leader);
         let voters = leader.and_then(|machine| machine.within(|handle| handle.status().voters)).unwrap_or_default();
@@ -92,7 +92,7 @@ impl ConventionWorld {
             .collect()
     }
 
-    /// A voter that does not lead.
+    /// Chooses a voter that is not the leader.
     fn a_follower(&mut self) -> Result<usize, String> {
         let mut followers = self.voters();
         followers.retain(|host| Some(self.machines[*host].name()) != self.leader);
@@ -121,7 +121,7 @@ impl ConventionWorld {
         Ok(())
     }
 
-    /// An even number votes only while a change is under way.
+    /// Checks that the number of voters is even only during a change.
     fn watch_voters(&mut self) -> Result<(), String> {
         let voters = self.voters();
         if voters.is_empty() || voters.len() % 2 == 1 {

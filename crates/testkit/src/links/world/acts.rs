@@ -51,10 +51,10 @@ impl LinksWorld {
         }
     }
 
-    /// Whether word from another host reaches this one now.
+    /// Returns whether news about the host `of` can reach the host `node` now.
     fn hears(&self, node: NodeId, of: NodeId) -> bool {
         let pipe = &self.pipes[&(node.min(of), node.max(of))];
-        // A host that is gone says nothing, but its end is known.
+        // A host that is down sends nothing, but its loss becomes known.
         !self.hosts[&of].up || self.hosts[&node].up && !pipe.is_cut(self.now)
     }
 
@@ -95,7 +95,7 @@ impl LinksWorld {
         }
     }
 
-    /// What is going on now.
+    /// Returns the current phases.
     fn phases(&mut self) -> Vec<FaultPhase> {
         PHASES.into_iter().filter(|phase| self.is_in(*phase)).collect()
     }
@@ -116,7 +116,7 @@ impl LinksWorld {
         }
     }
 
-    /// Injects a fault once that is going on. What does not come by itself is brought about.
+    /// Injects a fault once the phase occurs. It provokes the phases that do not occur by themselves.
     fn wait_for(&mut self, fault: LinksFault, phase: FaultPhase, at_last: Time) {
         if self.now >= at_last || self.is_in(phase) {
             return self.inject(fault);
@@ -213,7 +213,7 @@ impl LinksWorld {
     }
 
     fn kill_host(&mut self, node: NodeId) {
-        // One at a time, as with three voters.
+        // Only one host is down at a time, as three voters tolerate.
         if self.hosts.values().any(|host| !host.up) {
             return;
         }
@@ -234,7 +234,7 @@ impl LinksWorld {
             let soon = self.soon();
             self.later(DEAD.min(back) + soon, LinksAction::HostDead(other, node, boot));
         }
-        // Its names are free once its lease is over.
+        // Its names are freed when its lease expires.
         let names: Vec<_> = self.directory.names.iter().map(|(key, name)| (key.clone(), name.clone())).collect();
         for (key, name) in names {
             if let Some((.., place)) = name.place.at().filter(|(at, ..)| *at == node) {
@@ -287,7 +287,7 @@ impl LinksWorld {
         }
     }
 
-    /// A grant that was lost with its host.
+    /// Revokes a grant that was lost with its host.
     pub(super) fn free(&mut self, key: &Arc<str>, epoch: u64) {
         if let Some(name) = self.directory.names.get_mut(key).filter(|name| name.epoch == epoch) {
             name.place = ReceiverPlace::Dormant;

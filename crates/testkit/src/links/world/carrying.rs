@@ -5,7 +5,7 @@ use odeon_protocol::limits::LANES;
 use odeon_transport::quic::Lanes;
 
 impl LinksWorld {
-    /// Moves what is due between hosts. Whether anything happened.
+    /// Moves the due data between hosts, and returns whether anything happened.
     pub(super) fn carry(&mut self) -> bool {
         let mut moved = false;
         let mut pipes = std::mem::take(&mut self.pipes);
@@ -49,7 +49,7 @@ impl LinksWorld {
             return false;
         }
         let now = self.now;
-        // An agent that pauses reads it afterwards: of a stream nothing is left out.
+        // A frozen agent reads the data when it resumes, because a stream has no gaps.
         let is_due = |to: usize, at| at <= now && (self.awake(ends[to]) || !self.hosts[&ends[to]].up);
         let (due, rest): (Vec<_>, Vec<_>) =
             std::mem::take(&mut pipe.late).into_iter().partition(|late| is_due(late.0, late.1));
@@ -68,7 +68,7 @@ impl LinksWorld {
         moved
     }
 
-    /// What has arrived at an end.
+    /// Delivers the data that has arrived at an end.
     fn receive(&self, ends: [NodeId; 2], end: usize, pipe: &mut AgentPipe) -> bool {
         let now = self.now;
         let lanes = &self.hosts[&ends[end]].lanes[&ends[1 - end]];
@@ -93,7 +93,7 @@ impl LinksWorld {
         moved
     }
 
-    /// What an end has to send.
+    /// Sends the data that an end has queued.
     fn send(&mut self, lanes: &Lanes, to: usize, pipe: &mut AgentPipe) -> bool {
         let (now, end) = (self.now, 1 - to);
         let mut moved = false;
@@ -114,7 +114,7 @@ impl LinksWorld {
         moved
     }
 
-    /// Dials where there is no connection, breaks those that are silent, tells of long absences.
+    /// Dials missing connections, times out silent ones, and reports long disconnections.
     pub(super) fn tend_pipes(&mut self) {
         let mut pipes = std::mem::take(&mut self.pipes);
         for (pair, pipe) in &mut pipes {
@@ -166,7 +166,7 @@ impl LinksWorld {
     }
 }
 
-/// Frames in a batch.
+/// Counts the frames in a batch.
 fn count(mut bytes: &[u8]) -> u64 {
     let mut frames = 0;
     while let Some((head, _)) = bytes.split_first_chunk::<4>() {

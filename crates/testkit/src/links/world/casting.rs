@@ -6,7 +6,7 @@ use super::{
 };
 use std::{future::Future, pin::pin, sync::Arc};
 
-/// What a sender is to do.
+/// The task of a sender.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SendOrder {
     pub(super) from: u32,
@@ -19,7 +19,7 @@ pub(super) struct SendOrder {
 }
 
 impl LinksWorld {
-    /// Receivers, and senders with their tasks.
+    /// Creates the receivers, and the senders with their tasks.
     pub(super) fn cast(&mut self) {
         let nodes = self.nodes();
         for receiver in 0..RECEIVERS {
@@ -47,7 +47,7 @@ impl LinksWorld {
             let count = (left / (senders - from)).max(1);
             left = left.saturating_sub(count);
             let to = self.random.below(u64::from(RECEIVERS)) as u32;
-            // In bursts, each as fast as may be, or one by one over the whole time.
+            // A sender either sends in fast bursts, or spreads its messages over the whole run.
             let gap_us = if self.random.chance(60) { span / count } else { self.random.below(2_000) };
             let rest_every = if self.random.chance(50) { 100 + self.random.below(400) } else { 0 };
             let ask_every = if self.random.chance(30) { 2 + self.random.below(9) } else { 0 };
@@ -72,7 +72,7 @@ impl LinksWorld {
         self.later(Duration::from_millis(500), LinksAction::Tick);
     }
 
-    /// Starts a sender, who begins once it lives.
+    /// Starts a sender, which begins its task once it is running.
     fn hire(&mut self, node: NodeId, worker: WorkerId, order: SendOrder) {
         stage::with(|stage| stage.log.begin((order.from, order.to)));
         self.orders.insert(order.from, order);
@@ -81,7 +81,7 @@ impl LinksWorld {
         self.later(Duration::from_millis(3), LinksAction::Begin(node, worker, source, order));
     }
 
-    /// Has a new worker go on with what the senders of a lost one had to do.
+    /// Makes a new worker continue the tasks of lost senders.
     pub(super) fn hire_for_orphans(&mut self, node: NodeId, worker: WorkerId) {
         for order in std::mem::take(&mut self.orphans) {
             let from = self.orders.len() as u32;
@@ -89,7 +89,7 @@ impl LinksWorld {
         }
     }
 
-    /// These senders are gone.
+    /// Records that these senders were lost, and keeps their remaining tasks.
     pub(super) fn orphan(&mut self, sources: &[u32]) {
         stage::with(|stage| stage.log.over(sources));
         let orders = sources.iter().filter_map(|source| self.orders.get(source).copied()).collect::<Vec<_>>();
@@ -126,7 +126,7 @@ impl LinksWorld {
         let mut told = pin!(source.tell(go).into_future());
         let told = told.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         if !matches!(told, std::task::Poll::Ready(Ok(()))) {
-            // Its process pauses: it has not started yet.
+            // The sender has not started yet, because its process is frozen.
             self.later(Duration::from_millis(3), LinksAction::Begin(node, id, place, order));
         }
     }

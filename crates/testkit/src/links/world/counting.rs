@@ -5,12 +5,12 @@ use crate::balance::{CountedProcess, Life, balance};
 use odeon_protocol::{Boot, NodeId, WorkerId};
 
 impl LinksWorld {
-    /// A process is about to be over: it has counted what it will have counted.
+    /// Records the final counters of a process that is about to exit.
     pub(super) fn note_counts(&mut self, (node, boot): (NodeId, Boot), id: WorkerId, worker: &LinksWorker) {
         self.ended.push(process((node, boot), id, worker, Life::Ended));
     }
 
-    /// What does not add up at rest.
+    /// Returns the imbalances of the counters, once the simulation is quiescent.
     pub(super) fn unbalanced(&self) -> Vec<String> {
         let mut all = self.ended.clone();
         for host in self.hosts.values() {
