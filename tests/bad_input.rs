@@ -20,7 +20,7 @@ fn refused(convention: &Convention, args: &[&str], says: &[&str]) {
 }
 
 #[test]
-fn tokens_that_do_not_fit() {
+fn invalid_tokens_are_refused() {
     let convention = Convention::one(&[]);
     let other = Convention::one(&[]);
     let (here, foreign) = (convention.agents[0].quic.as_str(), other.token("member"));
@@ -40,7 +40,7 @@ fn tokens_that_do_not_fit() {
 
 /// Covers each way in which a token of this cluster becomes invalid, and an address that belongs to another cluster.
 #[test]
-fn tokens_that_are_over_and_an_address_of_another_convention() {
+fn spent_tokens_and_an_address_of_another_cluster_are_refused() {
     let mut convention = Convention::one(&[]);
     let other = Convention::one(&[]);
     let (here, foreign) = (convention.agents[0].quic.clone(), other.agents[0].quic.clone());
@@ -67,7 +67,7 @@ fn tokens_that_are_over_and_an_address_of_another_convention() {
 }
 
 #[test]
-fn what_is_typed_goes_over_the_environment() {
+fn flags_override_the_environment() {
     let convention = Convention::one(&[]);
     let directory = tempfile::tempdir().expect("a directory");
     let odeon = |variable: &str, args: &[&str]| {
@@ -89,7 +89,7 @@ fn what_is_typed_goes_over_the_environment() {
 }
 
 #[test]
-fn a_variable_that_is_set_to_nothing_says_nothing() {
+fn an_empty_variable_is_ignored() {
     let help = crate::harness::odeon(&["agent", "--help"]).out;
     let variables: Vec<_> = help.split("env: ").skip(1).filter_map(|rest| rest.split(['=', ']', ',']).next()).collect();
     assert!(variables.contains(&"ODEON_HTTP") && variables.len() > 10, "{variables:?}");
@@ -102,7 +102,7 @@ fn a_variable_that_is_set_to_nothing_says_nothing() {
 }
 
 #[test]
-fn an_http_token_that_cannot_be_read_is_named() {
+fn an_unreadable_http_token_is_reported() {
     let convention = Convention::one(&[]);
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("token");
@@ -140,13 +140,13 @@ fn a_port_in_use_and_a_foreign_data_directory() {
 }
 
 #[test]
-fn neither_state_nor_bootstrap_forms_no_convention() {
+fn an_agent_without_data_or_bootstrap_forms_no_cluster() {
     let convention = Convention::one(&[]);
     refused(&convention, &[], &["--bootstrap", "--join"]);
 }
 
 #[test]
-fn a_host_that_lost_its_data_forms_no_second_convention() {
+fn a_host_that_lost_its_data_forms_no_second_cluster() {
     let convention = Convention::one(&[]);
     let directory = tempfile::tempdir().expect("a directory");
     let kept = directory.path().join("voter");
@@ -180,7 +180,7 @@ fn workers_that_cannot_run() {
 }
 
 #[test]
-fn garbage_on_the_sockets_harms_nobody() {
+fn garbage_on_the_sockets_is_harmless() {
     let convention = Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8")]);
     let host = &convention.agents[0];
     host.odeon(&["create", "probe.counter", "--name", "c1"]);

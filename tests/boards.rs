@@ -40,7 +40,7 @@ impl Game {
         let players = created["address"].as_str().expect("an address").to_owned();
         let game = Self { players, per_second: play["per_second"].as_u64().unwrap_or(0) };
         game.ask(convention, "Play", &play.to_string());
-        game.goes_on(convention);
+        game.await_progress(convention);
         game
     }
 
@@ -49,7 +49,7 @@ impl Game {
     }
 
     /// Waits until another half second of scores has been acknowledged.
-    pub(crate) fn goes_on(&self, convention: &Convention) {
+    pub(crate) fn await_progress(&self, convention: &Convention) {
         let answered = || self.ask(convention, "Progress", "{}").as_u64().expect("a number");
         let wanted = answered() + self.per_second / 2;
         wait_for("scores to be answered", || (answered() > wanted).then_some(()));
@@ -58,7 +58,7 @@ impl Game {
     /// Ends the load, checks that no score was counted twice, and returns the `probe.Played` report.
     #[expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
     pub(crate) fn finish(self, convention: &Convention, what: &str) -> Value {
-        self.goes_on(convention);
+        self.await_progress(convention);
         let played = self.ask(convention, "Finish", "{}");
         println!("{what}: {played}");
         assert_eq!(played["twice"], 0, "{what}: {played}");
@@ -67,7 +67,7 @@ impl Game {
 
     /// Ends the load, and checks that no score failed or is missing.
     #[track_caller]
-    pub(crate) fn finish_whole(self, convention: &Convention, what: &str) {
+    pub(crate) fn finish_without_loss(self, convention: &Convention, what: &str) {
         let played = self.finish(convention, what);
         assert!(played["failed"] == 0 && played["lost"] == 0, "{what}: {played}");
     }

@@ -23,7 +23,7 @@ fn says(agent: &Agent, text: &str) {
 
 #[test]
 #[ignore = "needs an executable of another protocol version: .ci/long mixed-builds"]
-fn a_host_of_another_protocol_version_is_told_so() {
+fn a_host_of_another_protocol_version_gets_a_clear_error() {
     let apart = build("ODEON_APART", "next-protocol");
     let mut convention = Convention::start(2, &[]);
     let (peer, token) = (convention.agents[0].quic.clone(), convention.token("voter"));
@@ -51,7 +51,7 @@ fn a_host_of_another_protocol_version_is_told_so() {
 
 #[test]
 #[ignore = "needs an executable with short-lived certificates: .ci/long mixed-builds"]
-fn a_convention_whose_certificates_have_run_out_forms_again() {
+fn a_cluster_with_expired_certificates_forms_again() {
     let brief = build("ODEON_NEXT", "next-level,brief-certificates");
     let probe = executable("probe");
     let worker = ["--worker", probe.to_str().expect("UTF-8")];

@@ -25,7 +25,7 @@ fn printed(lines: &Receiver<String>, what: &str, wanted: impl Fn(&Value) -> bool
 
 /// This takes less than a second, which `tests/namespaces/capabilities.rs` measures.
 #[test]
-fn what_is_set_on_one_host_is_seen_on_another() {
+fn a_capability_set_on_one_host_is_seen_on_another() {
     let convention = probe_on(2);
     let [one, two] = &convention.agents[..] else { panic!("two agents") };
     let (_watches, lines) = two.follow(&["hosts", "--watch", "--json"]);
@@ -52,7 +52,7 @@ fn what_is_set_on_one_host_is_seen_on_another() {
 }
 
 #[test]
-fn a_change_that_does_not_fit_changes_nothing() {
+fn an_invalid_change_has_no_effect() {
     let convention = Convention::one(&["--capability", "gpu=2"]);
     let host = &convention.agents[0];
     for (words, code, says) in [
@@ -70,7 +70,7 @@ fn a_change_that_does_not_fit_changes_nothing() {
 }
 
 #[test]
-fn children_that_no_longer_fit_are_stopped_and_their_parent_is_told_why() {
+fn children_with_unmet_requirements_stop_and_their_parent_gets_the_cause() {
     let convention = probe_on(2);
     let [one, two] = &convention.agents[..] else { panic!("two agents") };
     change(two, &["set", "ssd"]);
@@ -96,7 +96,7 @@ fn children_that_no_longer_fit_are_stopped_and_their_parent_is_told_why() {
 }
 
 #[test]
-fn a_name_that_no_longer_fits_goes_to_a_host_that_does_or_waits_for_one() {
+fn a_name_with_unmet_requirements_moves_or_waits_for_a_suitable_host() {
     let mut convention = probe_on(3);
     let [one, two, three] = &mut convention.agents[..] else { panic!("three agents") };
     let live_on = |three: &Agent, host: &str| {
@@ -130,7 +130,7 @@ fn a_name_that_no_longer_fits_goes_to_a_host_that_does_or_waits_for_one() {
 }
 
 #[test]
-fn a_creation_that_waits_goes_on_when_a_host_fits() {
+fn a_waiting_creation_continues_once_a_host_is_suitable() {
     let convention = probe_on(2);
     let [one, two] = &convention.agents[..] else { panic!("two agents") };
     let patient = ["create", "probe.echo", "--requires", "gpu >= 1", "--wait", "60s"];
@@ -152,7 +152,7 @@ fn a_creation_that_waits_goes_on_when_a_host_fits() {
 }
 
 #[test]
-fn a_file_read_again_changes_capabilities_and_nothing_else() {
+fn reloading_the_configuration_changes_only_capabilities() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("odeon.toml");
     let write = |text: &str| fs::write(&file, text).expect("a file");

@@ -27,7 +27,7 @@ fn at(offset: &str, directory: &Path) -> PathBuf {
 
 #[test]
 #[ignore = "needs faketime: .ci/run clocks"]
-fn a_host_whose_clock_is_wrong_is_told_both_times() {
+fn the_error_for_a_wrong_clock_shows_both_times() {
     let scripts = tempfile::tempdir().expect("a directory");
     let convention = Convention::one(&[]);
     let (peer, token) = (convention.agents[0].quic.clone(), convention.token("voter"));
@@ -50,7 +50,7 @@ fn a_host_whose_clock_is_wrong_is_told_both_times() {
 
 #[test]
 #[ignore = "needs faketime: .ci/run clocks"]
-fn a_convention_that_was_off_for_three_days_forms_again() {
+fn a_cluster_that_was_off_for_three_days_forms_again() {
     let scripts = tempfile::tempdir().expect("a directory");
     let probe = executable("probe");
     let worker = ["--worker", probe.to_str().expect("UTF-8")];

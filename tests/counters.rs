@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 const COUNT: u64 = 2000;
 
 /// The maximum number of polls of the counters. Each poll runs six commands.
-const LOOKS: u32 = 200;
+const POLLS_MAX: u32 = 200;
 
 /// The last reported counters of each worker, by host and process id.
-type Told = BTreeMap<(String, u64), Counts>;
+type Reported = BTreeMap<(String, u64), Counts>;
 
 fn three() -> Convention {
     Convention::start(3, &["--worker", executable("probe").to_str().expect("UTF-8")])
@@ -49,16 +49,16 @@ fn counts_of(messages: &Value) -> Counts {
 }
 
 /// Returns the last reported counters of the workers on all hosts.
-fn told(convention: &Convention) -> Told {
-    let mut told = Told::new();
+fn reported(convention: &Convention) -> Reported {
+    let mut reported = Reported::new();
     for host in &convention.agents {
         for worker in host.json(&["workers"]).as_array().expect("a list") {
             if let (Some(pid), false) = (worker["pid"].as_u64(), worker["messages"].is_null()) {
-                told.insert((host.name.clone(), pid), counts_of(&worker["messages"]));
+                reported.insert((host.name.clone(), pid), counts_of(&worker["messages"]));
             }
         }
     }
-    told
+    reported
 }
 
 fn client_messages(convention: &Convention) -> u64 {
@@ -67,13 +67,13 @@ fn client_messages(convention: &Convention) -> u64 {
 }
 
 /// Returns the balance of the workers on all hosts, once `done` confirms that they have reported everything.
-fn at_rest(convention: &Convention, ended: &[CountedProcess], done: impl Fn(&Balance) -> bool) -> Balance {
+fn quiescent_balance(convention: &Convention, ended: &[CountedProcess], done: impl Fn(&Balance) -> bool) -> Balance {
     let mut last = None;
     // Processes report about once a second. Keep the last result, so that a failure shows which counts were missing.
-    for _ in 0..LOOKS {
-        let lives = told(convention).into_iter().map(|((host, pid), counts)| CountedProcess {
+    for _ in 0..POLLS_MAX {
+        let lives = reported(convention).into_iter().map(|((host, pid), counts)| CountedProcess {
             name: format!("worker of {host}, pid {pid}"),
-            life: Life::Lives,
+            life: Life::Running,
             counts,
         });
         let all: Vec<_> = lives.chain(ended.iter().cloned()).collect();
@@ -102,7 +102,7 @@ fn the_messages_of_three_hosts_add_up() {
     assert_eq!((&sent["accepted"], &sent["returned"]), (&json!(50), &json!(50)), "{sent}");
     // Each relay sent one ask after its tells. The last ask found no receiver.
     let accepted = 2 * (COUNT + 1) + 51;
-    let found = at_rest(&convention, &[], |found| found.sum.accepted == accepted);
+    let found = quiescent_balance(&convention, &[], |found| found.sum.accepted == accepted);
     assert_eq!(
         (found.sum.handled, found.sum.all_returned(), found.sum.unsettled),
         (2 * (COUNT + 1), 51, 0),
@@ -112,15 +112,15 @@ fn the_messages_of_three_hosts_add_up() {
 }
 
 #[test]
-fn the_messages_of_the_living_add_up_after_a_worker_was_killed() {
+fn the_messages_of_surviving_workers_add_up_after_a_kill() {
     let convention = three();
     let one = &convention.agents[0];
     let sequence = create(one, "probe.sequence", "h2");
     let relay_one = create(one, "probe.relay", "h1");
     assert_eq!(relay(one, &relay_one, &sequence, COUNT)["accepted"], json!(COUNT));
-    let before = at_rest(&convention, &[], |found| found.sum.accepted == COUNT + 1);
+    let before = quiescent_balance(&convention, &[], |found| found.sum.accepted == COUNT + 1);
     assert_eq!(before.sum.handled, COUNT + 1);
-    let victim = told(&convention).into_iter().find(|((host, _), _)| host == "h2").expect("a worker of h2");
+    let victim = reported(&convention).into_iter().find(|((host, _), _)| host == "h2").expect("a worker of h2");
     let ((host, pid), counts) = victim;
     kill(pid);
     wait_for("the worker to die", || (!alive(pid)).then_some(()));
@@ -129,7 +129,7 @@ fn the_messages_of_the_living_add_up_after_a_worker_was_killed() {
     assert_eq!((&sent["accepted"], lost + back), (&json!(100), 100), "{sent}");
     let name = format!("worker of {host}, pid {pid}");
     let ended = [CountedProcess { name: name.clone(), life: Life::Silent, counts }];
-    let found = at_rest(&convention, &ended, |found| found.sum.accepted >= COUNT + 101);
+    let found = quiescent_balance(&convention, &ended, |found| found.sum.accepted >= COUNT + 101);
     assert_eq!(found.silent, [name], "who can no longer say is named");
     let ends = found.sum.all_returned() + found.sum.unsettled;
     assert!(ends >= 100 && found.sum.settled + ends == found.sum.accepted, "{found:?}");

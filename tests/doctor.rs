@@ -9,9 +9,9 @@ pub(crate) const MACHINE: [&str; 5] =
 
 /// The findings of one run of `odeon doctor`, whose exit code was checked against them.
 #[derive(Debug)]
-struct Looked(Vec<(String, bool, String)>);
+struct Diagnosis(Vec<(String, bool, String)>);
 
-impl Looked {
+impl Diagnosis {
     fn at(host: &Agent) -> Self {
         Self::of(&host.odeon(&["doctor", "--json"]), 1)
     }
@@ -30,7 +30,7 @@ impl Looked {
     }
 
     /// Returns the problems, except those that depend on the machine that runs the tests.
-    fn looks(&self) -> Vec<(&str, &str)> {
+    fn problems(&self) -> Vec<(&str, &str)> {
         let wrong = self.0.iter().filter(|(what, ok, _)| !ok && !MACHINE.contains(&what.as_str()));
         wrong.map(|(what, _, text)| (what.as_str(), text.as_str())).collect()
     }
@@ -44,10 +44,10 @@ impl Looked {
 
 /// Waits until a host has no problems, except those of the machine.
 #[track_caller]
-fn well(host: &Agent) -> Looked {
+fn until_healthy(host: &Agent) -> Diagnosis {
     wait_for(&format!("{} to be well", host.name), || {
-        let looked = Looked::at(host);
-        looked.looks().is_empty().then_some(looked)
+        let looked = Diagnosis::at(host);
+        looked.problems().is_empty().then_some(looked)
     })
 }
 
@@ -55,7 +55,7 @@ fn well(host: &Agent) -> Looked {
 fn three_healthy_hosts_and_one_that_is_killed() {
     let mut convention = Convention::start(3, &[]);
     for host in &convention.agents {
-        let looked = well(host);
+        let looked = until_healthy(host);
         assert!(looked.text("udp").starts_with("2 of 2 other hosts responded: h"), "{looked:?}");
         let advertised = looked.text("advertised address");
         assert!(advertised.starts_with(&host.quic) && advertised.contains("from a new port by h"), "{advertised}");
@@ -70,15 +70,15 @@ fn three_healthy_hosts_and_one_that_is_killed() {
 
     convention.agents[2].kill();
     wait_for("the lost host to be named", || {
-        let looked = Looked::at(&convention.agents[0]);
-        let named = looked.looks().iter().any(|(what, text)| *what == "host" && text.starts_with("h3 at "));
+        let looked = Diagnosis::at(&convention.agents[0]);
+        let named = looked.problems().iter().any(|(what, text)| *what == "host" && text.starts_with("h3 at "));
         named.then_some(())
     });
     wait_for("the log to name it", || convention.agents[0].log().contains("host h3 is down").then_some(()));
 }
 
 #[test]
-fn an_advertised_address_that_leads_nowhere_is_seen() {
+fn an_unreachable_advertised_address_is_reported() {
     let mut convention = Convention::one(&[]);
     let token = convention.token("voter");
     convention.spawn(&token, &[]).ready();
@@ -88,18 +88,18 @@ fn an_advertised_address_that_leads_nowhere_is_seen() {
     convention.spawn(&token, &["--advertise", &nowhere]).ready();
     let [one, _, three] = &convention.agents[..] else { panic!("three agents") };
     wait_for("the address to be tried by both others", || {
-        let looked = Looked::at(three);
-        let [("advertised address", text)] = looked.looks()[..] else { return None };
+        let looked = Diagnosis::at(three);
+        let [("advertised address", text)] = looked.problems()[..] else { return None };
         let all = ["h1 dialled", "h2 dialled", &nowhere, "--advertise"].iter().all(|part| text.contains(part));
         all.then_some(())
     });
-    well(one);
+    until_healthy(one);
 }
 
 #[test]
-fn without_an_agent_it_says_how_to_start_one() {
+fn without_an_agent_it_explains_how_to_start_one() {
     let ran = odeon(&["--agent", "/does/not/exist/agent.sock", "doctor", "--json"]);
-    let looked = Looked::of(&ran, 3);
+    let looked = Diagnosis::of(&ran, 3);
     assert!(looked.text("agent").contains("odeon agent --bootstrap"), "{looked:?}");
     assert!(looked.text("data directory").contains("does not exist yet"), "{looked:?}");
 }

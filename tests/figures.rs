@@ -60,7 +60,7 @@ fn asks_and_saves() {
         for kind in ["probe.board.plain/", "probe.board.lazy/", "probe.board/"] {
             let game = Game::of(&convention, &json!({ "prefix": kind, "boards": boards, "at_once": 1, "bytes": 1000 }));
             std::thread::park_timeout(SPAN);
-            game.finish_whole(&convention, &format!("{boards} of {kind}"));
+            game.finish_without_loss(&convention, &format!("{boards} of {kind}"));
         }
     }
     println!("a grant: {:?}", first_ask(&convention, "probe.board.plain/idle"));
@@ -68,7 +68,7 @@ fn asks_and_saves() {
         Game::of(&convention, &json!({ "prefix": "probe.board/", "boards": 10_000, "at_once": 1000, "bytes": 1000 }));
     std::thread::park_timeout(SPAN * 2);
     println!("a grant among saves: {:?}", first_ask(&convention, "probe.board.plain/busy"));
-    game.finish_whole(&convention, "saves");
+    game.finish_without_loss(&convention, "saves");
 }
 
 /// Keeps 20,000 boards of 1 KiB running while sleepers are created and archived. `ODEON_ACTORS` lists the totals at which it measures.
@@ -132,5 +132,5 @@ fn many_actors_get_a_new_version() {
     says(&deploy(&convention.agents[0], "-- board-v2"), true, "version 2 is running");
     println!("deployed in {:?}", began.elapsed());
     memory(&convention, "after");
-    game.finish_whole(&convention, "meanwhile");
+    game.finish_without_loss(&convention, "meanwhile");
 }

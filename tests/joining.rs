@@ -8,7 +8,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn a_token_file_that_is_over_is_waited_for_and_the_doctor_says_so() {
+fn an_agent_waits_for_a_valid_token_file_and_the_doctor_reports_it() {
     let convention = Convention::one(&[]);
     let (name, ip, data) = convention.next_place();
     let (file, here) = (data.with_extension("token"), convention.agents[0].quic.clone());
@@ -31,7 +31,7 @@ fn a_token_file_that_is_over_is_waited_for_and_the_doctor_says_so() {
 }
 
 #[test]
-fn a_host_that_lost_its_data_comes_back_under_its_name() {
+fn a_host_that_lost_its_data_rejoins_under_its_name() {
     let mut convention = Convention::start(3, &[]);
     let (token, peer) = (convention.token("voter"), convention.agents[0].quic.clone());
     let join = ["--join", &peer, "--token", &token];

@@ -5,10 +5,10 @@ use std::{fs, path::Path, process::Command};
 
 #[test]
 fn a_data_directory_of_format_1_opens() {
-    goes_on(copy_of_data("1").path());
+    await_progress(copy_of_data("1").path());
 }
 
-fn goes_on(place: &Path) {
+fn await_progress(place: &Path) {
     let archive = place.join("poll.sqlite");
     let poll = format!("/usr/bin/env POLL_ARCHIVE={} {}", archive.display(), executable("poll").display());
     let probe = executable("probe").display().to_string();

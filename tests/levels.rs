@@ -105,7 +105,7 @@ fn versions(note: &Value) -> Vec<Option<u64>> {
 
 #[test]
 #[ignore = "needs an executable of the next feature level: .ci/long mixed-builds"]
-fn hosts_are_upgraded_one_by_one_and_what_is_new_waits_for_the_last() {
+fn a_new_feature_level_waits_for_the_last_host_of_a_rolling_upgrade() {
     let mut mixed = Mixed::start();
     let (this, next) = (executable("odeon"), mixed.next.clone());
     assert_eq!(mixed.leader(), "h1");

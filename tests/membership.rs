@@ -32,7 +32,7 @@ fn grants(agent: &Agent, name: &str) {
 }
 
 #[test]
-fn who_left_or_was_put_out_stays_out() {
+fn a_host_that_left_or_was_evicted_cannot_rejoin() {
     let mut convention = Convention::start(3, &[]);
     assert_eq!(convention.agents[1].odeon(&["leave"]).code, 0);
     let left = convention.agents[1].ends();
@@ -72,7 +72,7 @@ fn who_left_or_was_put_out_stays_out() {
 }
 
 #[test]
-fn the_only_voter_is_not_let_go_before_another_may_vote() {
+fn the_only_voter_cannot_leave_until_another_host_may_vote() {
     let mut convention = Convention::one(&[]);
     let token = convention.token("member");
     convention.spawn(&token, &[]).ready();
@@ -120,7 +120,7 @@ fn a_witness_votes_and_hosts_no_actors() {
 /// The leaving host's vote is needed until another voter replaces it, or a smaller set of voters has a majority without
 /// it.
 #[test]
-fn who_leaves_while_another_voter_is_down_takes_no_majority_with_it() {
+fn leaving_while_another_voter_is_down_preserves_the_quorum() {
     let probe = probe();
     for leader_leaves in [false, true] {
         let mut convention = Convention::start(3, &["--worker", probe.as_str()]);
@@ -157,7 +157,7 @@ fn a_token_kept_in_a_file_is_replaced_when_it_was_revoked() {
 }
 
 #[test]
-fn a_founder_may_name_others_and_forms_nothing_beside_them() {
+fn a_founder_with_join_addresses_forms_no_second_cluster() {
     let convention = Convention::one(&[]);
     let status = convention.agents[0].json(&["status"]);
     let id = status["convention"].as_str().expect("its id");
@@ -193,7 +193,7 @@ fn a_token_that_cannot_be_written_yet_is_made_once() {
 }
 
 #[test]
-fn without_a_majority_names_are_refused_and_all_else_goes_on() {
+fn without_a_quorum_names_are_refused_and_everything_else_continues() {
     let probe = probe();
     let worker = ["--worker", probe.as_str()];
     let mut convention = Convention::start(3, &worker);
@@ -225,7 +225,7 @@ fn without_a_majority_names_are_refused_and_all_else_goes_on() {
 }
 
 #[test]
-fn everything_is_killed_at_once_and_comes_back() {
+fn a_cluster_restarts_after_all_hosts_are_killed() {
     let probe = probe();
     let worker = ["--worker", probe.as_str()];
     let mut convention = Convention::start(3, &worker);
@@ -259,7 +259,7 @@ fn everything_is_killed_at_once_and_comes_back() {
 }
 
 #[test]
-fn an_agent_that_waits_to_be_let_in_keeps_its_port_and_stops_with_its_input() {
+fn an_agent_awaiting_admission_keeps_its_port_and_stops_on_eof() {
     let mut convention = Convention::one(&[]);
     let token = convention.token("voter");
     convention.agents[0].kill();

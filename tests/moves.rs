@@ -14,9 +14,9 @@ fn roll(convention: &mut Convention, version: u8) {
         assert_eq!(agent.ends().code, 0);
         agent.again(&["--worker", &worker(version)]);
         agent.ready();
-        games[0].goes_on(convention);
+        games[0].await_progress(convention);
     }
-    games.into_iter().for_each(|game| game.finish_whole(convention, &format!("to v{version}")));
+    games.into_iter().for_each(|game| game.finish_without_loss(convention, &format!("to v{version}")));
 }
 
 #[test]
@@ -59,11 +59,11 @@ fn drain_and_move_lose_nothing_under_load() {
     }
     h1.json(&["undrain", "h2"]);
     wait_for("h2 to take names again", || (h1.odeon(&["move", "probe.board.lazy/0", "h2"]).code == 0).then_some(()));
-    game.finish_whole(&convention, "drain");
+    game.finish_without_loss(&convention, "drain");
 }
 
 #[test]
-fn a_drain_ends_nameless_actors_and_leaves_names_that_fit_nowhere_else() {
+fn a_drain_stops_anonymous_actors_and_keeps_names_without_another_suitable_host() {
     let convention =
         Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8"), "--capability", "here=true"]);
     let h1 = &convention.agents[0];

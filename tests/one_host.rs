@@ -32,7 +32,7 @@ fn create_tell_ask_stop() {
 }
 
 #[test]
-fn what_is_not_there_has_its_exit_code() {
+fn invalid_commands_have_specific_exit_codes() {
     let convention = probe_on_one();
     let host = &convention.agents[0];
     let cases: [(&[&str], i32); 9] = [
@@ -67,7 +67,7 @@ fn what_is_not_there_has_its_exit_code() {
 }
 
 #[test]
-fn whoever_watches_ends_with_its_reader() {
+fn a_watching_command_exits_when_its_reader_closes() {
     let convention = probe_on_one();
     let socket = convention.agents[0].data.join("agent.sock");
     let mut command = std::process::Command::new(executable("odeon"));
@@ -81,7 +81,7 @@ fn whoever_watches_ends_with_its_reader() {
 }
 
 #[test]
-fn a_killed_worker_comes_back_and_its_names_with_it() {
+fn a_killed_worker_restarts_with_its_names() {
     let convention = probe_on_one();
     let host = &convention.agents[0];
     host.odeon(&["create", "probe.counter", "--name", "c1"]);
@@ -96,7 +96,7 @@ fn a_killed_worker_comes_back_and_its_names_with_it() {
 }
 
 #[test]
-fn a_worker_that_is_told_to_end_by_others_leaves_its_names_to_the_next() {
+fn an_externally_terminated_worker_leaves_its_names_to_its_successor() {
     let convention = probe_on_one();
     let host = &convention.agents[0];
     // The second has its process to itself.
@@ -116,7 +116,7 @@ fn a_worker_that_is_told_to_end_by_others_leaves_its_names_to_the_next() {
 }
 
 #[test]
-fn a_crash_is_told_to_the_parent_and_touches_nobody_else() {
+fn a_crash_is_reported_to_the_parent_and_affects_no_other_actor() {
     let convention = probe_on_one();
     let host = &convention.agents[0];
     host.odeon(&["run", executable("probe").to_str().expect("UTF-8")]);
@@ -149,7 +149,7 @@ fn a_reply_that_is_too_big_fails_its_ask_and_nothing_else() {
 }
 
 #[test]
-fn an_actor_in_a_process_of_its_own_dies_alone() {
+fn an_actor_in_its_own_process_crashes_alone() {
     let convention = probe_on_one();
     let host = &convention.agents[0];
     host.odeon(&["create", "probe.parent", "--name", "p"]);
@@ -171,7 +171,7 @@ fn an_actor_in_a_process_of_its_own_dies_alone() {
 }
 
 #[test]
-fn an_agents_workers_end_with_it() {
+fn workers_exit_with_their_agent() {
     let mut convention = probe_on_one();
     convention.agents[0].odeon(&["create", "probe.counter", "--name", "c1"]);
     let pid = convention.agents[0].ask("c1", "Get", "")["pid"].as_u64().unwrap();
@@ -189,7 +189,7 @@ fn a_graceful_stop_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_convention_of_one_comes_back_from_its_data() {
+fn a_single_host_restarts_from_its_data() {
     let probe = executable("probe");
     let args = ["--worker", probe.to_str().expect("UTF-8")];
     let mut convention = probe_on_one();
@@ -220,7 +220,7 @@ fn dead_letters_are_printed_as_they_come() {
 }
 
 #[test]
-fn a_settled_tell_says_what_became_of_it() {
+fn a_settled_tell_reports_its_outcome() {
     let (convention, address) = probe_over_http();
     let host = &convention.agents[0];
     for (type_name, name) in [("counter", "c1"), ("echo", "e1"), ("crasher", "x1"), ("crasher", "x2")] {
@@ -256,7 +256,7 @@ fn a_settled_tell_says_what_became_of_it() {
 }
 
 #[test]
-fn what_is_told_over_http_is_accepted_though_its_handler_fails() {
+fn a_tell_over_http_is_accepted_even_if_its_handler_fails() {
     let (convention, address) = probe_over_http();
     assert_eq!(convention.agents[0].odeon(&["create", "probe.crasher", "--name", "x1"]).code, 0);
     let (status, body) = http(&address, "POST /v1/tell/x1/Panic", r#"{"text": "on purpose"}"#);

@@ -31,7 +31,7 @@ pub(crate) fn poll_on_three(environment: &str) -> (Convention, Vec<String>) {
 }
 
 #[test]
-fn every_hosts_front_takes_responses_and_shows_all_of_them() {
+fn every_frontend_accepts_responses_and_shows_all_of_them() {
     let (_convention, fronts) = poll_on_three("");
     let response = r#"{"question": "lunch?", "answer": "soup", "respondent": {"age": "30-39"}}"#;
     for front in &fronts {
@@ -48,7 +48,7 @@ fn every_hosts_front_takes_responses_and_shows_all_of_them() {
 /// Every 20 ms, each question that was used is stopped, and the next response restarts it on any host. Hosts that place
 /// names on each other at the same time must not deadlock.
 #[test]
-fn every_response_is_counted_once_though_questions_wander() {
+fn every_response_is_counted_once_while_questions_move() {
     let (convention, fronts) = poll_on_three("POLL_HEARTBEAT=20ms POLL_KEEP=0");
     let survey = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/examples/poll/data/anes96.csv");
     let mut replay = Command::new(executable("poll"));
@@ -130,7 +130,7 @@ fn a_new_version_takes_the_fronts_over_without_a_failed_request() {
 }
 
 #[test]
-fn what_was_answered_outlives_the_host_with_most_questions() {
+fn acknowledged_responses_outlive_the_host_with_most_questions() {
     let mut convention = deployed_poll();
     for _ in 0..runs(1) {
         let agents = &mut convention.agents;

@@ -70,12 +70,12 @@ fn a_fourth_host_that_joins_under_load_gets_its_share() {
     let (token, began) = (convention.token("member"), std::time::Instant::now());
     convention.spawn(&token, &args).ready();
     let share = wait_within(Duration::from_secs(60), "the moves to end", || {
-        game.goes_on(&convention);
+        game.await_progress(&convention);
         let hosts = host(&convention).json(&["rebalance", "--dry-run"]);
         let is_done = hosts.as_array()?.iter().all(|host| host["moves"][0].is_null() && host["moving"] == 0);
         hosts[4]["names"].as_u64().filter(|names| is_done && *names > 0)
     });
     println!("the new host had {share} of {BOARDS} actors after {:?}", began.elapsed());
     assert!((2000..=3000).contains(&share), "{share}");
-    game.finish_whole(&convention, "rebalancing");
+    game.finish_without_loss(&convention, "rebalancing");
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The amount that a recovery adds to every epoch.
-const RAISES: u64 = 1 << 32;
+const EPOCH_INCREASE: u64 = 1 << 32;
 const REFUSED: &str =
     "was recovered without this host, so this host's data is outdated. Remove its data directory and join again";
 
@@ -57,7 +57,7 @@ struct Loss {
     convention: Convention,
     names: Vec<(String, u64)>,
     /// An anonymous counter on the member.
-    nameless: String,
+    anonymous: String,
     old: PathBuf,
 }
 
@@ -70,15 +70,15 @@ fn lose_two_of_three() -> Loss {
     let names: Vec<String> = (0..8).map(|number| format!("probe.counter/n{number}")).collect();
     let epochs: Vec<u64> = names.iter().map(|name| epoch_of(&convention.agents[0].ask(name, "Get", ""))).collect();
     let made = convention.agents[0].json(&["create", "probe.counter", "--on", "h4"]);
-    let nameless = made["address"].as_str().expect("an address").to_owned();
-    assert_eq!(convention.agents[0].odeon(&["tell", &nameless, "Add", r#"{"by": 5}"#]).code, 0);
-    wait_for("the counter to count", || (convention.agents[3].ask(&nameless, "Get", "")["value"] == 5).then_some(()));
+    let anonymous = made["address"].as_str().expect("an address").to_owned();
+    assert_eq!(convention.agents[0].odeon(&["tell", &anonymous, "Add", r#"{"by": 5}"#]).code, 0);
+    wait_for("the counter to count", || (convention.agents[3].ask(&anonymous, "Get", "")["value"] == 5).then_some(()));
     [1, 2].into_iter().for_each(|lost: usize| convention.agents[lost].kill());
     let old = keep_aside(&convention.agents[1]);
     for lost in [1, 2] {
         fs::remove_dir_all(&convention.agents[lost].data).expect("it is there");
     }
-    Loss { convention, names: names.into_iter().zip(epochs).collect(), nameless, old }
+    Loss { convention, names: names.into_iter().zip(epochs).collect(), anonymous, old }
 }
 
 /// Recovers the first host, restarts it at the same address, and returns the time at which that began.
@@ -104,34 +104,34 @@ fn recover(convention: &mut Convention) -> Instant {
 }
 
 #[test]
-fn a_surviving_voter_has_names_back_and_refuses_those_of_before() {
-    let Loss { mut convention, names, nameless, old } = lose_two_of_three();
+fn a_surviving_voter_recovers_the_names_and_refuses_the_lost_voters() {
+    let Loss { mut convention, names, anonymous, old } = lose_two_of_three();
     let boot = boot_of(&convention.agents[3], "h4");
     // Anonymous actors do not need the name directory, but no name can be granted.
     for from in [0, 3] {
-        assert_eq!(convention.agents[from].ask(&nameless, "Get", "")["value"], 5);
+        assert_eq!(convention.agents[from].ask(&anonymous, "Get", "")["value"], 5);
     }
     let refused = convention.agents[3].odeon(&["create", "probe.counter", "--name", "too-early"]);
     assert_ne!(refused.code, 0, "{refused:?}");
 
     let began = recover(&mut convention);
     let (name, epoch) = &names[0];
-    answers_beyond(&convention.agents[3], name, epoch + RAISES - 1);
+    answers_beyond(&convention.agents[3], name, epoch + EPOCH_INCREASE - 1);
     println!("a name answers {:.1?} after the recovery began", began.elapsed());
     convention.agents[0].ready();
     for (name, epoch) in &names {
-        answers_beyond(&convention.agents[0], name, epoch + RAISES - 1);
+        answers_beyond(&convention.agents[0], name, epoch + EPOCH_INCREASE - 1);
     }
     // The member continued without a restart.
     for from in [0, 3] {
-        assert_eq!(convention.agents[from].ask(&nameless, "Get", "")["value"], 5);
+        assert_eq!(convention.agents[from].ask(&anonymous, "Get", "")["value"], 5);
         assert_eq!(boot_of(&convention.agents[from], "h4"), boot);
     }
 
     rejoin(&mut convention);
     refuses(&convention, &old);
     let (name, epoch) = &names[1];
-    answers_beyond(&convention.agents[2], name, epoch + RAISES - 1);
+    answers_beyond(&convention.agents[2], name, epoch + EPOCH_INCREASE - 1);
 }
 
 /// Makes the wiped hosts rejoin under their old names, as voters.
@@ -162,7 +162,7 @@ fn refuses(convention: &Convention, old: &Path) {
 }
 
 #[test]
-fn a_convention_that_lives_is_ended_by_nobody() {
+fn a_live_cluster_cannot_be_superseded() {
     let mut convention = Convention::start(3, &[]);
     let file = convention.agents[0].data.with_extension("backup");
     convention.agents[0].json(&["backup", text(&file)]);
@@ -189,7 +189,7 @@ fn a_backup_is_restored_on_a_new_host() {
     let before: Vec<u64> =
         ["a", "b"].map(|name| epoch_of(&convention.agents[1].ask(&format!("probe.counter/{name}"), "Get", ""))).into();
     let made = convention.agents[0].json(&["create", "probe.counter", "--on", "h2"]);
-    let nameless = made["address"].as_str().expect("an address").to_owned();
+    let anonymous = made["address"].as_str().expect("an address").to_owned();
     let file = back_up(&convention);
     convention.agents[0].kill();
 
@@ -203,10 +203,10 @@ fn a_backup_is_restored_on_a_new_host() {
     // The declarations are restored, the member has followed, and its anonymous actor is unchanged.
     for (name, epoch) in ["a", "b"].iter().zip(before) {
         for host in &convention.agents {
-            answers_beyond(host, &format!("probe.counter/{name}"), epoch + RAISES - 1);
+            answers_beyond(host, &format!("probe.counter/{name}"), epoch + EPOCH_INCREASE - 1);
         }
     }
-    assert_eq!(convention.agents[0].ask(&nameless, "Get", "")["value"], 0);
+    assert_eq!(convention.agents[0].ask(&anonymous, "Get", "")["value"], 0);
     // An agent with the founder's old data directory is refused by the member.
     let ended = Agent::fails("h1", &convention.agents[0].ip.clone(), &old, &worker);
     assert!(ended.code == 6 && ended.err.contains(REFUSED), "{ended:?}");

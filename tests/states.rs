@@ -51,7 +51,7 @@ fn states_outlive_their_hosts() {
 }
 
 #[test]
-fn a_lost_disk_is_filled_again_by_the_others() {
+fn a_lost_disk_is_refilled_from_the_other_replicas() {
     let mut convention = three();
     let worker = worker();
     let worker = worker.each_ref().map(String::as_str);
@@ -75,12 +75,12 @@ fn kept(convention: &Convention) -> Vec<String> {
 }
 
 #[test]
-fn states_leave_by_a_file_and_come_back() {
+fn states_are_exported_and_imported() {
     export_and_import(&three());
 }
 
 #[test]
-fn a_state_over_the_limit_is_seen_until_it_is_small_again() {
+fn an_oversized_state_is_reported_until_it_shrinks() {
     let (worker, address) = (worker(), free_address("127.0.0.1"));
     let convention = Convention::one(&[&worker[0], &worker[1], "--http", &address]);
     let agent = &convention.agents[0];

@@ -41,7 +41,7 @@ fn two_hundred_creations_of_one_name_give_one_actor() {
 }
 
 #[test]
-fn names_go_elsewhere_where_their_worker_no_longer_starts() {
+fn names_move_if_their_worker_no_longer_starts() {
     let (probe, folder) = (executable("probe"), tempfile::tempdir().expect("a folder"));
     let copy = folder.path().join("probe");
     std::fs::copy(&probe, &copy).expect("a copy of the worker");
@@ -62,7 +62,7 @@ fn names_go_elsewhere_where_their_worker_no_longer_starts() {
 }
 
 #[test]
-fn requirements_choose_the_host_and_say_what_is_missing() {
+fn requirements_select_the_host_and_unmet_ones_are_reported() {
     let probe = executable("probe");
     let worker = ["--worker", probe.to_str().expect("UTF-8")];
     let mut convention = Convention::one(&worker);
@@ -81,7 +81,7 @@ fn requirements_choose_the_host_and_say_what_is_missing() {
 }
 
 #[test]
-fn a_lost_hosts_names_live_elsewhere_under_higher_epochs() {
+fn a_lost_hosts_names_restart_elsewhere_under_higher_epochs() {
     let mut convention = probe_on_three();
     let names: Vec<String> = (0..20).map(|number| format!("probe.counter/n{number}")).collect();
     let before: Vec<Value> = names.iter().map(|name| convention.agents[0].ask(name, "Get", "")).collect();
@@ -104,7 +104,7 @@ fn a_lost_hosts_names_live_elsewhere_under_higher_epochs() {
 }
 
 #[test]
-fn the_convention_goes_on_without_its_leader() {
+fn the_cluster_survives_the_loss_of_its_leader() {
     let mut convention = probe_on_three();
     let leader = convention.agents[0].json(&["status"])["leader"].clone();
     let index = convention.agents.iter().position(|agent| leader == json!(agent.name)).expect("a leader by name");
@@ -118,7 +118,7 @@ fn the_convention_goes_on_without_its_leader() {
 }
 
 #[test]
-fn a_closed_link_is_dialled_again_and_carries_on() {
+fn a_closed_link_reconnects_and_resumes() {
     let convention = probe_on_three();
     let [one, two, _] = &convention.agents[..] else { panic!("three agents") };
     let made = one.json(&["create", "probe.counter", "--on", "h2"]);

@@ -26,7 +26,7 @@ fn a_canary_with_wrong_answers_is_aborted_under_load() {
     assert_eq!(score(h1, "probe.board/watched", 0)["scores"], 3);
     println!("the answers are right again {:?} after the command", began.elapsed());
     assert_eq!(settled(&convention)["version"], 1);
-    game.finish_whole(&convention, "aborted");
+    game.finish_without_loss(&convention, "aborted");
 }
 
 fn is_rolled_back_under_load(flaw: &str) {
@@ -118,6 +118,6 @@ fn a_deployment_takes_over_from_configured_workers_without_a_failed_request() {
     says(&deploy(h1, "--requires boards -- board-flawed crashes"), false, "Deploy a build with all of them");
     says(&deploy(h1, "--requires boards -- board-v2"), true, "Remove that setting afterwards");
     settled(&convention);
-    game.finish_whole(&convention, "taken over");
+    game.finish_without_loss(&convention, "taken over");
     assert_eq!(score(h1, "probe.board/0", 0)["version"], 2);
 }

@@ -100,7 +100,7 @@ fn a_new_version_and_a_rollback_fail_no_request_and_reach_hosts_that_come_later(
     says(&deploy(h1, "-- board-v2"), true, "nothing to deploy");
     says(&h1.odeon(&["deployments"]), true, "h3");
     says(&convention.agents[1].odeon(&["rollback", "boards"]), true, "version 3 is running");
-    games.into_iter().for_each(|game| game.finish_whole(&convention, "deploy and rollback"));
+    games.into_iter().for_each(|game| game.finish_without_loss(&convention, "deploy and rollback"));
 
     convention.agents[..3].iter_mut().for_each(Agent::kill);
     for build in fs::read_dir(convention.agents[1].data.join("builds")).unwrap() {
@@ -123,7 +123,7 @@ fn a_new_version_and_a_rollback_fail_no_request_and_reach_hosts_that_come_later(
 }
 
 #[test]
-fn a_flawed_version_is_refused_or_taken_back() {
+fn a_flawed_version_is_refused_or_reverted() {
     let convention = deployed();
     let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board", 30, 200));
     for (flaw, text) in [
@@ -134,7 +134,7 @@ fn a_flawed_version_is_refused_or_taken_back() {
         says(&deploy(h1, &format!("-- board-flawed {flaw}")), false, text);
     }
     says(&deploy(h1, "--memory 64KiB"), false, "version 1 is running");
-    game.finish_whole(&convention, "refused");
+    game.finish_without_loss(&convention, "refused");
     h1.json(&["move", "probe.board/0", "h2"]);
     let (game, untouched) =
         (Game::begin(&convention, "probe.board", 30, 200), h1.json(&["workers"])[0]["pid"].as_u64().unwrap());
@@ -144,7 +144,7 @@ fn a_flawed_version_is_refused_or_taken_back() {
 }
 
 #[test]
-fn what_cannot_be_deployed_changes_nothing() {
+fn a_refused_deployment_changes_nothing() {
     let convention = Convention::one(&["--worker", &format!("{} updater", probe())]);
     let (h1, whole) = (&convention.agents[0], fs::read("/bin/sh").unwrap());
     let code = json!({ "name": "boards", "path": probe(), "args": ["board-v1"] }).to_string();
@@ -184,7 +184,7 @@ fn what_cannot_be_deployed_changes_nothing() {
 
 /// Each run covers every victim and every phase once. Four runs cover all combinations.
 #[test]
-fn whoever_is_killed_in_a_rollout_one_version_runs_and_nothing_answered_is_lost() {
+fn any_process_can_be_killed_in_a_rollout_without_data_loss_or_mixed_versions() {
     const PHASES: [&str; 5] = ["starting", "checked", "moving", "trial", "running"];
     let mut convention = deployed();
     for cell in 0..4 * boards::runs(1).min(4) {

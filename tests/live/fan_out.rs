@@ -52,7 +52,7 @@ fn two_thousand_subscribers_get_a_hundred_messages_a_second() {
 
 #[test]
 #[ignore = "a measurement for `.ci/long live`"]
-fn subscribers_that_stop_reading_cost_bounded_memory_and_slow_nobody() {
+fn stuck_subscribers_use_bounded_memory_and_do_not_slow_others() {
     const WORDS: u64 = 20_000;
     let cluster = Cluster::start(3);
     let (system, agent) = (cluster.client(0), &cluster.convention.agents[0]);

@@ -10,7 +10,7 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn what_is_set_on_one_host_is_known_on_all_within_a_second() {
+fn a_capability_is_known_on_all_hosts_within_a_second() {
     if !full() {
         return figures("how soon capabilities are known: in the full form only, which measures");
     }

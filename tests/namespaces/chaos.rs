@@ -50,7 +50,7 @@ const LONG_PAUSES: u64 = 20;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn nobody_bears_a_name_twice_through_half_an_hour_of_faults() {
+fn a_name_never_has_two_holders_in_half_an_hour_of_faults() {
     finds_a_planted_overlap(recorded::history(), &[]);
     let minutes = setting("ODEON_MINUTES").unwrap_or(if full() { 30.0 } else { 1.0 });
     let seed = setting("ODEON_SEED").unwrap_or(1);

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_thousand_senders_to_a_sleeper_slow_no_ask_beside_it() {
+fn a_thousand_senders_to_a_sleeper_do_not_slow_other_asks() {
     let (senders, asks) = if full() { (1000, 5_000) } else { (1000, 1_000) };
     let world = World::start();
     let (sender, receiver) = (world.sender(), world.receiver());

@@ -47,7 +47,7 @@ const DROPPED_MIN: u64 = 100;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn cut_and_closed_links_lose_double_and_reorder_nothing() {
+fn cut_and_closed_links_never_lose_duplicate_or_reorder_messages() {
     use Fault::{Close, Cut};
     // The link needs time to become saturated after a long cut, so a close comes next.
     let faults = if full() { [Cut(1), Cut(6), Close].repeat(5) } else { vec![Cut(1), Cut(6), Close, Close, Cut(1)] };
@@ -61,7 +61,7 @@ fn cut_and_closed_links_lose_double_and_reorder_nothing() {
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_killed_worker_under_a_global_name_lives_again_and_every_message_is_accounted_for() {
+fn a_killed_workers_named_actor_restarts_and_every_message_is_accounted_for() {
     killed(Some("probe.sequence/survivor"));
 }
 

@@ -68,7 +68,7 @@ fn names_of_a_killed_leader_answer_again_under_load() {
 /// Meanwhile, the names on one surviving host receive asks and tells from the other.
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_lost_leader_is_missed_by_new_names_alone() {
+fn a_lost_leader_delays_only_new_names() {
     let mut world = World::start();
     let watcher = world.create(world.sender(), "probe.watch", None);
     let names: Vec<String> = (0..WATCHED).map(|number| number.to_string()).collect();

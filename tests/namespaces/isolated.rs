@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const SHORT: Duration = Duration::from_secs(8);
 /// The timeout for the host to be declared dead. That happens 30 s after it fell silent, or after the last election
 /// since then.
-const GIVEN_UP: Duration = Duration::from_secs(120);
+const DEATH_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a flapping link is down, and how long it is up.
 const FLAP: Duration = Duration::from_secs(2);
 /// The number of flaps. Together they take longer than declaring a silent host dead.
@@ -20,7 +20,7 @@ const FLAPS: u32 = 10;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn an_isolated_host_keeps_its_nameless_actors_and_its_names_live_elsewhere() {
+fn an_isolated_host_keeps_its_anonymous_actors_and_its_names_move() {
     let world = World::start();
     let (isolated, other) = (world.receiver(), world.sender());
     let nameless = world.create(isolated, "probe.counter", None);
@@ -72,7 +72,7 @@ fn an_isolated_host_keeps_its_nameless_actors_and_its_names_live_elsewhere() {
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_host_that_was_isolated_for_long_begins_a_new_start_by_itself() {
+fn a_host_that_was_isolated_for_long_rejoins_as_a_new_incarnation() {
     if !full() {
         return figures("a host that is given up: in the full form only, for the time that it takes");
     }
@@ -81,7 +81,7 @@ fn a_host_that_was_isolated_for_long_begins_a_new_start_by_itself() {
     let nameless = world.create(isolated, "probe.counter", None);
     let before = boot(other, isolated);
     let (began, isolation) = (Instant::now(), world.isolate());
-    wait_within(GIVEN_UP, "the host to be given up", || {
+    wait_within(DEATH_TIMEOUT, "the host to be given up", || {
         // Only the current leader logs this.
         [0, 2].into_iter().any(|host: usize| world.agents[host].log().contains("host declared dead")).then_some(())
     });
@@ -117,9 +117,9 @@ fn a_host_that_was_isolated_for_long_begins_a_new_start_by_itself() {
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_link_that_flaps_evicts_nobody() {
+fn a_link_that_flaps_evicts_no_host() {
     let world = World::start();
-    let (before, workers) = (starts(&world), world.agents.iter().map(worker).collect::<Vec<u64>>());
+    let (before, workers) = (incarnations(&world), world.agents.iter().map(worker).collect::<Vec<u64>>());
     for _ in 0..FLAPS {
         // The link to the leader flaps, because the leader declares hosts dead.
         let cut = world.network.cut(&[(1, 2)]);
@@ -128,7 +128,7 @@ fn a_link_that_flaps_evicts_nobody() {
         cut.heal();
         pass(FLAP);
     }
-    assert_eq!(starts(&world), before, "a host was given up");
+    assert_eq!(incarnations(&world), before, "a host was given up");
     assert_eq!(world.agents.iter().map(worker).collect::<Vec<u64>>(), workers, "a worker was killed");
 }
 
@@ -149,13 +149,13 @@ fn get(from: &Agent, target: &str) -> Option<Value> {
 }
 
 /// Returns the incarnations of all hosts as each host knows them, once it sees all hosts as up.
-fn starts(world: &World) -> Vec<Vec<Value>> {
+fn incarnations(world: &World) -> Vec<Vec<Value>> {
     let known = |from: &Agent| {
         wait_for("every host to be up", || {
             let hosts = from.json(&["hosts"]);
             let up = hosts.as_array()?.iter().filter(|host| host["state"] == "up");
-            let starts: Vec<Value> = up.map(|host| host["boot"].clone()).collect();
-            (starts.len() == world.agents.len()).then_some(starts)
+            let incarnations: Vec<Value> = up.map(|host| host["boot"].clone()).collect();
+            (incarnations.len() == world.agents.len()).then_some(incarnations)
         })
     };
     world.agents.iter().map(known).collect()

@@ -18,7 +18,7 @@ const AGENT_MAX: f64 = 256.0;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn messages_of_64_mib_slow_no_ask_beside_them() {
+fn messages_of_64_mib_do_not_slow_concurrent_asks() {
     let seconds: u64 = if full() { 30 } else { 8 };
     let world = World::start();
     let (sender, receiver) = (world.sender(), world.receiver());

@@ -14,7 +14,7 @@ use std::{
 };
 
 /// The indexes of the hosts that hold the names. The last one is the leader.
-const BEARERS: [usize; 2] = [0, 2];
+const HOLDERS: [usize; 2] = [0, 2];
 /// The host whose agent is killed. It holds no name.
 const VICTIM: usize = 1;
 /// The number of concurrent creations on each of the two hosts.
@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(900);
 fn a_million_names_are_granted_and_kept_over_a_restart() {
     let names = if full() { 1_000_000 } else { 6_000 };
     let mut world = World::start();
-    let [first, last] = BEARERS.map(|host| &world.agents[host]);
+    let [first, last] = HOLDERS.map(|host| &world.agents[host]);
     let mut memory = Memory::of([
         ("a follower's agent", first.pid()),
         ("its worker", worker(first)),
@@ -57,17 +57,17 @@ fn a_million_names_are_granted_and_kept_over_a_restart() {
     for number in [0, names / 2, names - 1] {
         let target = format!("probe.counter/{number}");
         let count = again.ask(&target, "Get", "{}");
-        assert!(BEARERS.iter().any(|host| count["host"] == world.agents[*host].name), "{target}: {count}");
+        assert!(HOLDERS.iter().any(|host| count["host"] == world.agents[*host].name), "{target}: {count}");
     }
 }
 
 /// Makes each of the two hosts create half of the names locally, and returns the grants per second.
 fn create(world: &World, names: u64) -> f64 {
-    let namers = BEARERS.map(|host| world.create(&world.agents[host], "probe.namer", None));
+    let namers = HOLDERS.map(|host| world.create(&world.agents[host], "probe.namer", None));
     let half = names / 2;
     let began = Instant::now();
     let granted: Vec<Value> = thread::scope(|scope| {
-        let asking: Vec<_> = BEARERS
+        let asking: Vec<_> = HOLDERS
             .iter()
             .zip(&namers)
             .zip([(0, half), (half, names)])

@@ -80,7 +80,7 @@ impl Network {
 
     /// Turns the namespace of a host without an agent into a NAT router, with [`INSIDE`] behind it. Packets from there
     /// get the router's address, and only replies get in.
-    pub(crate) fn hide_behind(&self, router: usize) {
+    pub(crate) fn add_nat(&self, router: usize) {
         self.wall_in(router);
         let router = HOSTS[router];
         run_words(&["ip", "netns", "exec", router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]);

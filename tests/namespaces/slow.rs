@@ -21,7 +21,7 @@ const GROWTH_MAX: f64 = 16.0;
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_slow_receiver_makes_its_sender_wait_and_no_memory_grow() {
+fn a_slow_receiver_causes_backpressure_and_no_memory_growth() {
     let seconds = if full() { 60 } else { 15 };
     let world = World::start();
     let (sender, receiver) = (world.sender(), world.receiver());

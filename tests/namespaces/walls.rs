@@ -30,7 +30,7 @@ fn is_well(host: &Agent) {
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_firewall_is_seen_though_the_connections_behind_it_live() {
+fn a_firewall_is_reported_although_established_connections_work() {
     let world = World::start();
     is_well(world.sender());
     let wall = world.wall_in();
@@ -46,7 +46,7 @@ fn a_firewall_is_seen_though_the_connections_behind_it_live() {
 
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
-fn a_way_that_is_blocked_is_seen_at_both_ends_of_it() {
+fn a_blocked_path_is_reported_at_both_ends() {
     let world = World::start();
     is_well(world.sender());
     let cut = world.part();
@@ -75,7 +75,7 @@ fn a_host_with_two_networks_and_one_behind_nat_are_known_by_the_address_that_oth
     let (hosts, fourth, router) = (5, 3, 4);
     let mut world = World::empty(hosts).form(3);
     world.network.add_network(fourth);
-    world.network.hide_behind(router);
+    world.network.add_nat(router);
     [HOSTS[fourth], INSIDE].into_iter().for_each(|name| world.join(name));
     world.agents.iter_mut().for_each(Agent::ready);
     let [one, _, _, two_networks, inside] = &world.agents[..] else { panic!("five agents") };

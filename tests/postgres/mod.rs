@@ -25,7 +25,7 @@ fn doctor_says(agent: &Agent, text: &str) {
 
 #[test]
 #[ignore = "needs Postgres"]
-fn states_leave_by_a_file_and_come_back() {
+fn states_are_exported_and_imported() {
     let (server, probe) = (Postgres::new(), executable("probe"));
     crate::states::export_and_import(&Convention::start(
         3,
@@ -98,7 +98,7 @@ fn wrong_settings_and_another_conventions_database_are_refused_at_start() {
 
 #[test]
 #[ignore = "needs Postgres"]
-fn actors_wait_for_a_database_that_is_gone_read_only_set_back_or_without_tables() {
+fn actors_wait_for_a_database_that_is_down_read_only_rewound_or_without_tables() {
     let server = Postgres::new();
     let convention = Convention::one(&["--worker", &worker(1), "--state", &server.url()]);
     let (agent, board) = (&convention.agents[0], "probe.board.lazy/a");

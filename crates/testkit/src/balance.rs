@@ -20,7 +20,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
     /// The process is running, and the counters are current.
-    Lives,
+    Running,
     /// The process has exited, and the counters are final.
     Ended,
     /// The process has exited, and the counters are those of its last report.
@@ -88,7 +88,7 @@ fn fault_of(process: &CountedProcess) -> Option<String> {
     let CountedProcess { name, life, counts } = process;
     match counts.check() {
         Err(why) => Some(format!("BA-1: {name}: {why}")),
-        Ok(()) if *life == Life::Lives && counts.outstanding + counts.waiting > 0 => {
+        Ok(()) if *life == Life::Running && counts.outstanding + counts.waiting > 0 => {
             Some(format!("BA-1: {name}: not at rest: {counts}"))
         }
         Ok(()) => None,

@@ -115,7 +115,7 @@ async fn references_and_streams_outlive_the_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_embedded_handler_that_keeps_the_routers_thread_keeps_nothing_back() {
+async fn an_embedded_handler_that_blocks_the_routers_thread_does_not_block_routing() {
     let data = tempfile::tempdir().expect("a folder");
     let (agent, _) = start(data.path()).await;
     let system = System::connect_to(agent.socket_path()).await.expect("it listens");

@@ -19,7 +19,7 @@ fn run_all(targets: &[odeon_protocol::fuzz::Target]) {
 
 /// The fuzzer, this test and the corpus must list the same decoders. The command line's own tests run `agent_config`.
 #[test]
-fn every_decoder_is_everywhere() {
+fn every_decoder_has_a_fuzz_target_and_a_corpus() {
     let all = [
         odeon_protocol::fuzz::TARGETS,
         odeon_cluster::fuzz::TARGETS,

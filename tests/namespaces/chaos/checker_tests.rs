@@ -64,7 +64,7 @@ fn an_epoch_has_one_instance() {
 }
 
 #[test]
-fn a_handler_that_was_frozen_runs_on_to_its_await_only() {
+fn a_frozen_handler_may_only_continue_to_its_next_await() {
     let (frozen, overlap) = ([0, 0, 0, 0, 1], [1, 0, 0, 0, 0]);
     let from = 10 * HANDLING;
     let pause = Pause { pid: 7, from, until: from + LEASE + 1 };
@@ -95,7 +95,7 @@ fn a_handler_that_was_frozen_runs_on_to_its_await_only() {
 }
 
 #[test]
-fn a_message_is_handled_once_and_not_if_it_is_said_not_to_have_been() {
+fn a_message_is_handled_at_most_once_and_never_if_reported_as_not_run() {
     let twice = "witness h n 7\nbegin 3 1 10\nend 3 1 12 1\nbegin 3 1 13\nend 3 1 15 2";
     check_broken(twice, &[], [0, 1, 0, 0, 0]);
     let failed = |may_have_run: bool| {
@@ -107,7 +107,7 @@ fn a_message_is_handled_once_and_not_if_it_is_said_not_to_have_been() {
 }
 
 #[test]
-fn an_answer_is_what_its_instance_wrote_within_the_time_of_the_ask() {
+fn a_reply_matches_its_instances_log_during_the_ask() {
     let asked = |answer: &str| {
         format!("witness h n 7\nbegin 3 1 10\nend 3 1 12 1\n\nclaimant h1 9\ninvoke 1 9 n\nreturn 1 {answer}")
     };
@@ -133,7 +133,7 @@ fn check_claims(claims: &[Claimed], expected: bool) {
 }
 
 #[test]
-fn claims_never_go_back() {
+fn epochs_and_values_never_decrease() {
     let two = |first: (u64, u64), second: (u64, u64), apart: Time| {
         vec![(0, Some((5, first.0, first.1))), (5 + apart, Some((20, second.0, second.1))), (0, None), (0, None)]
     };
@@ -148,7 +148,7 @@ fn claims_never_go_back() {
 }
 
 #[test]
-fn a_value_that_nobody_got_was_the_answer_of_an_open_ask() {
+fn a_missing_value_must_belong_to_an_open_ask() {
     check_claims(&[(0, Some((5, 3, 2)))], false);
     check_claims(&[(0, Some((5, 3, 2))), (4, None)], true);
     check_claims(&[(0, Some((5, 3, 2))), (6, None)], false);

@@ -159,13 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_says_what_comes() {
+    fn a_seed_determines_the_faults() {
         assert_eq!(steps(7), steps(7));
         assert_ne!(steps(7), steps(8));
     }
 
     #[test]
-    fn every_kind_comes_and_two_hosts_at_most_suffer() {
+    fn every_kind_occurs_and_at_most_two_hosts_are_affected() {
         for step in (0..20).flat_map(steps) {
             let hosts: BTreeSet<usize> = step.faults.iter().map(|fault| fault.host).collect();
             assert!(hosts.len() == step.faults.len() && hosts.len() <= 2, "{step:?}");
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_blocks_what_it_says() {
+    fn a_cut_blocks_the_expected_directions() {
         let blocked = |kind| Fault { kind, host: 1, other: 3 }.blocked();
         assert_eq!(blocked(Kind::CutPair(Way::Both)), [(1, 3), (3, 1)]);
         assert_eq!(blocked(Kind::CutHost(Way::In)), [(1, 0), (1, 2), (1, 3), (1, 4)]);

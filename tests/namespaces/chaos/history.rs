@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn diaries_are_read_and_what_is_cut_off_is_not() {
+    fn logs_are_parsed_without_a_truncated_last_line() {
         let mut history = History::default();
         history.take("witness h2 n 7\nbegin 3 1 10\nend 3 1 12 1\nbegin 3 2 15\nend 3 2 1").expect("it is a diary");
         history.take("claimant h1 8\ninvoke 1 9 n\ninvoke 2 14 n\nreturn 1 13 3 1\n").expect("it is a diary");
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_diary_can_say_is_refused() {
+    fn malformed_logs_are_rejected() {
         for wrong in [
             "somebody\n",
             "witness h2 n x\n",

@@ -101,7 +101,7 @@ impl Frozen {
     /// killed as unresponsive, does not count as paused.
     fn thaw(mut self) -> Vec<Pause> {
         let stopped = std::mem::take(&mut self.processes).into_iter().rev().filter(|pid| is_stopped(*pid));
-        stopped.map(|pid| Pause { pid, from: self.since, until: go_on(pid) }).collect()
+        stopped.map(|pid| Pause { pid, from: self.since, until: resume(pid) }).collect()
     }
 }
 
@@ -112,7 +112,7 @@ impl Drop for Frozen {
 }
 
 /// Resumes a process, and returns the time.
-fn go_on(process: u64) -> Time {
+fn resume(process: u64) -> Time {
     let at = now();
     signal(process, Signal::CONT);
     at

@@ -50,7 +50,7 @@ fn as_json(value: &impl serde::Serialize) -> Value {
 }
 
 #[tokio::test]
-async fn echo_answers_where_it_is_and_how_much_it_got() -> odeon::Result {
+async fn echo_reports_its_location_and_the_message_size() -> odeon::Result {
     let system = system();
     let echo = system.create::<Echoer>(()).await?;
     let echoed = echo.echo(Echo { text: "hello".into() }).await?;
@@ -76,7 +76,7 @@ async fn a_namer_creates_each_name_once() -> odeon::Result {
 }
 
 #[tokio::test]
-async fn a_steward_changes_what_its_host_can_do_and_sees_it() -> odeon::Result {
+async fn a_steward_changes_and_watches_its_hosts_capabilities() -> odeon::Result {
     let system = system();
     let steward = system.create::<Steward>(()).await?;
     let host = system.host().to_owned();
@@ -91,7 +91,7 @@ async fn a_steward_changes_what_its_host_can_do_and_sees_it() -> odeon::Result {
 }
 
 #[tokio::test]
-async fn a_counter_lives_under_its_key_and_shows_its_epoch() -> odeon::Result {
+async fn a_named_counter_reports_its_value_and_epoch() -> odeon::Result {
     let system = system();
     let counter = system.named::<Counter>("c1");
     counter.add(Add { by: 2 }).tell().await?;
@@ -119,7 +119,7 @@ async fn a_crasher_panics_with_its_text() -> odeon::Result {
 }
 
 #[tokio::test]
-async fn a_parent_is_told_of_its_childrens_ends() -> odeon::Result {
+async fn a_parent_is_notified_when_a_child_exits() -> odeon::Result {
     let system = system();
     let parent = system.create::<Parent>(()).await?;
     let spawn = |type_name: &str| Spawn { n: 2, type_name: type_name.into(), requires: None };
@@ -180,7 +180,7 @@ async fn a_relay_accounts_for_every_message() -> odeon::Result {
 }
 
 #[tokio::test]
-async fn a_relay_ends_in_time_and_says_how_far_a_slow_receiver_made_it_fall_behind() -> odeon::Result {
+async fn a_relay_with_a_slow_receiver_stops_on_time_and_reports_its_lag() -> odeon::Result {
     let system = system();
     let (relay, sequence) = (system.create::<Relay>(()).await?, system.create::<Sequence>(()).await?);
     sequence.slow(Slow { per_second: Some(10_000.0) }).await?;
@@ -225,7 +225,7 @@ async fn a_claimant_asks_all_its_witnesses_and_each_counts_its_claims() -> odeon
 }
 
 #[test]
-fn messages_read_the_json_that_people_write() {
+fn messages_parse_json_without_optional_fields() {
     let next: Next = serde_json::from_value(json!({"n": 3})).unwrap();
     assert_eq!((next.n, next.pad.as_str()), (3, ""));
     let spawn: Spawn = serde_json::from_value(json!({"n": 1, "type": "probe.echo"})).unwrap();
@@ -235,7 +235,7 @@ fn messages_read_the_json_that_people_write() {
 }
 
 #[test]
-fn the_program_alone_says_so_and_ends_when_asked() {
+fn the_program_reports_standalone_mode_and_exits_on_sigterm() {
     use std::io::{BufRead, BufReader};
     let mut command = Command::new(env!("CARGO_BIN_EXE_probe"));
     command.env_remove("RUST_LOG").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());

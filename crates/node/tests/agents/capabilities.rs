@@ -18,7 +18,7 @@ fn on_gpu(name: Option<&str>, wait: Duration) -> Spec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_watches_hears_of_the_hosts_that_are_there_then_of_changes() {
+async fn a_watcher_gets_the_existing_hosts_and_then_changes() {
     let (agent, _dir) = agent("h1").await;
     let client = Process::client(&agent).await;
     client.say(&ToAgent::WatchHosts);
@@ -34,7 +34,7 @@ async fn who_watches_hears_of_the_hosts_that_are_there_then_of_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_no_longer_fits_waits_for_a_host_and_starts_unasked() {
+async fn a_displaced_name_restarts_automatically_on_a_suitable_host() {
     let (agent, dir) = agent("h1").await;
     let host = common::Host::new(agent, dir);
     let worker = Process::worker(&host.agent, &[("t.render", Policy::default())]).await;
@@ -58,7 +58,7 @@ async fn a_name_that_no_longer_fits_waits_for_a_host_and_starts_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_creation_waits_as_long_as_it_says() {
+async fn a_creation_waits_for_the_requested_time() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.render", Policy::default())]).await;
     let client = Process::client(&agent).await;

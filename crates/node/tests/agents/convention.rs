@@ -245,7 +245,7 @@ fn one_host_keeps_its_directory_over_a_restart() {
 }
 
 #[test]
-fn a_data_directory_without_a_convention_forms_none() {
+fn an_empty_data_directory_does_not_bootstrap_a_cluster() {
     let error = Host::start("one", |_| {}).err().expect("refused").to_string();
     assert!(error.contains("--bootstrap") && error.contains("--join"), "{error}");
 }
@@ -340,7 +340,7 @@ fn a_lost_leader_is_replaced_and_its_names_move() {
 }
 
 #[test]
-fn a_follower_is_no_voter_and_sees_everything() {
+fn a_non_voter_sees_the_whole_directory() {
     log();
     let one = Host::form("one");
     one.ready();
@@ -359,7 +359,7 @@ fn a_follower_is_no_voter_and_sees_everything() {
 }
 
 #[test]
-fn a_host_comes_back_with_its_data() {
+fn a_host_rejoins_with_its_data() {
     let [one, two, three] = three();
     let me = two.handle.me();
     let two = two.restart(|config| (config.join, config.token) = (Vec::new(), None));
@@ -383,7 +383,7 @@ fn a_leader_that_stops_is_replaced() {
 }
 
 #[test]
-fn strangers_are_refused_in_one_line() {
+fn unknown_hosts_are_refused_with_a_one_line_error() {
     log();
     let (one, other) = (Host::form("one"), Host::form("other"));
     one.ready();
@@ -410,7 +410,7 @@ fn strangers_are_refused_in_one_line() {
 }
 
 #[test]
-fn an_evicted_host_is_kept_out() {
+fn an_evicted_host_cannot_rejoin() {
     let [one, two, three] = three();
     one.run(one.handle.evict(three.handle.me())).expect("evicted");
     let mut over = three.handle.over();
@@ -422,7 +422,7 @@ fn an_evicted_host_is_kept_out() {
 }
 
 #[test]
-fn a_host_that_stands_by_takes_the_place_of_a_voter() {
+fn a_standby_replaces_a_voter() {
     let [one, two, three] = three();
     let four = Host::join("four", &one, &one.token(Role::Voter)).expect("the fourth joins");
     four.ready();
@@ -441,7 +441,7 @@ fn a_host_that_stands_by_takes_the_place_of_a_voter() {
 }
 
 #[test]
-fn a_whole_convention_comes_back() {
+fn a_whole_cluster_restarts() {
     let hosts = three();
     assert!(matches!(hosts[1].claim("test.type/a"), Answer::Granted { .. }));
     let ids: Vec<NodeId> = hosts.iter().map(|host| host.handle.me()).collect();
@@ -475,7 +475,7 @@ fn a_whole_convention_comes_back() {
 }
 
 #[test]
-fn frames_for_a_lost_host_come_back() {
+fn frames_for_a_lost_host_are_returned() {
     let [one, two, mut three] = three();
     let to = Direct { node: three.handle.me(), boot: three.handle.boot(), serial: Serial(1) };
     let frame = |number| {
@@ -531,7 +531,7 @@ fn the_only_voter_leaves_once_another_votes() {
 }
 
 #[test]
-fn a_way_into_another_convention_is_refused() {
+fn a_join_address_of_another_cluster_is_refused() {
     log();
     let (one, other) = (Host::form("one"), Host::form("other"));
     one.ready();
@@ -565,7 +565,7 @@ fn certified_until(dir: &TempDir) -> SystemTime {
 }
 
 #[test]
-fn an_old_certificate_is_renewed_and_an_expired_one_keeps_nobody_out() {
+fn an_old_certificate_is_renewed_and_an_expired_one_can_still_rejoin() {
     log();
     let one = Host::form("one");
     one.ready();

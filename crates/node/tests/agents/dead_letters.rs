@@ -28,7 +28,7 @@ fn listen(process: &Process, listen: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_back_on_one_host_is_heard_on_another_while_somebody_listens() {
+async fn dead_letters_reach_another_host_only_while_it_has_a_listener() {
     let hosts = hosts(2).await;
     let (near, far) = (Process::client(&hosts[0].agent).await, Process::client(&hosts[1].agent).await);
     let _worker = Process::worker(&hosts[1].agent, &[("t.taker", Policy::default())]).await;
@@ -66,7 +66,7 @@ async fn what_comes_back_on_one_host_is_heard_on_another_while_somebody_listens(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listener_that_dies_ends_the_telling_and_hosts_that_join_later_tell() {
+async fn reporting_includes_new_hosts_and_stops_when_the_listener_dies() {
     let (first, dir) = agent("h1").await;
     let first = Host::new(first, dir);
     let token =
@@ -87,7 +87,7 @@ async fn a_listener_that_dies_ends_the_telling_and_hosts_that_join_later_tell() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_than_so_many_a_second_are_counted_instead() {
+async fn dead_letters_over_the_rate_limit_are_only_counted() {
     let (agent, _dir) = agent("h1").await;
     let (sender, listener) = (Process::client(&agent).await, Process::client(&agent).await);
     listen(&listener, true);

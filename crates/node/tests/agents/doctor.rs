@@ -28,7 +28,7 @@ async fn hosts_see_each_other_and_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_fell_silent_is_told_with_what_its_dials_came_to() {
+async fn a_silent_host_is_reported_with_the_result_of_dialling_it() {
     let hosts = hosts(2).await;
     hosts[1].fall_silent().await;
     let dialled = async {
@@ -46,7 +46,7 @@ async fn a_host_that_fell_silent_is_told_with_what_its_dials_came_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_asked_to_dial_too_often_refuses() {
+async fn dial_requests_are_rate_limited() {
     let hosts = hosts(2).await;
     let looks: Vec<_> = (0..24)
         .map(|_| {

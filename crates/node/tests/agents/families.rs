@@ -34,7 +34,7 @@ fn got_by(worker: &Process, place: Direct) -> Vec<Option<u32>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nameless_child_elsewhere_stops_once_its_parents_process_is_lost() {
+async fn a_remote_anonymous_child_stops_when_its_parents_process_is_lost() {
     let hosts = hosts(2).await;
     let far = Process::worker(&hosts[1].agent, &[("t.child", Policy::default())]).await;
     let parents = [
@@ -55,7 +55,7 @@ async fn a_nameless_child_elsewhere_stops_once_its_parents_process_is_lost() {
 
 /// Small and large messages take different paths.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_follows_what_was_sent_before_it() {
+async fn a_stop_arrives_after_earlier_messages() {
     let hosts = hosts(2).await;
     let far = Process::worker(&hosts[1].agent, &[("t.sink", Policy::default())]).await;
     let client = Process::client(&hosts[0].agent).await;

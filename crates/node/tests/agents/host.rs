@@ -1,6 +1,6 @@
 //! Tests a single host in one process: a real agent with fake processes on in-memory links.
 
-use super::common::{Does, Process, agent, spec, until};
+use super::common::{Behavior, Process, agent, spec, until};
 use odeon_protocol::{
     Address, Direct, ExitCause, PROTOCOL_VERSION, Reason, Serial,
     control::{FromAgent, OnStop, Placed, Policy, Refusal, Restart, Spec, ToAgent, Troupe},
@@ -39,7 +39,7 @@ async fn an_actor_is_created_asked_and_lost() {
     client.send(&client.direct(Kind::Ask, place, 100));
     assert_eq!(&client.back(100).await.body()[..], place.serial.to_string().as_bytes());
 
-    worker.actors_do(Does::Hangs);
+    worker.set_behavior(Behavior::Hangs);
     client.send(&client.direct(Kind::Ask, place, 101));
     worker.got(1).await;
     worker.die().await;
@@ -51,7 +51,7 @@ async fn an_actor_is_created_asked_and_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_has_comes_back() {
+async fn a_message_without_a_receiver_is_returned() {
     let (agent, _dir) = agent("h1").await;
     let client = Process::client(&agent).await;
     let unknown = Direct { serial: Serial(1 << 40), ..client.me() };
@@ -68,7 +68,7 @@ async fn what_nobody_has_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_of_another_protocol_version_is_told_what_to_do() {
+async fn a_worker_of_another_protocol_version_is_refused_with_advice() {
     let (agent, _dir) = agent("h1").await;
     let said = Process::of_version(&agent, PROTOCOL_VERSION + 1).await;
     assert!(said.contains("protocol version") && said.contains("Rebuild it with the agent's version"), "{said}");
@@ -77,7 +77,7 @@ async fn a_worker_of_another_protocol_version_is_told_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_in_disguise_is_refused() {
+async fn a_forged_frame_is_refused() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.echo", Policy::default())]).await;
     let client = Process::client(&agent).await;
@@ -143,7 +143,7 @@ async fn many_creations_of_one_name_make_one_actor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_start_frees_the_name_and_everybody_learns_why() {
+async fn a_failed_start_frees_the_name_and_reports_the_cause_to_all_callers() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.named", Policy::default())]).await;
     let client = Process::client(&agent).await;
@@ -160,12 +160,12 @@ async fn a_failed_start_frees_the_name_and_everybody_learns_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_worker_s_names_start_again_under_a_new_epoch() {
+async fn names_restart_under_a_new_epoch_after_their_worker_is_lost() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.named", Policy::default())]).await;
     let client = Process::client(&agent).await;
     let first = create(&client, spec("t.named", Some("n"))).await.unwrap();
-    worker.actors_do(Does::Hangs);
+    worker.set_behavior(Behavior::Hangs);
     client.send(&client.named(Kind::Ask, "n", false, 1));
     worker.got(0).await;
     let other = Process::worker(&agent, &[("t.named", Policy::default())]).await;
@@ -182,7 +182,7 @@ async fn a_lost_worker_s_names_start_again_under_a_new_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_dormant_actor_left_goes_to_its_next_instance_first() {
+async fn a_dormant_actors_unhandled_messages_reach_its_next_instance_first() {
     let (agent, _dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.dormant", dormant())]).await;
     let client = Process::client(&agent).await;
@@ -277,7 +277,7 @@ async fn a_stopped_name_is_free_and_a_dormant_one_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_actor_starts_again_as_often_as_its_policy_allows() {
+async fn a_failed_actor_restarts_as_often_as_its_policy_allows() {
     let (agent, _dir) = agent("h1").await;
     let policy = Policy { restart: Restart::UpTo { max: 1, within_ms: 60_000 }, ..Policy::default() };
     let worker = Process::worker(&agent, &[("t.fails", policy)]).await;
@@ -294,7 +294,7 @@ async fn a_failed_actor_starts_again_as_often_as_its_policy_allows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_named_actor_that_failed_starts_again_also_after_a_start_that_fails() {
+async fn a_failed_named_actor_restarts_even_after_a_failed_start() {
     let (agent, _dir) = agent("h1").await;
     let policy = Policy { restart: Restart::UpTo { max: 2, within_ms: 60_000 }, ..Policy::default() };
     let worker = Process::worker(&agent, &[("t.fails", policy)]).await;
@@ -312,7 +312,7 @@ async fn a_troupe_grows_while_its_members_are_busy() {
     let policy = Policy { troupe: Some(Troupe { max: 3, idle: 1 }), ..Policy::default() };
     let worker = Process::worker(&agent, &[("t.troupe", policy)]).await;
     let client = Process::client(&agent).await;
-    worker.actors_do(Does::Hangs);
+    worker.set_behavior(Behavior::Hangs);
     let placed = create(&client, spec("t.troupe", None)).await.unwrap();
     let Address::Troupe(troupe) = placed.address else { panic!("{placed:?}") };
     let ask = |correlation| {
@@ -336,7 +336,7 @@ async fn a_troupe_grows_while_its_members_are_busy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_stops_its_processes_and_ends() {
+async fn an_agent_stops_its_processes_and_exits() {
     let (agent, dir) = agent("h1").await;
     let worker = Process::worker(&agent, &[("t.named", Policy::default())]).await;
     let client = Process::client(&agent).await;

@@ -1,6 +1,6 @@
 //! Tests processes that violate the protocol. Each loses at most its own link, and no other process is affected.
 
-use super::common::{self, Does, Process, agent, spec, until};
+use super::common::{self, Behavior, Process, agent, spec, until};
 use odeon_node::Agent;
 use odeon_protocol::{
     Address, Boot, Direct, PROTOCOL_VERSION, Reason, Serial,
@@ -143,7 +143,7 @@ fn with_byte(mut bytes: Vec<u8>, at: usize, byte: u8) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_ends_the_link_it_came_on() {
+async fn garbage_closes_only_its_own_link() {
     let world = World::new().await;
     let rogue = world.rogue().await;
     let good = rogue.tell(world.place, b"body").bytes().to_vec();
@@ -169,7 +169,7 @@ async fn garbage_ends_the_link_it_came_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_offers_what_is_no_memory_is_served_through_its_socket() {
+async fn an_invalid_shared_memory_offer_falls_back_to_the_socket() {
     let world = World::new().await;
     for offered in [vec![], vec![tempfile::tempfile().unwrap().into()], vec![unix::pair().unwrap().1]] {
         let (mut rogue, is_taken) = world.rogue_offering(MemoryOffer::new().unwrap(), &offered).await;
@@ -180,7 +180,7 @@ async fn who_offers_what_is_no_memory_is_served_through_its_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_overwrites_the_memory_that_it_shares_ends_its_own_link() {
+async fn corrupted_shared_memory_closes_only_its_own_link() {
     let world = World::new().await;
     let offer = MemoryOffer::new().unwrap();
     let descriptors = [offer.as_fd().try_clone_to_owned().unwrap()];
@@ -199,7 +199,7 @@ async fn who_overwrites_the_memory_that_it_shares_ends_its_own_link() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_never_says_hello_keeps_nobody_out() {
+async fn connections_without_a_handshake_do_not_block_others() {
     let world = World::new().await;
     let mut silent: Vec<Socket> = (0..200).map(|_| world.agent.connect()).collect();
     // Each socket announces a large first frame and never sends its body.
@@ -213,7 +213,7 @@ async fn who_never_says_hello_keeps_nobody_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_speaks_for_another_or_for_an_older_boot() {
+async fn a_process_cannot_impersonate_another_or_an_older_incarnation() {
     let world = World::new().await;
     let mut rogue = world.rogue().await;
     let before = world.worker.all_got().len();
@@ -236,7 +236,7 @@ async fn nobody_speaks_for_another_or_for_an_older_boot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_to_an_older_boot_comes_back() {
+async fn a_message_to_an_older_incarnation_is_returned() {
     let world = World::new().await;
     let old = Direct { boot: Boot(world.place.boot.0 - 1), ..world.place };
     world.client.send(&world.client.direct(Kind::Ask, old, 77));
@@ -246,11 +246,11 @@ async fn a_message_to_an_older_boot_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_stops_reading_costs_its_own_senders_only() {
+async fn a_worker_that_stops_reading_affects_only_its_senders() {
     let world = World::new().await;
     let policy = Policy::default();
     let deaf = Process::worker(&world.agent, &[("t.deaf", policy)]).await;
-    deaf.actors_do(Does::Hangs);
+    deaf.set_behavior(Behavior::Hangs);
     let place = create(&world.client, "t.deaf").await;
     let frozen = deaf.freeze();
     let sender = Process::client(&world.agent).await;
@@ -262,7 +262,7 @@ async fn a_worker_that_stops_reading_costs_its_own_senders_only() {
             world.is_undisturbed().await;
         }
     }
-    let returned = until("a message that comes back", || sender.any_back(Reason::Full)).await;
+    let returned = until("a message that comes back", || sender.any_returned(Reason::Full)).await;
     let (_, text) = returned.reason().unwrap();
     assert!(text.contains("too slowly") && text.contains("64 MiB"), "{text}");
     assert_eq!(returned.body().len(), body.len(), "with its body");
@@ -272,7 +272,7 @@ async fn a_worker_that_stops_reading_costs_its_own_senders_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_and_never_reads_is_cut_off() {
+async fn a_client_that_never_reads_its_replies_is_disconnected() {
     let world = World::new().await;
     let mut rogue = world.rogue().await;
     // Each reply quotes the unknown command.

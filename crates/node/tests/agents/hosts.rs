@@ -1,6 +1,6 @@
 //! Tests several hosts in one process: real agents on loopback, with fake processes.
 
-use super::common::{Does, Host, PATIENCE, Process, agent, hosts, join, spec, until};
+use super::common::{Behavior, Host, PATIENCE, Process, agent, hosts, join, spec, until};
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason,
     control::{FromAgent, OnStop, Placed, Policy, Refusal, Spec, ToAgent, Troupe},
@@ -30,7 +30,7 @@ fn place_of(placed: &Placed) -> Direct {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_cross_hosts_and_losses_are_told() {
+async fn messages_cross_hosts_and_losses_are_reported() {
     let hosts = hosts(2).await;
     let far = Process::worker(&hosts[1].agent, &[("t.echo", Policy::default())]).await;
     let client = Process::client(&hosts[0].agent).await;
@@ -43,7 +43,7 @@ async fn messages_cross_hosts_and_losses_are_told() {
     client.send(&client.direct(Kind::Ask, place, 100));
     assert_eq!(client.back(100).await.header.kind, Kind::Reply);
 
-    far.actors_do(Does::Hangs);
+    far.set_behavior(Behavior::Hangs);
     client.send(&client.direct(Kind::Ask, place, 101));
     far.got(1).await;
     far.die().await;
@@ -55,7 +55,7 @@ async fn messages_cross_hosts_and_losses_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_one_actor_wherever_it_is_asked_for() {
+async fn a_name_resolves_to_one_actor_on_every_host() {
     let hosts = hosts(3).await;
     let mut workers = Vec::new();
     for host in &hosts {
@@ -97,7 +97,7 @@ async fn a_name_is_one_actor_wherever_it_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dormant_name_starts_again_and_its_senders_follow() {
+async fn senders_reach_the_new_instance_of_a_dormant_name() {
     let hosts = hosts(2).await;
     let dormant = Policy { on_stop: OnStop::Dormant, ..Policy::default() };
     let far = Process::worker(&hosts[1].agent, &[("t.dormant", dormant)]).await;
@@ -115,7 +115,7 @@ async fn a_dormant_name_starts_again_and_its_senders_follow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_of_a_lost_host_live_on_elsewhere() {
+async fn names_of_a_lost_host_restart_elsewhere() {
     let hosts = hosts(3).await;
     let near = Process::worker(&hosts[0].agent, &[("t.named", Policy::default())]).await;
     let far = Process::worker(&hosts[2].agent, &[("t.named", Policy::default())]).await;
@@ -152,7 +152,7 @@ async fn a_troupe_spreads_and_is_used_from_other_hosts() {
     wanted.policy = Some(policy);
     let placed = create(&one, wanted).await.unwrap();
     let Address::Troupe(troupe) = placed.address else { panic!("{placed:?}") };
-    far.actors_do(Does::Hangs);
+    far.set_behavior(Behavior::Hangs);
     for (number, client) in (0..12).map(|number| (number, if number % 2 == 0 { &one } else { &two })) {
         let frame = client.direct(Kind::Ask, troupe, number + 1);
         let mut header = frame.header;
@@ -189,18 +189,18 @@ async fn a_named_troupe_is_used_and_stopped_from_everywhere() {
         got += 2;
         far.got(got - 1).await;
     }
-    far.actors_do(Does::Hangs);
+    far.set_behavior(Behavior::Hangs);
     for (number, client) in clients.iter().enumerate() {
         client.send(&client.named(Kind::Ask, "all", false, 2));
         far.got(got + number).await;
     }
     until("two members", || (far.starts() == 2).then_some(())).await;
     clients[1].say(&ToAgent::End { target: Address::named("all", false), kill: false, sender: Direct::NONE, flow: 0 });
-    until("both to be told to stop", || is_told_to_stop(&far, 0).and(is_told_to_stop(&far, 1))).await;
+    until("both to be told to stop", || was_asked_to_stop(&far, 0).and(was_asked_to_stop(&far, 1))).await;
 }
 
 /// Returns `Some` if the actor with this start index was asked to stop.
-fn is_told_to_stop(worker: &Process, number: usize) -> Option<()> {
+fn was_asked_to_stop(worker: &Process, number: usize) -> Option<()> {
     let serial = worker.started(number);
     worker.all_got().iter().any(|got| got.by == serial && got.frame.header.kind == Kind::Signal).then_some(())
 }
@@ -223,11 +223,11 @@ async fn members_of_a_troupe_stop_once_its_keepers_host_is_gone() {
     while let Err(why) = hosts[1].agent.convention().evict(keeper).await {
         assert!(Instant::now() < deadline, "{why}");
     }
-    until("the member to be told to stop", || is_told_to_stop(&far, 0)).await;
+    until("the member to be told to stop", || was_asked_to_stop(&far, 0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_host_is_unreachable_and_gone_once_it_is_put_out() {
+async fn a_silent_host_is_unreachable_and_is_gone_after_eviction() {
     let (first, dir) = agent("h1").await;
     let first = Host::new(first, dir);
     let convention = first.agent.convention();
@@ -249,7 +249,7 @@ async fn a_silent_host_is_unreachable_and_gone_once_it_is_put_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_creation_says_why_no_host_takes_it() {
+async fn a_failed_creation_explains_why_no_host_is_suitable() {
     let hosts = hosts(2).await;
     let _far = Process::worker(&hosts[1].agent, &[("t.echo", Policy::default())]).await;
     let client = Process::client(&hosts[0].agent).await;

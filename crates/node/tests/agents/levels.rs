@@ -76,7 +76,7 @@ fn behind(outcome: Result<Answer, ProposeError>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_new_waits_until_every_host_is_upgraded() {
+async fn a_new_feature_level_waits_until_every_host_is_upgraded() {
     let first = Host::form(NEXT).await;
     let mut voter = first.join("h2", FEATURE_LEVEL, Role::Voter).await.expect("it joins");
     let mut member = first.join("h3", FEATURE_LEVEL, Role::Member).await.expect("it joins");
@@ -97,7 +97,7 @@ async fn what_is_new_waits_until_every_host_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_too_old_is_refused_at_joining_and_at_its_start() {
+async fn an_outdated_agent_can_neither_join_nor_restart() {
     let first = Host::form(NEXT).await;
     let mut member = first.join("h2", NEXT, Role::Member).await.expect("it joins");
     assert!(member.agent.ready().await);

@@ -8,7 +8,7 @@ const SHORT: Duration = Duration::from_secs(3);
 
 /// A host may still be declared dead this long after it has returned, not counting time without a leader. The decision
 /// was then made during its absence, and logged late because of a slow disk or by the next leader.
-const LOGGED: Duration = Duration::from_secs(10);
+const LOG_DELAY: Duration = Duration::from_secs(10);
 
 /// The periods in which a host was unreachable or not running.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,7 +33,7 @@ impl AwayHost {
             (Some(from), false) => {
                 self.since = None;
                 let longer = |(from, until): &(Time, Time), other: Time| until.since(*from) > now.since(other);
-                let late = self.last.filter(|last| self.led <= LOGGED && longer(last, from));
+                let late = self.last.filter(|last| self.led <= LOG_DELAY && longer(last, from));
                 if late.is_none() {
                     (self.last, self.led) = (Some((from, now)), Duration::ZERO);
                 }
@@ -49,7 +49,7 @@ impl AwayHost {
 
     /// Returns the longest absence for which the host may be declared dead now.
     pub fn lasts(&self, now: Time) -> Duration {
-        let last = self.last.filter(|_| self.led <= LOGGED).map(|(from, until)| until.since(from));
+        let last = self.last.filter(|_| self.led <= LOG_DELAY).map(|(from, until)| until.since(from));
         self.since.map(|since| now.since(since)).max(last).unwrap_or_default()
     }
 }

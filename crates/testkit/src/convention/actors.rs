@@ -1,6 +1,6 @@
 //! The simulated actors: holders of global names, troupe members, the users that send to them, and the users' children.
 
-use super::stage::{self, Bears, StageEvent};
+use super::stage::{self, Holding, StageEvent};
 use crate::sleepers::sleep;
 use odeon::{Ask, prelude::*};
 use odeon_protocol::simulated;
@@ -38,12 +38,12 @@ pub(super) fn key_of(name: &str) -> u64 {
 
 /// The holder of a name. It records each message with its epoch, and occasionally sends a tell to another name.
 #[derive(Debug)]
-pub(super) struct Bearer {
+pub(super) struct Holder {
     instance: u64,
 }
 
 #[actor("sim.bearer")]
-impl Bearer {
+impl Holder {
     async fn start(_: String) -> odeon::Result<Self> {
         may_start()?;
         Ok(Self { instance: stage::number() })
@@ -56,12 +56,12 @@ impl Bearer {
         self.says(ctx, None);
         if random(4) == 0 {
             let to = random(NAMES);
-            tells(&ctx.named::<Self>(to.to_string()), (self.instance, to, Some(bears(ctx)))).await;
+            tells(&ctx.named::<Self>(to.to_string()), (self.instance, to, Some(holding(ctx)))).await;
         }
         if message.last {
             ctx.stop();
         }
-        stage::saw(StageEvent::Answers { id: message.id, bears: bears(ctx) });
+        stage::saw(StageEvent::Answers { id: message.id, holding: holding(ctx) });
         ctx.epoch()
     }
 
@@ -70,7 +70,7 @@ impl Bearer {
     }
 
     fn returned(&mut self, mut back: Returned) {
-        came_back(&mut back);
+        record_return(&mut back);
     }
 }
 
@@ -117,7 +117,7 @@ impl Member {
     fn pass(&mut self, message: Pass, ctx: &mut Context<Self>) -> Forwarded {
         let Pass { id, to } = message;
         // The message gets a unique sender id, because messages from different members are not ordered.
-        ctx.forward(&ctx.named::<Bearer>(to.to_string()), Use { id, by: id, last: false })
+        ctx.forward(&ctx.named::<Holder>(to.to_string()), Use { id, by: id, last: false })
     }
 
     async fn note(&mut self, message: Note) {
@@ -127,9 +127,9 @@ impl Member {
 }
 
 /// Sends a tell to the holder of a name.
-async fn tells<A: Handler<Note>>(bearer: &ActorRef<A>, (by, to, bears): (u64, u64, Option<Bears>)) {
+async fn tells<A: Handler<Note>>(bearer: &ActorRef<A>, (by, to, holding): (u64, u64, Option<Holding>)) {
     let id = stage::number();
-    stage::saw(StageEvent::Tells { id, by, to, bears });
+    stage::saw(StageEvent::Tells { id, by, to, holding });
     match bearer.tell(Note { id, by }).await {
         Ok(()) => stage::saw(StageEvent::Accepted { id, at: stage::number() }),
         Err(error) => {
@@ -139,20 +139,20 @@ async fn tells<A: Handler<Note>>(bearer: &ActorRef<A>, (by, to, bears): (u64, u6
 }
 
 /// Records a returned message. It returns false if `back` is only a loss report.
-fn came_back(back: &mut Returned) -> bool {
+fn record_return(back: &mut Returned) -> bool {
     let why = (back.may_have_run(), back.text().to_owned());
     let Some(note) = back.take::<Note>() else { return false };
     stage::saw(StageEvent::Returned { id: note.id, why });
     true
 }
 
-fn bears(ctx: &Context<Bearer>) -> Bears {
-    Bears { name: key_of(ctx.global_name().unwrap_or_default()), epoch: ctx.epoch() }
+fn holding(ctx: &Context<Holder>) -> Holding {
+    Holding { name: key_of(ctx.global_name().unwrap_or_default()), epoch: ctx.epoch() }
 }
 
-impl Bearer {
+impl Holder {
     fn says(&self, ctx: &Context<Self>, begins: Option<(u64, u64)>) {
-        stage::saw(StageEvent::Handles { bears: bears(ctx), instance: self.instance, begins });
+        stage::saw(StageEvent::Handles { holding: holding(ctx), instance: self.instance, begins });
     }
 }
 
@@ -211,7 +211,7 @@ impl User {
                 stage::saw(StageEvent::Born(child.address().to_string()));
             }
         }
-        let (bearer, by) = (ctx.named::<Bearer>(attempt.key.to_string()), self.number);
+        let (bearer, by) = (ctx.named::<Holder>(attempt.key.to_string()), self.number);
         for _ in 0..attempt.tells {
             tells(&bearer, (by, attempt.key, None)).await;
         }
@@ -230,7 +230,7 @@ impl User {
     }
 
     fn returned(&mut self, mut back: Returned) {
-        if came_back(&mut back) {
+        if record_return(&mut back) {
             return;
         }
         // A loss report of a troupe covers only some members. Other members may still handle earlier messages.

@@ -47,7 +47,7 @@ pub mod workers;
 
 pub(super) use agreement::disagreement;
 pub(super) use leases::may_run;
-pub(super) use running::without_bearer;
+pub(super) use running::without_holder;
 pub(super) use saved::Trouble;
 
 use super::{
@@ -57,7 +57,7 @@ use super::{
     savers::SaverEvent,
     stage::{StageEvent, StageTurn},
 };
-use bearers::Bearers;
+use bearers::Holders;
 use children::ChildrenCheck;
 use copies::CopiesCheck;
 use former::Former;
@@ -90,7 +90,7 @@ pub(super) struct Checks {
     /// The directory versions that were checked, by host, incarnation, and whether the view is the log's or the one
     /// that readers see.
     looked: BTreeMap<(u64, Boot, bool), u64>,
-    bearers: Bearers,
+    bearers: Holders,
     former: Former,
     order: OrderCheck,
     pub(super) ledger: LedgerCheck,
@@ -134,10 +134,10 @@ impl Checks {
         tracing::debug!(?turn, ?seen, "seen");
         let (host, process) = *turn;
         match seen {
-            StageEvent::Handles { bears, instance, begins } => {
-                self.bearers.handles((*bears, *instance), start(host)?)?;
+            StageEvent::Handles { holding, instance, begins } => {
+                self.bearers.handles((*holding, *instance), start(host)?)?;
                 if let Some((id, by)) = *begins {
-                    self.order.handled(id, (bears.name, by))?;
+                    self.order.handled(id, (holding.name, by))?;
                     self.former.accepted(id)?;
                     self.ledger.handled(id)?;
                 }
@@ -161,18 +161,18 @@ impl Checks {
                 self.live.saw(event, process)?;
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,
-            StageEvent::Answers { id, bears } => {
+            StageEvent::Answers { id, holding } => {
                 if self.ledger.sent_by(*id) != Some(process) {
-                    self.former.sends(*id, host, *bears);
+                    self.former.sends(*id, host, *holding);
                 }
             }
-            StageEvent::Tells { id, by, to, bears } => {
+            StageEvent::Tells { id, by, to, holding } => {
                 self.memory.sent(false, now);
-                self.ledger.tells(*id, process, ((*by, *to), bears.is_some()));
-                if let Some(bears) = bears
+                self.ledger.tells(*id, process, ((*by, *to), holding.is_some()));
+                if let Some(holding) = holding
                     && !self.bearers.is_at(*to, start(host)?)
                 {
-                    self.former.sends(*id, host, *bears);
+                    self.former.sends(*id, host, *holding);
                 }
             }
             StageEvent::Asks(id) => {
@@ -204,7 +204,7 @@ impl Checks {
     }
 
     /// Records the grants that a view of the directory shows.
-    fn look_at_names(&mut self, names: Vec<(u64, bearers::BearerGrant)>) {
+    fn record_grants(&mut self, names: Vec<(u64, bearers::HolderGrant)>) {
         for (name, grant) in names {
             if self.bearers.granted(name, grant) {
                 self.granted += 1;
@@ -214,22 +214,22 @@ impl Checks {
     }
 
     /// Checks the invariants that must hold at every instant.
-    pub(super) fn look(&mut self, scene: &Scene<'_>) -> Result<(), String> {
+    pub(super) fn check(&mut self, scene: &Scene<'_>) -> Result<(), String> {
         let machines = scene.machines;
         for index in 0..machines.len() {
-            self.look_at_copy(scene, index, true)?;
-            self.look_at_copy(scene, index, false)?;
+            self.check_view(scene, index, true)?;
+            self.check_view(scene, index, false)?;
         }
-        self.memory.look(machines, scene.now)?;
-        self.leases.look(machines)
+        self.memory.check(machines, scene.now)?;
+        self.leases.check(machines)
     }
 
-    fn look_at_copy(&mut self, scene: &Scene<'_>, index: usize, is_log: bool) -> Result<(), String> {
+    fn check_view(&mut self, scene: &Scene<'_>, index: usize, is_log: bool) -> Result<(), String> {
         let Scene { now, machines, .. } = *scene;
         let machine = &machines[index];
         let Some(process) = machine.process.as_ref().filter(|_| machine.runs()) else { return Ok(()) };
         let before = self.looked.entry((machine.number, process.handle.boot(), is_log)).or_default();
-        let look = |directory: &Directory| {
+        let check = |directory: &Directory| {
             let version = directory.version();
             if version == *before {
                 return (version, 0, 0, Vec::new(), Vec::new());
@@ -243,13 +243,13 @@ impl Checks {
                 let holder = name.holder?;
                 Some((
                     key_of(&name.name),
-                    bearers::BearerGrant { epoch: name.epoch, node: holder.node, boot: holder.boot },
+                    bearers::HolderGrant { epoch: name.epoch, node: holder.node, boot: holder.boot },
                 ))
             });
             let granted = granted.collect();
             (version, directory.epoch(), content, members, granted)
         };
-        let found = if is_log { process.handle.logged(look) } else { process.handle.directory(look) };
+        let found = if is_log { process.handle.logged(check) } else { process.handle.directory(check) };
         let (version, epoch, content, members, granted) = found;
         if version == *before {
             return Ok(());
@@ -258,16 +258,16 @@ impl Checks {
             return Err(format!("the copy of {} went from version {before} to {version}", machine.name()));
         }
         *before = version;
-        self.look_at_names(granted);
+        self.record_grants(granted);
         self.note((now.as_nanos(), index, version, content));
         for (node, boot, generation, dead) in members {
             let (lost, is_given_up) = self.leases.logged(node, boot, generation, dead);
             self.leases_lost += lost;
             if is_given_up {
                 self.boots_over += 1;
-                given_up::look(scene, node, boot)?;
+                given_up::check(scene, node, boot)?;
             }
         }
-        self.copies.look(version, epoch, content, &machine.name())
+        self.copies.check(version, epoch, content, &machine.name())
     }
 }

@@ -46,9 +46,9 @@ pub(super) struct SimulatedHost {
     pub(super) fast: i64,
     pub(super) process: Option<SimulatedHostProcess>,
     /// Whether the agent is frozen, by `SIGSTOP` or because the machine is suspended.
-    pub(super) stands: bool,
+    pub(super) frozen: bool,
     /// Whether the worker processes are frozen.
-    pub(super) workers_stand: bool,
+    pub(super) workers_frozen: bool,
     /// Whether the agent was asked to stop.
     pub(super) stops: bool,
     /// It is no member of the convention at present.
@@ -110,8 +110,8 @@ impl SimulatedHost {
             states: SimulatedDisk::default(),
             fast,
             process: None,
-            stands: false,
-            workers_stand: false,
+            frozen: false,
+            workers_frozen: false,
             stops: false,
             is_spare: false,
             is_leaving: false,
@@ -156,7 +156,7 @@ impl SimulatedHost {
     /// Prepares its data directory as joining does.
     pub(super) fn join(&self, belonging: Belonging) {
         // The id of its first incarnation is derived from its clock.
-        self.show_time();
+        self.use_fixed_clocks();
         let data = DataDir::open(&self.data, &self.name(), || Ok(self.key_pem())).expect("an own directory");
         data.update(|kept| *kept = Some(belonging)).expect("a directory that takes it");
         data.close();
@@ -183,7 +183,7 @@ impl SimulatedHost {
             key: self.key_pem(),
         };
         let origin = (runtime.block_on(async { Instant::now() }), self.monotonic);
-        self.keep_time(origin);
+        self.use_running_clocks(origin);
         let spawn = programs::spawn(&self.programs, self.deploys);
         let agent = Arc::new(runtime.block_on(Agent::start_simulated(config, simulated, spawn))?);
         self.mark_log();
@@ -194,7 +194,7 @@ impl SimulatedHost {
     }
 
     /// Makes this thread read the host's clocks, which advance while its agent runs.
-    fn keep_time(&self, (origin, began): (Instant, Time)) {
+    fn use_running_clocks(&self, (origin, began): (Instant, Time)) {
         let (suspended, booted_at) = (self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
             let monotonic = began + Instant::now().duration_since(origin);
@@ -211,7 +211,7 @@ impl SimulatedHost {
 
     /// Returns whether the agent is running and not frozen.
     pub(super) fn runs(&self) -> bool {
-        self.process.is_some() && !self.stands
+        self.process.is_some() && !self.frozen
     }
 
     /// Advances the clocks without running anything. The monotonic clock of a suspended machine does not advance.
@@ -234,7 +234,7 @@ impl SimulatedHost {
         self.stand(span, false);
         let Some(process) = &self.process else { return };
         let _host = tracing::info_span!("host", number = self.number).entered();
-        self.keep_time(process.origin);
+        self.use_running_clocks(process.origin);
         let (began, until) = (process.origin.0, self.monotonic.since(process.origin.1));
         process.runtime.block_on(async move {
             // After a freeze, all overdue timers fire at once.
@@ -247,7 +247,7 @@ impl SimulatedHost {
     }
 
     /// Makes this thread read the host's clocks, which are fixed while its workers run.
-    fn show_time(&self) {
+    fn use_fixed_clocks(&self) {
         let (monotonic, suspended, booted_at) = (self.monotonic, self.suspended, self.booted_at);
         set_clocks(Some(Box::new(move || {
             let boot = monotonic + suspended;
@@ -259,12 +259,12 @@ impl SimulatedHost {
     pub(super) fn run_programs(&self, now: Time, span: Duration) {
         let Some(process) = &self.process else { return };
         let _host = tracing::info_span!("host", number = self.number).entered();
-        self.show_time();
+        self.use_fixed_clocks();
         let _runtime = process.runtime.enter();
-        let (number, stand) = (self.number, self.workers_stand);
+        let (number, stand) = (self.number, self.workers_frozen);
         self.programs.lock().retain_mut(|program| {
             stage::set_turn((number, program.pid));
-            if !self.stands {
+            if !self.frozen {
                 program.run_beside(span, stand);
             }
             let lives = if stand { !program.is_killed() } else { program.run(now) };
@@ -285,15 +285,15 @@ impl SimulatedHost {
     pub(super) fn within<T>(&self, what: impl FnOnce(&ConventionHandle) -> T) -> Option<T> {
         let process = self.process.as_ref()?;
         let _host = tracing::info_span!("host", number = self.number).entered();
-        self.keep_time(process.origin);
+        self.use_running_clocks(process.origin);
         let _runtime = process.runtime.enter();
         Some(what(&process.handle))
     }
 
     /// Gives an attempt to one of the host's users. It returns false if none is available.
     pub(super) fn attempt(&self, user: u64, attempt: Attempt) -> bool {
-        let Some(process) = self.process.as_ref().filter(|_| !self.workers_stand) else { return false };
-        self.show_time();
+        let Some(process) = self.process.as_ref().filter(|_| !self.workers_frozen) else { return false };
+        self.use_fixed_clocks();
         let _runtime = process.runtime.enter();
         let programs = self.programs.lock();
         programs.first().is_some_and(|program| {
@@ -304,7 +304,7 @@ impl SimulatedHost {
 
     /// Returns whether the host's users are available.
     pub(super) fn has_users(&self) -> bool {
-        !self.workers_stand && self.programs.lock().first().is_some_and(WorkerProgram::has_users)
+        !self.workers_frozen && self.programs.lock().first().is_some_and(WorkerProgram::has_users)
     }
 
     /// Returns whether an actor is running at this address on the host.
@@ -320,7 +320,7 @@ impl SimulatedHost {
 
     /// Returns the counters of the worker processes.
     pub(super) fn accounts(&self) -> Vec<balance::CountedProcess> {
-        self.programs.lock().iter().map(|program| program.account(Life::Lives)).collect()
+        self.programs.lock().iter().map(|program| program.account(Life::Running)).collect()
     }
 
     /// Returns the agent's pending asks, the messages that wait for names, and the bytes queued for other agents.
@@ -370,13 +370,13 @@ impl SimulatedHost {
 
     /// Runs `odeon recover` on the stopped host. Returns whether its replica was complete.
     pub(super) fn recover(&self) -> Result<bool, String> {
-        self.show_time();
+        self.use_fixed_clocks();
         recover_simulated(&self.data, &self.disk, &self.states)
     }
 
     /// Runs `odeon restore` on the wiped host.
     pub(super) fn restore(&self, file: PathBuf) -> Result<(), String> {
-        self.show_time();
+        self.use_fixed_clocks();
         let request = RestoreRequest { file, data: self.data.clone(), name: self.name(), ..RestoreRequest::default() };
         let runtime = Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(restore_simulated(&request, &self.key(), &self.disk, &self.states))?;
@@ -400,14 +400,14 @@ impl SimulatedHost {
     /// Kills the agent and its worker processes without warning.
     pub(super) fn kill(&mut self) {
         if let Some(process) = self.process.take() {
-            self.keep_time(process.origin);
+            self.use_running_clocks(process.origin);
             let programs = std::mem::take(&mut *self.programs.lock());
             programs.iter().for_each(WorkerProgram::end);
             process.handle.abandon();
             drop(programs);
             drop(process);
         }
-        (self.stands, self.workers_stand, self.stops) = (false, false, false);
+        (self.frozen, self.workers_frozen, self.stops) = (false, false, false);
     }
 }
 

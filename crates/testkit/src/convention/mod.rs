@@ -39,7 +39,7 @@ pub use faults::{ConventionFault, FAULTS};
 pub use journals::Entry;
 pub use operations::{OPERATIONS, Operation};
 pub use paths::Paths;
-pub use stage::Bears;
+pub use stage::Holding;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -156,9 +156,9 @@ pub fn disks_lost(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 ///
 /// # Errors
 /// Returns the invariant that was violated.
-pub fn let_in_past_a_former_leader(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+pub fn admission_past_a_former_leader(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 5)
-        .run(world::ConventionWorld::let_in_past_a_former_leader)
+        .run(world::ConventionWorld::admission_past_a_former_leader)
 }
 
 /// A worker process and some children exit while another host is cut off. If `restarts` is set, that host's agent
@@ -182,8 +182,8 @@ pub fn wakes_too_late(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 ///
 /// # Errors
 /// Returns the invariant that was violated.
-pub fn starts_again_at_once(seed: u64) -> Result<ConventionReport, ConventionBroken> {
-    world::ConventionWorld::new(seed).run(world::ConventionWorld::starts_again_at_once)
+pub fn immediate_restarts(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::new(seed).run(world::ConventionWorld::immediate_restarts)
 }
 
 /// Durable actors on three hosts are deactivated and moved. Then a host crashes, and then arbitrary faults occur.

@@ -10,8 +10,8 @@ use std::{
 };
 
 /// A directed path from one host to another.
-pub(super) type HostWay = (SocketAddr, SocketAddr);
-type StreamKey = (HostWay, (u64, u64));
+pub(super) type HostPath = (SocketAddr, SocketAddr);
+type StreamKey = (HostPath, (u64, u64));
 
 /// The longest time that a packet takes once it has left.
 const DELAY: Duration = Duration::from_millis(4);
@@ -21,21 +21,21 @@ const IDLE: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(800);
 /// The time after which a packet is no longer retransmitted.
-const GIVEN_UP: Duration = Duration::from_secs(10);
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub struct Paths {
     pub(super) network: SimulatedNetwork,
-    pub(super) cut: BTreeSet<HostWay>,
+    pub(super) cut: BTreeSet<HostPath>,
     /// The packet loss, in percent.
-    pub(super) loss: BTreeMap<HostWay, u64>,
+    pub(super) loss: BTreeMap<HostPath, u64>,
     /// The additional delay of packets.
-    pub late: BTreeMap<HostWay, Duration>,
+    pub late: BTreeMap<HostPath, Duration>,
     /// The delayed packets that have not left yet.
     held: BTreeMap<(Time, u64), Packet>,
     /// For each path, the time until which later packets wait behind a delayed one.
-    pub behind: BTreeMap<HostWay, Time>,
+    pub behind: BTreeMap<HostPath, Time>,
     due: BTreeMap<(Time, u64), SentPacket>,
     number: u64,
     /// For each stream with a packet in flight, the packets that wait behind it.
@@ -68,7 +68,7 @@ impl Paths {
     }
 
     /// Returns the departure time of a packet that is sent now. It never leaves before an earlier packet.
-    pub fn leaves_at(&mut self, way: HostWay, now: Time) -> Time {
+    pub fn leaves_at(&mut self, way: HostPath, now: Time) -> Time {
         if self.late.is_empty() && self.behind.is_empty() {
             return now;
         }
@@ -112,7 +112,7 @@ impl Paths {
         let mut arriving = Vec::new();
         while let Some(entry) = self.due.first_entry().filter(|entry| entry.key().0 <= now) {
             let SentPacket { packet, first, again, passed } = entry.remove();
-            if !passed && now.since(first) < GIVEN_UP {
+            if !passed && now.since(first) < RETRANSMIT_TIMEOUT {
                 self.try_to_pass(packet, now, (first, again), random);
                 continue;
             }
@@ -137,7 +137,7 @@ impl Paths {
 
     /// Times out a host's connections that have been silent for too long, because the peer is gone or frozen, or the
     /// path is cut. Keep-alives are not simulated as individual packets.
-    pub(super) fn break_silent(&mut self, now: Time, at: SocketAddr, runs: &BTreeSet<SocketAddr>) {
+    pub(super) fn time_out_connections(&mut self, now: Time, at: SocketAddr, runs: &BTreeSet<SocketAddr>) {
         let ends = self.network.ends(at);
         self.heard.retain(|(host, line), _| *host != at || ends.iter().any(|end| end.0 == *line));
         for (line, of, has_other_end) in ends {

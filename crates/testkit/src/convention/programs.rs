@@ -1,7 +1,7 @@
 //! The worker processes of one host. Each runs the production runtime and link, and has a pipe to its agent.
 
 use super::{
-    actors::{Attempt, Bearer, Child, Member, User},
+    actors::{Attempt, Child, Holder, Member, User},
     journals::{Courier, LazyJournal, StrictJournal},
     relays::Relay,
     savers::{CarefulSaver, LazySaver, RetiringSaver},
@@ -84,7 +84,7 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
         let processes = command.args.get(1).map_or(1, |count| count.parse().expect("a number of processes"));
         let mut worker = odeon::Worker::new().processes(processes);
         if command.args.is_empty() {
-            worker = worker.register::<Bearer>().register::<Member>().register::<User>().register::<Child>();
+            worker = worker.register::<Holder>().register::<Member>().register::<User>().register::<Child>();
         }
         if command.args.is_empty() != deploys {
             worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
@@ -212,8 +212,8 @@ impl WorkerProgram {
     }
 
     /// Records that the agent has run for `span`, and whether this process was frozen meanwhile.
-    pub(super) fn run_beside(&mut self, span: Duration, stands: bool) {
-        self.beside = if stands { Duration::ZERO } else { self.beside + span };
+    pub(super) fn run_beside(&mut self, span: Duration, frozen: bool) {
+        self.beside = if frozen { Duration::ZERO } else { self.beside + span };
     }
 
     /// If its agent killed it, returns how long the two had been running together.

@@ -10,7 +10,7 @@ pub(super) type StageTurn = (u64, u32);
 
 /// A held name and the epoch under which it is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Bears {
+pub struct Holding {
     /// The key of the name.
     pub name: u64,
     /// The epoch of the holder.
@@ -22,7 +22,7 @@ pub struct Bears {
 pub(super) enum StageEvent {
     /// The holder of a name begins or resumes handling a message.
     Handles {
-        bears: Bears,
+        holding: Holding,
         /// An id that is unique among the instances of the run.
         instance: u64,
         /// The message and its sender, if the handler is beginning.
@@ -31,7 +31,7 @@ pub(super) enum StageEvent {
     /// A member of the troupe begins to handle a message.
     Takes(u64),
     /// The holder of a name replies to an ask.
-    Answers { id: u64, bears: Bears },
+    Answers { id: u64, holding: Holding },
     /// An event of the durable actor with this key.
     Saver(u64, super::savers::SaverEvent),
     /// An event of the journal with that key.
@@ -49,7 +49,7 @@ pub(super) enum StageEvent {
     /// An ask has finished. A failure includes whether the message may have been handled.
     Answered { id: u64, failed: Option<(bool, String)> },
     /// A tell is sent to a name. If the sender holds a name, the message is rejected once that name has been granted again.
-    Tells { id: u64, by: u64, to: u64, bears: Option<Bears> },
+    Tells { id: u64, by: u64, to: u64, holding: Option<Holding> },
     /// A message was accepted. `at` is its position in the order of all events.
     Accepted { id: u64, at: u64 },
     /// A message was returned. `why` has whether it may have been handled, and the reason.

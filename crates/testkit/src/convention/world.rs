@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{Random, panics, sleepers};
 use admission::Newcomer;
-use breaking::Lasting;
+use breaking::ActiveFault;
 use odeon_node::{AgentEnd, StartError};
 use odeon_protocol::{Time, planted, simulated};
 use odeon_transport::quic::simulated::Packet;
@@ -39,9 +39,9 @@ use std::{
 /// The interval at which all invariants are checked.
 const STEP: Duration = Duration::from_millis(2);
 /// The period in which faults are injected.
-const BREAKS: Duration = Duration::from_secs(60);
+const FAULT_PERIOD: Duration = Duration::from_secs(60);
 /// The time allowed for the cluster to form, and to agree again after the last fault.
-const AGREES: Duration = Duration::from_secs(30);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module documentation.
 pub(super) struct ConventionWorld {
@@ -52,7 +52,7 @@ pub(super) struct ConventionWorld {
     calm: bool,
     machines: Vec<SimulatedHost>,
     paths: Paths,
-    lasting: Vec<Lasting>,
+    active: Vec<ActiveFault>,
     /// Whether the random use of names has stopped.
     quiet: bool,
     /// The absences of each host.
@@ -89,7 +89,7 @@ impl ConventionWorld {
             now: Time::ZERO,
             calm: random.chance(15),
             paths: Paths::default(),
-            lasting: Vec::new(),
+            active: Vec::new(),
             quiet: false,
             away: vec![AwayHost::default(); machines.len()],
             newcomer: None,
@@ -142,7 +142,7 @@ impl ConventionWorld {
     /// Injects random faults and heals them.
     pub(super) fn live(&mut self) -> Result<(), String> {
         self.form()?;
-        let until = self.now + if self.calm { 2 * BREAKS } else { BREAKS };
+        let until = self.now + if self.calm { 2 * FAULT_PERIOD } else { FAULT_PERIOD };
         while self.now < until {
             let next = self.now + Duration::from_millis(200 + self.random.below(3600));
             while self.now < next.min(until) {
@@ -150,17 +150,17 @@ impl ConventionWorld {
             }
             self.inject();
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
         self.tell("all is well again".into());
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         if self.random.chance(25) {
             let host = self.random.below(self.machines.len() as u64) as usize;
             self.lose_disk(host)?;
         }
-        self.all_answer(AGREES)
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     fn tell(&mut self, line: String) {
@@ -174,7 +174,7 @@ impl ConventionWorld {
         self.start(0, true)?;
         while may_run(&self.machines[0]).is_none() {
             self.step()?;
-            if self.now > Time::ZERO + AGREES {
+            if self.now > Time::ZERO + AGREEMENT_TIMEOUT {
                 return Err("the first host does not form a convention".into());
             }
         }
@@ -182,7 +182,7 @@ impl ConventionWorld {
             self.admit(Newcomer::new(index, None))?;
             self.start(index, false)?;
         }
-        self.until_agreed(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)
     }
 
     fn start(&mut self, index: usize, bootstrap: bool) -> Result<(), String> {
@@ -206,7 +206,7 @@ impl ConventionWorld {
         }
         for index in 0..self.machines.len() {
             let suspended =
-                self.lasting.iter().any(|lasting| (lasting.fault, lasting.host) == (ConventionFault::Suspend, index));
+                self.active.iter().any(|active| (active.fault, active.host) == (ConventionFault::Suspend, index));
             let machine = &mut self.machines[index];
             if !machine.runs() {
                 machine.stand(STEP, suspended);
@@ -218,17 +218,17 @@ impl ConventionWorld {
             machine.run(STEP);
             self.paths.send(self.now, &mut self.random);
         }
-        self.break_silent();
+        self.time_out_connections();
         let (now, away) = (self.now, &self.away);
         let absence = |host: usize| away[host].lasts(now);
-        self.checks.look(&Scene { now, machines: &self.machines, absence: &absence })?;
+        self.checks.check(&Scene { now, machines: &self.machines, absence: &absence })?;
         // This follows the checks, because a leader's last reply may be in flight, and only its own view shows what it
         // granted.
         self.end_powerless();
         self.use_names();
         sleepers::advance(now);
         self.machines.iter().for_each(|machine| machine.run_programs(now, STEP));
-        self.look_at_actors()?;
+        self.check_actor_events()?;
         self.end_stopped()?;
         self.reconcile_newcomer()?;
         self.watch_leader();
@@ -241,14 +241,14 @@ impl ConventionWorld {
     }
 
     /// Times out the connections that have been silent for too long.
-    fn break_silent(&mut self) {
+    fn time_out_connections(&mut self) {
         if !self.is_each(50) {
             return;
         }
         let running = |machine: &&SimulatedHost| machine.runs();
         let runs: BTreeSet<_> = self.machines.iter().filter(running).map(|machine| machine.address).collect();
         for machine in self.machines.iter().filter(running) {
-            machine.within(|_| self.paths.break_silent(self.now, machine.address, &runs));
+            machine.within(|_| self.paths.time_out_connections(self.now, machine.address, &runs));
         }
     }
 
@@ -310,7 +310,7 @@ impl ConventionWorld {
     }
 
     /// Checks the events of actors since the last step.
-    fn look_at_actors(&mut self) -> Result<(), String> {
+    fn check_actor_events(&mut self) -> Result<(), String> {
         let start = |host: u64| {
             let machine = self.machines.iter().find(|machine| machine.number == host);
             let process = machine.and_then(|machine| machine.process.as_ref());

@@ -130,7 +130,7 @@ impl Crowd {
     pub fn calm(&mut self, span: Duration) -> Traffic {
         let sent = |world: &CrowdWorld| world.agents.iter().map(|(node, agent)| (*node, agent.sent)).collect();
         let before: BTreeMap<NodeId, AgentTraffic> = sent(&self.world);
-        self.look_for(span);
+        self.run_and_check(span);
         let after: BTreeMap<NodeId, AgentTraffic> = sent(&self.world);
         let rate = |of: fn(&AgentTraffic) -> u64| {
             let of_one = |(node, sent): (&NodeId, &AgentTraffic)| of(sent) - before.get(node).map_or(0, of);
@@ -154,10 +154,10 @@ impl Crowd {
         while self.world.now < until {
             self.change();
             count += 1;
-            self.look_for(pause);
+            self.run_and_check(pause);
         }
         while !self.away.is_empty() {
-            self.look_for(POLL_INTERVAL);
+            self.run_and_check(POLL_INTERVAL);
         }
         count
     }
@@ -192,7 +192,7 @@ impl Crowd {
             lossy.push(nodes.swap_remove(at));
         }
         self.lose(&lossy, percent);
-        self.look_for(span);
+        self.run_and_check(span);
         self.lose(&lossy, 0);
         count
     }
@@ -214,12 +214,12 @@ impl Crowd {
     }
 
     /// Runs for `span`, and regularly checks every agent's view of every host.
-    fn look_for(&mut self, span: Duration) {
+    fn run_and_check(&mut self, span: Duration) {
         let end = self.world.now + span;
         while self.world.now < end {
             self.world.run(POLL_INTERVAL.min(end.since(self.world.now)));
             self.start_again();
-            self.look();
+            self.check_views();
         }
     }
 
@@ -233,7 +233,7 @@ impl Crowd {
         }
     }
 
-    fn look(&mut self) {
+    fn check_views(&mut self) {
         let now = self.world.now;
         let settled = |since: Time| now.since(since) > KNOWN;
         let healthy = |agent: &&CrowdAgent| agent.loss == 0 && settled(agent.since);

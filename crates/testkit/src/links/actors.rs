@@ -48,7 +48,7 @@ pub(super) struct Go {
     /// Microseconds between two messages.
     pub(super) gap_us: u64,
     /// The sender pauses after this many messages, or never if it is 0.
-    pub(super) rest_every: u64,
+    pub(super) pause_every: u64,
     /// One in this many messages is an ask, or none if it is 0.
     pub(super) ask_every: u64,
     /// One in this many messages is large, or none if it is 0.
@@ -79,7 +79,7 @@ impl Source {
             stage::with(|stage| stage.log.finished(flow));
             return Ok(());
         }
-        let rests = go.rest_every > 0 && go.count.is_multiple_of(go.rest_every);
+        let rests = go.pause_every > 0 && go.count.is_multiple_of(go.pause_every);
         sleepers::sleep(Duration::from_micros(if rests { 8_000_000 } else { go.gap_us })).await;
         let number = stage::with(|stage| {
             stage.waiting += 1;

@@ -50,7 +50,7 @@ impl LinksDirectory {
     }
 
     /// Finds the name whose holder has this address.
-    pub(super) fn bearer(&self, at: Direct) -> Option<(Arc<str>, ReceiverName)> {
+    pub(super) fn name_held_by(&self, at: Direct) -> Option<(Arc<str>, ReceiverName)> {
         let mut names = self.names.iter();
         names
             .find(|(_, name)| name.place.at().is_some_and(|(.., place)| place == at))

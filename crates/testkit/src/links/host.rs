@@ -191,14 +191,14 @@ impl LinksHost {
     }
 
     /// Removes the killed workers whose data has all been read, and notifies their agent.
-    pub(super) fn bury(&mut self) -> Vec<(WorkerId, LinksWorker)> {
+    pub(super) fn reap_workers(&mut self) -> Vec<(WorkerId, LinksWorker)> {
         let over = |worker: &LinksWorker| worker.dead && worker.to_agent.is_empty();
         let ids: Vec<_> = self.workers.iter().filter(|(_, worker)| over(worker)).map(|(id, _)| *id).collect();
-        let bury = |id: WorkerId| {
+        let reap_workers = |id: WorkerId| {
             self.agent.lost(id);
             self.workers.remove(&id).map(|worker| (id, worker))
         };
-        ids.into_iter().filter_map(bury).collect()
+        ids.into_iter().filter_map(reap_workers).collect()
     }
 
     /// Returns whether a large frame is in flight from this host or within it.
@@ -221,7 +221,7 @@ impl LinksHost {
     }
 
     /// Returns whether no process is frozen or has outstanding messages, and the agent holds no message.
-    pub(super) fn is_at_rest(&self, now: Time) -> bool {
+    pub(super) fn is_quiescent(&self, now: Time) -> bool {
         let rests = |worker: &LinksWorker| worker.paused_until <= now && worker.process.system().stats().flows == 0;
         self.agent.held_bytes() == 0 && self.workers.values().all(rests)
     }

@@ -25,13 +25,13 @@ const WORKERS: u64 = 2;
 const NAMED: u32 = 3;
 const RECEIVERS: u32 = 5;
 /// The period in which faults are injected.
-const TROUBLE: Duration = Duration::from_secs(60);
+const FAULT_PERIOD: Duration = Duration::from_secs(60);
 /// The time allowed for the simulation to become quiescent afterwards.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The minimum number of messages in a run.
 const MESSAGES: u64 = 2_200;
 /// How long a fault waits for its phase.
-const PHASE_COMES: Duration = Duration::from_secs(2);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which a lost host's names are freed. `DEAD` is the time after which the host is declared dead.
 const LEASE: Duration = Duration::from_secs(3);
 const DEAD: Duration = Duration::from_secs(6);
@@ -119,7 +119,7 @@ impl LinksWorld {
                 world.add_worker(node);
             }
         }
-        world.cast();
+        world.create_actors();
         world
     }
 
@@ -157,14 +157,14 @@ impl LinksWorld {
 
     /// Runs the simulation to its end, and returns the result.
     pub(super) fn run(mut self) -> Result<LinksReport, LinksBroken> {
-        let (begun, end) = (self.now, self.now + TROUBLE + PATIENCE);
+        let (begun, end) = (self.now, self.now + FAULT_PERIOD + PATIENCE);
         while self.now < end && !self.is_over(begun) && stage::with(|stage| stage.log.faults.is_empty()) {
             let next = self.next();
             self.now = next.max(Time::from_nanos(self.now.as_nanos() + 1));
             sleepers::advance(self.now);
             self.settle();
         }
-        let at_rest = self.is_at_rest();
+        let at_rest = self.is_quiescent();
         let faults = stage::with(|stage| {
             if stage.log.faults.is_empty() {
                 stage.log.check();
@@ -196,13 +196,13 @@ impl LinksWorld {
 
     /// Returns whether the simulation is quiescent. No actor may be sleeping in a handler, because its mailbox may
     /// still have messages.
-    fn is_at_rest(&self) -> bool {
-        let rests = |host: &LinksHost| host.is_at_rest(self.now);
+    fn is_quiescent(&self) -> bool {
+        let rests = |host: &LinksHost| host.is_quiescent(self.now);
         sleepers::next().is_none() && self.hosts.values().all(rests) && stage::with(|stage| stage.log.is_finished())
     }
 
     fn is_over(&self, begun: Time) -> bool {
-        self.now.since(begun) >= TROUBLE && self.actions.len() == 1 && self.is_at_rest()
+        self.now.since(begun) >= FAULT_PERIOD && self.actions.len() == 1 && self.is_quiescent()
     }
 
     /// Returns the time of the next event.
@@ -234,10 +234,10 @@ impl LinksWorld {
             for node in self.nodes() {
                 let now = self.now;
                 moved |= self.host(node).step(now);
-                self.bury(node);
+                self.reap_workers(node);
                 self.listen(node);
             }
-            self.tend_pipes();
+            self.maintain_pipes();
             moved |= self.carry();
         }
     }
@@ -263,7 +263,7 @@ impl LinksWorld {
     }
 
     fn started(&mut self, at: Direct) {
-        let Some((key, mut name)) = self.directory.bearer(at) else { return };
+        let Some((key, mut name)) = self.directory.name_held_by(at) else { return };
         if let ReceiverPlace::Starting(node, worker, place) = name.place {
             name.place = ReceiverPlace::Live(node, worker, place);
             self.directory.names.insert(key, name);
@@ -271,7 +271,7 @@ impl LinksWorld {
     }
 
     fn stopping(&mut self, at: Direct) {
-        let Some((key, mut name)) = self.directory.bearer(at) else { return };
+        let Some((key, mut name)) = self.directory.name_held_by(at) else { return };
         let Some((node, worker, place)) = name.place.at() else { return };
         name.place = ReceiverPlace::Stopping(node, worker, place);
         self.host(node).agent.stopping(&key, name.epoch, place.serial);
@@ -280,7 +280,7 @@ impl LinksWorld {
 
     fn ended(&mut self, at: Direct) {
         self.host(at.node).agent.stopped(at.serial);
-        let Some((key, name)) = self.directory.bearer(at) else { return };
+        let Some((key, name)) = self.directory.name_held_by(at) else { return };
         let epoch = name.epoch;
         self.directory.names.insert(key.clone(), ReceiverName { place: ReceiverPlace::Dormant, ..name });
         for node in self.nodes() {
@@ -290,14 +290,14 @@ impl LinksWorld {
     }
 
     /// Handles the exits of workers that a host's agent notices now.
-    fn bury(&mut self, node: NodeId) {
+    fn reap_workers(&mut self, node: NodeId) {
         let now = self.now;
         let host = self.host(node);
         if !host.up || host.paused_until > now {
             return;
         }
         let boot = host.boot;
-        for (id, worker) in host.bury() {
+        for (id, worker) in host.reap_workers() {
             let blocks = worker.blocks;
             self.note_counts((node, boot), id, &worker);
             worker.process.end();

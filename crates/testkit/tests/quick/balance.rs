@@ -20,39 +20,39 @@ fn fault(processes: &[CountedProcess], client_messages: u64) -> String {
 }
 
 #[test]
-fn where_nothing_is_lost_the_sums_are_equal() {
-    let sent = sender(Life::Lives, 10, 8, 2, 0);
-    let found = balance(&[sent.clone(), receiver(Life::Lives, 8, 8)], 0).expect("they add up");
+fn the_sums_are_equal_without_losses() {
+    let sent = sender(Life::Running, 10, 8, 2, 0);
+    let found = balance(&[sent.clone(), receiver(Life::Running, 8, 8)], 0).expect("they add up");
     assert_eq!((found.sum.accepted, found.silent.len()), (10, 0));
-    let missing = fault(&[sent.clone(), receiver(Life::Lives, 7, 7)], 0);
+    let missing = fault(&[sent.clone(), receiver(Life::Running, 7, 7)], 0);
     assert_eq!(missing, "BA-2: 8 settled, 7 handled");
-    let doubled = fault(&[sent.clone(), receiver(Life::Lives, 9, 9)], 0);
+    let doubled = fault(&[sent.clone(), receiver(Life::Running, 9, 9)], 0);
     assert!(doubled.starts_with("BA-3: 9 handled, and at most 8 settled"), "{doubled}");
-    assert!(balance(&[sent, receiver(Life::Lives, 9, 9)], 1).is_ok(), "one was of a client");
+    assert!(balance(&[sent, receiver(Life::Running, 9, 9)], 1).is_ok(), "one was of a client");
 }
 
 #[test]
-fn what_nobody_knows_may_have_been_handled() {
+fn messages_with_an_unknown_outcome_may_have_been_handled() {
     for handled in 8..=10 {
-        assert!(balance(&[sender(Life::Lives, 10, 8, 0, 2), receiver(Life::Lives, handled, handled)], 0).is_ok());
-        assert!(balance(&[sender(Life::Ended, 10, 8, 0, 0), receiver(Life::Lives, handled, handled)], 0).is_ok());
+        assert!(balance(&[sender(Life::Running, 10, 8, 0, 2), receiver(Life::Running, handled, handled)], 0).is_ok());
+        assert!(balance(&[sender(Life::Ended, 10, 8, 0, 0), receiver(Life::Running, handled, handled)], 0).is_ok());
     }
-    assert!(fault(&[sender(Life::Ended, 10, 8, 0, 0), receiver(Life::Lives, 11, 11)], 0).starts_with("BA-3"));
-    assert!(balance(&[sender(Life::Lives, 8, 8, 0, 0), receiver(Life::Ended, 9, 8)], 0).is_ok());
+    assert!(fault(&[sender(Life::Ended, 10, 8, 0, 0), receiver(Life::Running, 11, 11)], 0).starts_with("BA-3"));
+    assert!(balance(&[sender(Life::Running, 8, 8, 0, 0), receiver(Life::Ended, 9, 8)], 0).is_ok());
 }
 
 #[test]
-fn a_process_is_named_that_does_not_balance_or_rest() {
+fn an_unbalanced_or_busy_process_is_reported() {
     let mut wrong = sender(Life::Silent, 10, 8, 2, 0);
     wrong.counts.accepted += 1;
     let violated = fault(&[wrong], 0);
     assert!(violated.starts_with("BA-1: h1 w1 pid 7: invariant CO-1 is violated: 11 accepted = 8 settled"));
-    assert!(fault(&[sender(Life::Lives, 3, 2, 0, 0)], 0).starts_with("BA-1: h1 w1 pid 7: not at rest: 3 accepted"));
-    assert!(fault(&[receiver(Life::Lives, 3, 2)], 0).contains("not at rest"));
+    assert!(fault(&[sender(Life::Running, 3, 2, 0, 0)], 0).starts_with("BA-1: h1 w1 pid 7: not at rest: 3 accepted"));
+    assert!(fault(&[receiver(Life::Running, 3, 2)], 0).contains("not at rest"));
 }
 
 #[test]
-fn who_can_no_longer_say_is_named() {
-    let found = balance(&[sender(Life::Lives, 9, 8, 0, 1), receiver(Life::Silent, 2, 2)], 0).expect("what is known");
+fn a_process_without_final_counters_is_listed() {
+    let found = balance(&[sender(Life::Running, 9, 8, 0, 1), receiver(Life::Silent, 2, 2)], 0).expect("what is known");
     assert_eq!(found.silent, ["h2 w1 pid 8"]);
 }

@@ -2,14 +2,14 @@
 
 use odeon_node::AgentEnd;
 use odeon_testkit::convention::{
-    Bears,
     Entry::{Cancelled, Fired, Received, Returned, Sent, Set},
+    Holding,
     checks::{agents, former::Former, journals, workers},
 };
 use std::time::Duration;
 
 #[test]
-fn an_agent_that_fails_is_not_started_again_in_silence() {
+fn an_unexpected_exit_of_an_agent_is_a_violation() {
     assert!(agents::check_exit(Ok(()), true).is_ok() && agents::check_exit(Ok(()), false).is_err());
     for was_asked in [false, true] {
         assert!(agents::check_exit(Err(AgentEnd::BootOver), was_asked).is_ok());
@@ -20,12 +20,12 @@ fn an_agent_that_fails_is_not_started_again_in_silence() {
 }
 
 #[test]
-fn what_an_agent_takes_once_the_name_is_granted_anew_is_void() {
-    let (mut former, bears) = (Former::default(), Bears { name: 3, epoch: 4 });
-    former.sends(1, 7, bears);
+fn a_former_holders_messages_are_void_after_a_new_grant() {
+    let (mut former, holding) = (Former::default(), Holding { name: 3, epoch: 4 });
+    former.sends(1, 7, holding);
     former.taken(7, |_| 4);
-    former.sends(2, 7, bears);
-    former.sends(3, 8, bears);
+    former.sends(2, 7, holding);
+    former.sends(3, 8, holding);
     former.taken(7, |name| if name == 3 { 5 } else { 0 });
     assert_eq!([1, 2, 3].map(|id| former.accepted(id).is_ok()), [true, false, true]);
     former.taken(8, |_| 5);
@@ -33,7 +33,7 @@ fn what_an_agent_takes_once_the_name_is_granted_anew_is_void() {
 }
 
 #[test]
-fn a_worker_is_killed_only_just_after_it_stood_still() {
+fn only_a_recently_frozen_worker_may_be_killed() {
     assert!(workers::killed((1, 2), Duration::from_millis(40)).is_ok());
     assert!(workers::killed((1, 2), Duration::from_secs(3)).is_err());
 }

@@ -19,7 +19,7 @@ fn is_whole(ledger: &LedgerCheck) -> bool {
 }
 
 #[test]
-fn a_message_that_is_neither_handled_nor_returned_nor_lost_is_missed() {
+fn a_message_without_an_outcome_is_a_violation() {
     let mut ledger = ledger();
     ledger.handled(10).unwrap();
     assert!(!is_whole(&ledger));
@@ -37,7 +37,7 @@ fn a_message_that_is_neither_handled_nor_returned_nor_lost_is_missed() {
 }
 
 #[test]
-fn what_was_told_lost_is_not_handled_later() {
+fn a_message_reported_as_lost_must_not_be_handled_later() {
     let mut ledger = ledger();
     ledger.lost(FLOW, (1, 15)).unwrap();
     ledger.handled(20).expect("it was accepted afterwards");
@@ -46,7 +46,7 @@ fn what_was_told_lost_is_not_handled_later() {
 }
 
 #[test]
-fn where_nothing_is_broken_nothing_is_lost() {
+fn a_loss_without_a_fault_is_a_violation() {
     let mut ledger = ledger();
     ledger.lost(FLOW, (2, 30)).unwrap();
     ledger.calm_from(40);

@@ -22,7 +22,7 @@ fn at(seconds: u64) -> Time {
 }
 
 #[test]
-fn an_absence_counts_for_a_while_after_it_is_over() {
+fn an_absence_still_counts_shortly_after_the_host_returns() {
     let (mut away, mut before) = (AwayHost::default(), Time::ZERO);
     for (seconds, is_away, lasts) in [
         (10, true, 0),
@@ -47,7 +47,7 @@ fn an_absence_counts_for_a_while_after_it_is_over() {
 }
 
 #[test]
-fn nobody_is_given_up_without_a_leader_but_later() {
+fn an_absence_expires_only_while_there_is_a_leader() {
     let mut away = AwayHost::default();
     away.update(true, at(10));
     away.update(false, at(40));

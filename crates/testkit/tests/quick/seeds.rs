@@ -3,7 +3,7 @@
 use odeon_testkit::{panics, seeds::run_all};
 
 #[test]
-fn a_panic_that_a_task_keeps_to_itself_is_an_error() {
+fn a_panic_that_a_task_catches_is_an_error() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let run = |task: fn()| {
         panics::watch(|| {
@@ -24,7 +24,7 @@ fn run(seed: u64) -> Result<u64, String> {
 }
 
 #[test]
-fn a_seed_that_panics_is_named_and_hides_no_other() {
+fn a_panicking_seed_is_reported_with_the_other_failures() {
     let all = |seeds| panics::watch(|| run_all(&seeds, run, String::len, String::clone));
     assert_eq!(all(0..3).map(|reports| reports.len()), Ok(3));
     let found = all(0..8).unwrap_err();

@@ -44,7 +44,7 @@ fn every_guarantee_holds_and_all_agree_in_the_end() {
 }
 
 #[test]
-fn a_run_is_repeated_from_its_seed() {
+fn a_seed_reproduces_its_run() {
     // The last two seeds once were not reproducible. In them, a host lost its disk just as another host's clock was
     // read, or as its leader stepped down.
     for seed in seeds::cases(0..6).into_iter().chain([362, 1240]) {
@@ -54,7 +54,7 @@ fn a_run_is_repeated_from_its_seed() {
 
 /// No host was cut off from a majority, because all hosts were cut off.
 #[test]
-fn an_outage_of_the_whole_network_gives_nobody_up() {
+fn no_host_is_declared_dead_in_an_outage_of_the_whole_network() {
     show();
     for (seed, seconds) in seeds::cases((0..6).zip([1, 5, 20, 40, 40, 90])) {
         let report = convention::outage(seed, Duration::from_secs(seconds)).unwrap_or_else(|broken| panic!("{broken}"));
@@ -73,7 +73,7 @@ fn a_host_that_reaches_all_but_the_leader_loses_nothing() {
 }
 
 #[test]
-fn a_convention_that_was_off_for_a_while_or_a_weekend_forms_again() {
+fn a_cluster_forms_again_after_a_short_or_long_shutdown() {
     const HOUR: u64 = 3600;
     show();
     for (seed, seconds) in seeds::cases((0..8).zip([1, 5, 20, 60, HOUR, 24 * HOUR, 72 * HOUR, 72 * HOUR])) {
@@ -105,12 +105,12 @@ fn voters_on_two_continents_keep_their_leases_and_their_leader() {
 }
 
 #[test]
-fn a_leader_whose_disk_does_not_answer_keeps_its_lease_at_the_next() {
+fn a_leader_whose_disk_hangs_keeps_its_lease_under_its_successor() {
     leaders_disk(ConventionFault::SlowDisk, &[3, 5, 8, 12, 18, 25]);
 }
 
 #[test]
-fn a_voter_that_is_lost_is_replaced_and_one_that_is_away_for_a_moment_is_not() {
+fn a_lost_voter_is_replaced_but_a_briefly_absent_one_is_not() {
     show();
     for seed in seeds::cases(0..8) {
         convention::voters_lost(seed).unwrap_or_else(|found| panic!("{found}"));
@@ -127,7 +127,7 @@ fn a_voter_whose_disk_stays_full_is_replaced() {
 }
 
 #[test]
-fn a_host_that_has_lost_its_disk_comes_back_as_a_new_one() {
+fn a_host_that_has_lost_its_disk_rejoins_as_a_new_one() {
     show();
     for seed in seeds::cases(0..8) {
         convention::disks_lost(seed).unwrap_or_else(|found| panic!("{found}"));
@@ -135,15 +135,15 @@ fn a_host_that_has_lost_its_disk_comes_back_as_a_new_one() {
 }
 
 #[test]
-fn a_former_leader_sends_nobody_away_who_was_let_in_since() {
+fn a_former_leader_does_not_reject_a_newly_admitted_host() {
     show();
     for seed in seeds::cases(0..8) {
-        convention::let_in_past_a_former_leader(seed).unwrap_or_else(|found| panic!("{found}"));
+        convention::admission_past_a_former_leader(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
 
 #[test]
-fn a_child_that_ends_while_its_parents_host_does_not_hear_of_it_is_told_of_later() {
+fn a_childs_exit_during_a_partition_is_reported_afterwards() {
     show();
     for seed in seeds::cases(0..12) {
         convention::ends_unheard(seed, seed % 2 == 1).unwrap_or_else(|found| panic!("{found}"));
@@ -151,7 +151,7 @@ fn a_child_that_ends_while_its_parents_host_does_not_hear_of_it_is_told_of_later
 }
 
 #[test]
-fn a_start_that_is_over_gets_no_link_again() {
+fn a_dead_incarnation_cannot_reconnect() {
     show();
     for seed in seeds::cases(0..8) {
         convention::wakes_too_late(seed).unwrap_or_else(|found| panic!("{found}"));
@@ -159,15 +159,15 @@ fn a_start_that_is_over_gets_no_link_again() {
 }
 
 #[test]
-fn links_to_a_start_that_is_over_are_given_up_at_once() {
+fn links_to_a_dead_incarnation_are_closed_immediately() {
     show();
     for seed in seeds::cases(0..8) {
-        convention::starts_again_at_once(seed).unwrap_or_else(|found| panic!("{found}"));
+        convention::immediate_restarts(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
 
 #[test]
-fn every_guarantee_holds_where_hosts_stand_by() {
+fn every_guarantee_holds_with_standbys() {
     show();
     for (seed, hosts) in seeds::cases((0..12).zip([4, 6, 7].into_iter().cycle())) {
         convention::run_of(seed, hosts).unwrap_or_else(|found| panic!("{found}"));
@@ -186,7 +186,7 @@ fn each_planted_fault_is_found() {
 }
 
 #[test]
-fn every_durable_actor_keeps_its_promise() {
+fn every_durable_actor_meets_its_guarantee() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
     let reports = seeds::run_all(&seeds::asked(), convention::durable_actors, |found| found.story.len(), first);
@@ -302,7 +302,7 @@ fn rebalancing_refills_a_host_and_loses_nothing() {
 }
 
 #[test]
-fn a_rollout_ends_with_one_version_and_all_that_was_answered() {
+fn a_rollout_ends_with_one_version_and_all_acknowledged_changes() {
     show();
     let first = |found: &convention::ConventionBroken| format!("{}: {}", found.seed, found.what);
     let reports = seeds::run_all(&seeds::asked(), convention::deployments, |found| found.story.len(), first);
@@ -320,7 +320,7 @@ fn a_rollout_with_siblings_ends_with_all_processes_of_one_version() {
 }
 
 #[test]
-fn a_fence_that_passes_answers_is_found() {
+fn a_barrier_that_overtakes_replies_is_found() {
     let (seed, found) = seeds::first_to_find(planted::Fault::FenceBeforeSave, convention::deployments);
     println!("FenceBeforeSave: found by seed {seed}: {}", found.what);
     assert!(found.what.contains("was lost with its process"), "{seed}: {}", found.what);

@@ -23,7 +23,7 @@ fn no_eviction(wrong: &CrowdFaults) {
 }
 
 #[test]
-fn all_know_all_and_nobody_healthy_is_taken_for_down() {
+fn all_hosts_find_each_other_and_no_healthy_host_is_marked_down() {
     let mut crowd = Crowd::new(seed());
     let hosts = agents();
     println!("{hosts} agents, seed {}", seed());
@@ -61,7 +61,7 @@ fn all_know_all_and_nobody_healthy_is_taken_for_down() {
 
 /// The packet loss is unrealistically widespread, so that rare cases occur.
 #[test]
-fn a_tenth_of_all_hosts_is_lossy_and_nobody_healthy_is_taken_for_down() {
+fn no_healthy_host_is_marked_down_when_a_tenth_of_the_hosts_lose_packets() {
     let mut crowd = Crowd::new(seed());
     crowd.storm(100).expect("all know all");
     crowd.take_wrong();
@@ -73,7 +73,7 @@ fn a_tenth_of_all_hosts_is_lossy_and_nobody_healthy_is_taken_for_down() {
 }
 
 #[test]
-fn a_run_is_repeated_from_its_seed() {
+fn a_seed_reproduces_its_run() {
     let run = |seed| {
         let mut crowd = Crowd::new(seed);
         let known = crowd.storm(20);

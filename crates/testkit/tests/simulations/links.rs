@@ -8,7 +8,7 @@ use odeon_testkit::{
 use std::thread;
 
 #[test]
-fn every_message_has_one_end() {
+fn every_message_has_one_outcome() {
     let first = |found: &links::LinksBroken| format!("{}: {}", found.seed, found.faults[0]);
     let reports = seeds::run_all(&seeds::asked(), links::run, |found| found.story.len(), first);
     let sum = |of: fn(&LinksReport) -> u64| reports.iter().map(of).sum::<u64>();
@@ -36,7 +36,7 @@ fn every_message_has_one_end() {
 }
 
 #[test]
-fn a_run_is_repeated_from_its_seed() {
+fn a_seed_reproduces_its_run() {
     for seed in seeds::cases(0..12) {
         assert_eq!(links::run(seed).unwrap(), links::run(seed).unwrap());
     }

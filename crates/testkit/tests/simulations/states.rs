@@ -7,7 +7,7 @@ use odeon_testkit::{
 };
 
 #[test]
-fn every_state_that_was_kept_is_found() {
+fn every_committed_state_is_loaded() {
     let reports = seeds::run_all(&seeds::asked(), states::run, |found| found.story.len(), |found| found.fault.clone());
     let sum = |of: fn(&StatesReport) -> u64| reports.iter().map(of).sum::<u64>();
     println!(
@@ -25,7 +25,7 @@ fn every_state_that_was_kept_is_found() {
 }
 
 #[test]
-fn a_run_is_repeated_from_its_seed() {
+fn a_seed_reproduces_its_run() {
     for seed in 0..5 {
         assert_eq!(states::run(seed).unwrap(), states::run(seed).unwrap());
     }

@@ -129,7 +129,7 @@ pub async fn hosts(count: usize) -> Vec<Host> {
 
 /// How the actors of a [`Process`] react to messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Behavior {
     /// Records tells, and replies to asks with the actor's serial as JSON.
     Answers,
     /// Records all messages and never replies.
@@ -138,7 +138,7 @@ pub enum Does {
 
 /// A received message.
 #[derive(Clone, Debug)]
-pub struct Got {
+pub struct Received {
     pub frame: Frame,
     pub by: Serial,
 }
@@ -146,7 +146,7 @@ pub struct Got {
 #[derive(Default)]
 struct State {
     starts: Vec<Start>,
-    got: Vec<Got>,
+    got: Vec<Received>,
     answers: HashMap<u64, FromAgent>,
     control: Vec<FromAgent>,
     frames: Vec<Frame>,
@@ -154,7 +154,7 @@ struct State {
     refuse: Option<(String, bool)>,
     /// Whether start requests get no reply.
     slow: bool,
-    does: Option<Does>,
+    behavior: Option<Behavior>,
     closed: bool,
     ended: Vec<Serial>,
 }
@@ -271,8 +271,8 @@ impl Process {
         }
     }
 
-    pub fn actors_do(&self, does: Does) {
-        self.state.lock().does = Some(does);
+    pub fn set_behavior(&self, behavior: Behavior) {
+        self.state.lock().behavior = Some(behavior);
     }
 
     pub fn refuse_starts(&self, text: &str, not_found: bool) {
@@ -377,11 +377,11 @@ impl Process {
         self.state.lock().starts.len()
     }
 
-    pub async fn got(&self, number: usize) -> Got {
+    pub async fn got(&self, number: usize) -> Received {
         until("a message", || self.state.lock().got.get(number).cloned()).await
     }
 
-    pub fn all_got(&self) -> Vec<Got> {
+    pub fn all_got(&self) -> Vec<Received> {
         self.state.lock().got.clone()
     }
 
@@ -429,7 +429,7 @@ impl Process {
     }
 
     /// Finds a tell or an ask that was returned for this reason.
-    pub fn any_back(&self, reason: Reason) -> Option<Frame> {
+    pub fn any_returned(&self, reason: Reason) -> Option<Frame> {
         let state = self.state.lock();
         state.frames.iter().find(|frame| frame.reason().is_some_and(|(why, _)| why == reason)).cloned()
     }
@@ -483,8 +483,8 @@ fn take(state: &mut State, outbox: &Outbox, me: Direct, frame: Frame) {
             if state.ended.contains(&header.to.serial) {
                 return give_back(outbox, &frame);
             }
-            state.got.push(Got { frame, by: header.to.serial });
-            if header.kind == Kind::Ask && state.does.unwrap_or(Does::Answers) == Does::Answers {
+            state.got.push(Received { frame, by: header.to.serial });
+            if header.kind == Kind::Ask && state.behavior.unwrap_or(Behavior::Answers) == Behavior::Answers {
                 let reply = Header {
                     to: header.from,
                     from: Direct { serial: header.to.serial, ..me },

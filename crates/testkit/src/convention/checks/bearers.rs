@@ -5,13 +5,13 @@
 //! - **CB-2.** The holder runs on the host that was granted that epoch.
 //! - **CB-3.** Each epoch has one instance.
 
-use crate::convention::stage::Bears;
+use crate::convention::stage::Holding;
 use odeon_protocol::{Boot, NodeId};
 use std::collections::BTreeMap;
 
 /// The newest grant of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BearerGrant {
+pub(super) struct HolderGrant {
     pub(super) epoch: u64,
     pub(super) node: NodeId,
     pub(super) boot: Boot,
@@ -19,14 +19,14 @@ pub(super) struct BearerGrant {
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub(super) struct Bearers {
-    newest: BTreeMap<u64, BearerGrant>,
+pub(super) struct Holders {
+    newest: BTreeMap<u64, HolderGrant>,
     instances: BTreeMap<(u64, u64), u64>,
 }
 
-impl Bearers {
+impl Holders {
     /// Records a grant that a voter has logged, and returns whether it is new.
-    pub(super) fn granted(&mut self, name: u64, grant: BearerGrant) -> bool {
+    pub(super) fn granted(&mut self, name: u64, grant: HolderGrant) -> bool {
         let is_news = self.epoch(name) < grant.epoch;
         if is_news {
             self.newest.insert(name, grant);
@@ -47,11 +47,11 @@ impl Bearers {
     /// Checks that an instance may handle a message in this incarnation.
     pub(super) fn handles(
         &mut self,
-        (Bears { name, epoch }, instance): (Bears, u64),
+        (Holding { name, epoch }, instance): (Holding, u64),
         (node, boot): (NodeId, Boot),
     ) -> Result<(), String> {
         let newest = self.newest.get(&name).copied();
-        if newest != Some(BearerGrant { epoch, node, boot }) {
+        if newest != Some(HolderGrant { epoch, node, boot }) {
             return Err(format!(
                 "name {name} is at work on {node} under epoch {epoch}; the newest that is logged: {newest:?}"
             ));

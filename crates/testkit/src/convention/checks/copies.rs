@@ -8,7 +8,7 @@ pub(super) struct CopiesCheck(BTreeMap<u64, (u64, u64)>);
 
 impl CopiesCheck {
     /// Checks a host's view of the directory against the other views.
-    pub(super) fn look(&mut self, version: u64, epoch: u64, content: u64, name: &str) -> Result<(), String> {
+    pub(super) fn check(&mut self, version: u64, epoch: u64, content: u64, name: &str) -> Result<(), String> {
         if self.0.get(&version).is_some_and(|known| *known != (content, epoch)) {
             return Err(format!("the copy of {name} differs from another one of version {version}"));
         }

@@ -4,7 +4,7 @@
 //! that the agent accepted earlier remain as valid as those that were handled earlier. Messages within one process are not covered, because
 //! they never reach the agent.
 
-use crate::convention::stage::Bears;
+use crate::convention::stage::Holding;
 use std::collections::BTreeSet;
 
 /// See the module documentation.
@@ -20,20 +20,20 @@ pub struct Former {
 pub struct FormerSent {
     id: u64,
     host: u64,
-    bears: Bears,
+    holding: Holding,
 }
 
 impl Former {
     /// Records that the holder of a name sends a message or a reply out of its process.
-    pub fn sends(&mut self, id: u64, host: u64, bears: Bears) {
-        self.sent.push(FormerSent { id, host, bears });
+    pub fn sends(&mut self, id: u64, host: u64, holding: Holding) {
+        self.sent.push(FormerSent { id, host, holding });
     }
 
     /// Records that a host's agent is about to accept the messages sent on that host. `newest` returns the current
     /// epoch of a name.
     pub fn taken(&mut self, host: u64, newest: impl Fn(u64) -> u64) {
         let taken = self.sent.extract_if(.., |sent| sent.host == host);
-        let is_former = |sent: &FormerSent| newest(sent.bears.name) > sent.bears.epoch;
+        let is_former = |sent: &FormerSent| newest(sent.holding.name) > sent.holding.epoch;
         self.void.extend(taken.filter(is_former).map(|sent| sent.id));
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 const AWAY: Duration = Duration::from_secs(25);
 
 /// Checks that this incarnation, which was just declared dead, was absent for long enough.
-pub(super) fn look(scene: &Scene<'_>, node: NodeId, boot: Boot) -> Result<(), String> {
+pub(super) fn check(scene: &Scene<'_>, node: NodeId, boot: Boot) -> Result<(), String> {
     let Scene { machines, absence, .. } = *scene;
     let runs = |host: &usize| {
         let process = machines[*host].process.as_ref();

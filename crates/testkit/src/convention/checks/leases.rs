@@ -11,7 +11,7 @@ pub(super) struct LeasesCheck(BTreeMap<NodeId, (Boot, u64, bool)>);
 
 /// Returns the lease under which a host may run its named actors now.
 pub(in crate::convention) fn may_run(machine: &SimulatedHost) -> Option<(NodeId, Boot, u64)> {
-    let process = machine.process.as_ref().filter(|_| !machine.workers_stand)?;
+    let process = machine.process.as_ref().filter(|_| !machine.workers_frozen)?;
     let lease = *process.lease.borrow();
     let may = !lease.lost && machine.lease_clock() < lease.pause_at;
     may.then(|| (process.handle.me(), process.handle.boot(), lease.generation))
@@ -28,7 +28,7 @@ impl LeasesCheck {
         (lost, given_up)
     }
 
-    pub(super) fn look(&self, machines: &[SimulatedHost]) -> Result<(), String> {
+    pub(super) fn check(&self, machines: &[SimulatedHost]) -> Result<(), String> {
         for machine in machines {
             // A host leaves only after its workers have stopped.
             let has_left = machine.is_leaving && machine.pids().is_empty();

@@ -14,7 +14,7 @@ struct LedgerMessage {
     /// For a tell, its sender and the receiving name.
     flow: Option<(u64, u64)>,
     /// Whether the sender holds a name, in which case the message may be rejected.
-    of_bearer: bool,
+    of_holder: bool,
     /// The position of its acceptance in the order of all events.
     accepted: Option<u64>,
     handled: bool,
@@ -73,8 +73,8 @@ impl LedgerCheck {
     }
 
     /// Records a tell from this process to a name.
-    pub fn tells(&mut self, id: u64, process: u32, (flow, of_bearer): ((u64, u64), bool)) {
-        self.all.insert(id, LedgerMessage { process, flow: Some(flow), of_bearer, ..LedgerMessage::default() });
+    pub fn tells(&mut self, id: u64, process: u32, (flow, of_holder): ((u64, u64), bool)) {
+        self.all.insert(id, LedgerMessage { process, flow: Some(flow), of_holder, ..LedgerMessage::default() });
     }
 
     /// Returns the process that sent a message.
@@ -151,7 +151,7 @@ impl LedgerCheck {
     pub fn all_have_ended(&self, processes: &BTreeSet<u32>) -> Result<(), String> {
         let mut missing = BTreeMap::<(u64, u64), Vec<u64>>::new();
         let of_users =
-            self.all.iter().filter(|(_, message)| !message.of_bearer && processes.contains(&message.process));
+            self.all.iter().filter(|(_, message)| !message.of_holder && processes.contains(&message.process));
         for (id, message) in of_users.filter(|(_, message)| !message.handled && !message.returned) {
             if let Some(flow) = message.flow {
                 missing.entry(flow).or_default().push(*id);

@@ -20,7 +20,7 @@ const FENCES: usize = 16;
 const ASKS_PER_WATCH: usize = 2;
 
 /// The interval between two checks.
-const LOOK_NANOS: u64 = 100_000_000;
+const CHECK_INTERVAL_NANOS: u64 = 100_000_000;
 
 /// The times at which messages were sent, oldest first.
 #[derive(Debug, Default)]
@@ -48,8 +48,8 @@ impl Memory {
         (0..ASKS_PER_WATCH).for_each(|_| self.sent(true, now));
     }
 
-    pub(in crate::convention) fn look(&mut self, machines: &[SimulatedHost], now: Time) -> Result<(), String> {
-        if !now.as_nanos().is_multiple_of(LOOK_NANOS) {
+    pub(in crate::convention) fn check(&mut self, machines: &[SimulatedHost], now: Time) -> Result<(), String> {
+        if !now.as_nanos().is_multiple_of(CHECK_INTERVAL_NANOS) {
             return Ok(());
         }
         while self.asks.pop_front_if(|at| now.since(*at) > ASKS_LIVE).is_some() {}

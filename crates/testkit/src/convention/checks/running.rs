@@ -6,7 +6,7 @@ use odeon_node::convention::ConventionHandle;
 use odeon_protocol::Direct;
 
 /// Finds a name whose actor is not running.
-pub(in crate::convention) fn without_bearer(machines: &[SimulatedHost]) -> Option<String> {
+pub(in crate::convention) fn without_holder(machines: &[SimulatedHost]) -> Option<String> {
     let lives = |place: Direct| {
         let at = machines.iter().find(|machine| machine.within(ConventionHandle::me) == Some(place.node));
         // A troupe runs in the agent, and not in a worker.

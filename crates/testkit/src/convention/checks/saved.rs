@@ -42,7 +42,7 @@ pub(in crate::convention) struct SavedCheck {
     restored: Option<BTreeMap<u64, u64>>,
 }
 
-/// What every later state of each actor has to hold.
+/// The messages that every later state of each actor has to include.
 pub(in crate::convention) type Promises = BTreeMap<u64, Vec<u64>>;
 
 #[derive(Debug, Default)]

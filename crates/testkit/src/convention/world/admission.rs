@@ -1,6 +1,6 @@
 //! Admits hosts, both at the start of a run and when they rejoin as new hosts.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::machine::SimulatedHost;
 use odeon_cluster::directory::{Joiner, Role};
 use odeon_node::{convention::admit_simulated, identity::Belonging};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
 /// The time after which a leader that has not replied is assumed to be gone.
-const ANSWERS: Duration = Duration::from_secs(12);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A leader's reply, once it has arrived.
 type AdmissionAnswer = Arc<Mutex<Option<Result<Belonging, String>>>>;
@@ -30,7 +30,7 @@ impl Newcomer {
 
 impl ConventionWorld {
     /// Returns a host that considers itself the leader. If there are several, it prefers the one that most hosts follow.
-    pub(super) fn who_leads(&self) -> Option<usize> {
+    pub(super) fn current_leader(&self) -> Option<usize> {
         let leads = |machine: &SimulatedHost| {
             let leader = machine.within(|handle| handle.status().leader).flatten();
             machine.runs() && leader == Some(machine.name())
@@ -42,10 +42,10 @@ impl ConventionWorld {
 
     /// Waits until a host is admitted.
     pub(super) fn admit(&mut self, mut newcomer: Newcomer) -> Result<(), String> {
-        let until = self.now + AGREES;
-        while !self.is_let_in(&mut newcomer) {
+        let until = self.now + AGREEMENT_TIMEOUT;
+        while !self.is_admitted(&mut newcomer) {
             if self.now > until {
-                return Err(format!("h{} is not let in within {AGREES:?}", newcomer.host + 1));
+                return Err(format!("h{} is not let in within {AGREEMENT_TIMEOUT:?}", newcomer.host + 1));
             }
             self.step()?;
         }
@@ -58,7 +58,7 @@ impl ConventionWorld {
             return Ok(());
         }
         let Some(mut newcomer) = self.newcomer.take() else { return Ok(()) };
-        if self.is_let_in(&mut newcomer) {
+        if self.is_admitted(&mut newcomer) {
             return self.start(newcomer.host, false);
         }
         self.newcomer = Some(newcomer);
@@ -66,9 +66,9 @@ impl ConventionWorld {
     }
 
     /// The host that was asked may have lost the leadership since. Then the next leader is asked, as a joining agent would do.
-    fn is_let_in(&self, newcomer: &mut Newcomer) -> bool {
+    fn is_admitted(&self, newcomer: &mut Newcomer) -> bool {
         let Some((since, answer)) = newcomer.asked.take() else {
-            let answer = self.who_leads().map(|leader| self.ask_to_admit(leader, newcomer));
+            let answer = self.current_leader().map(|leader| self.ask_to_admit(leader, newcomer));
             newcomer.asked = answer.map(|answer| (self.now, answer));
             return false;
         };
@@ -79,7 +79,7 @@ impl ConventionWorld {
                 return true;
             }
             Some(Err(why)) => tracing::info!(why, "a host is not let in"),
-            None if self.now.since(since) > ANSWERS => {}
+            None if self.now.since(since) > REPLY_TIMEOUT => {}
             None => newcomer.asked = Some((since, answer)),
         }
         false

@@ -1,6 +1,6 @@
 //! Injects and heals faults.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{
     checks::may_run,
     faults::{ConventionFault, LIGHT, faults_of},
@@ -13,7 +13,7 @@ use std::time::Duration;
 const LATE: Duration = Duration::from_millis(40);
 
 /// An active fault.
-pub(super) struct Lasting {
+pub(super) struct ActiveFault {
     pub(super) fault: ConventionFault,
     pub(super) host: usize,
     pub(super) other: usize,
@@ -22,9 +22,9 @@ pub(super) struct Lasting {
 
 impl ConventionWorld {
     pub(super) fn end_faults(&mut self) -> Result<(), String> {
-        while let Some(over) = self.lasting.iter().position(|lasting| lasting.until <= self.now) {
-            let lasting = self.lasting.swap_remove(over);
-            self.heal(&lasting)?;
+        while let Some(over) = self.active.iter().position(|active| active.until <= self.now) {
+            let active = self.active.swap_remove(over);
+            self.heal(&active)?;
         }
         Ok(())
     }
@@ -34,7 +34,7 @@ impl ConventionWorld {
         let any = self.random.below(self.machines.len() as u64) as usize;
         let all = faults_of(self.seed);
         if self.calm {
-            let away = self.lasting.iter().any(|lasting| lasting.fault.is_outage());
+            let away = self.active.iter().any(|active| active.fault.is_outage());
             let faults = if Some(any) == leader || away { &LIGHT[..] } else { all };
             return (self.random.one(faults).unwrap_or(ConventionFault::Lossy), any);
         }
@@ -45,13 +45,13 @@ impl ConventionWorld {
     /// Returns whether this fault cannot be injected on the host now. Only one disk is lost, because until all hosts
     /// agree again, a second loss could leave no majority that has the log.
     fn is_busy(&self, fault: ConventionFault, host: usize) -> bool {
-        let mut there = self.lasting.iter().filter(|lasting| lasting.host == host);
+        let mut there = self.active.iter().filter(|active| active.host == host);
         match fault {
             _ if self.newcomer.as_ref().is_some_and(|newcomer| newcomer.host == host) => true,
             // Replacing a host leaves a single voter for a while, and a wrong clock is only tolerated among three.
             ConventionFault::LostDisk if self.machines.iter().any(|machine| machine.has_wrong_clock) => true,
             ConventionFault::LostDisk => there.next().is_some() || self.has_lost_disk(),
-            _ => there.any(|lasting| lasting.fault == fault || !self.machines[host].runs()),
+            _ => there.any(|active| active.fault == fault || !self.machines[host].runs()),
         }
     }
 
@@ -71,10 +71,10 @@ impl ConventionWorld {
         *self.report.faults.entry(fault).or_default() += 1;
         match fault {
             ConventionFault::Freeze | ConventionFault::Suspend => {
-                (self.machines[host].stands, self.machines[host].workers_stand) = (true, true);
+                (self.machines[host].frozen, self.machines[host].workers_frozen) = (true, true);
             }
-            ConventionFault::FreezeAgent => self.machines[host].stands = true,
-            ConventionFault::FreezeWorkers => self.machines[host].workers_stand = true,
+            ConventionFault::FreezeAgent => self.machines[host].frozen = true,
+            ConventionFault::FreezeWorkers => self.machines[host].workers_frozen = true,
             ConventionFault::Kill | ConventionFault::LostDisk => self.kill(host),
             ConventionFault::KillWorker => self.machines[host].programs.lock().iter_mut().for_each(WorkerProgram::kill),
             ConventionFault::PowerCut => self.machines[host].disk.cut_power(self.random.below(60) as u32),
@@ -86,18 +86,18 @@ impl ConventionWorld {
             ConventionFault::FullDisk => self.machines[host].disk.set_full(true),
             _ => {}
         }
-        self.lasting.push(Lasting { fault, host, other, until: self.now + lasts });
-        self.set_ways();
+        self.active.push(ActiveFault { fault, host, other, until: self.now + lasts });
+        self.update_paths();
     }
 
-    pub(super) fn heal(&mut self, over: &Lasting) -> Result<(), String> {
+    pub(super) fn heal(&mut self, over: &ActiveFault) -> Result<(), String> {
         self.tell(format!("{:?} of h{} is over", over.fault, over.host + 1));
         match over.fault {
             ConventionFault::Freeze | ConventionFault::Suspend => {
-                (self.machines[over.host].stands, self.machines[over.host].workers_stand) = (false, false);
+                (self.machines[over.host].frozen, self.machines[over.host].workers_frozen) = (false, false);
             }
-            ConventionFault::FreezeAgent => self.machines[over.host].stands = false,
-            ConventionFault::FreezeWorkers => self.machines[over.host].workers_stand = false,
+            ConventionFault::FreezeAgent => self.machines[over.host].frozen = false,
+            ConventionFault::FreezeWorkers => self.machines[over.host].workers_frozen = false,
             ConventionFault::PowerCut => {
                 self.lose_power(over.host);
                 self.start(over.host, false)?;
@@ -112,7 +112,7 @@ impl ConventionWorld {
             ConventionFault::FullDisk => self.machines[over.host].disk.set_full(false),
             _ => {}
         }
-        self.set_ways();
+        self.update_paths();
         Ok(())
     }
 
@@ -138,16 +138,16 @@ impl ConventionWorld {
         }
         self.machines[host].disk.set_full(false);
         self.machines[host].disk.set_sync(Duration::from_millis(1));
-        self.until_agreed(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)
     }
 
     /// Updates the network paths and the absences from the active faults.
-    pub(super) fn set_ways(&mut self) {
+    pub(super) fn update_paths(&mut self) {
         self.paths.cut.clear();
         self.paths.loss.clear();
         self.paths.late.clear();
         let addresses: Vec<_> = self.machines.iter().map(|machine| machine.address).collect();
-        for Lasting { fault, host, other, .. } in &self.lasting {
+        for ActiveFault { fault, host, other, .. } in &self.active {
             let (me, others) = (addresses[*host], addresses.iter().filter(|address| **address != addresses[*host]));
             match fault {
                 ConventionFault::Cut => self.paths.cut.extend(others.flat_map(|other| [(me, *other), (*other, me)])),
@@ -177,11 +177,11 @@ impl ConventionWorld {
         // After a disk was lost, there may be a single voter. Any host that it cannot reach is then absent.
         let anybody = self.has_lost_disk();
         for (host, was) in self.away.iter_mut().enumerate() {
-            let away = self.lasting.iter().any(|lasting| match lasting.fault {
-                ConventionFault::Split => lasting.host == host || lasting.other == host,
+            let away = self.active.iter().any(|active| match active.fault {
+                ConventionFault::Split => active.host == host || active.other == host,
                 // The delayed host may be the leader, which no host can then reach.
                 ConventionFault::Late => true,
-                fault => (lasting.host == host || anybody) && fault.is_outage(),
+                fault => (active.host == host || anybody) && fault.is_outage(),
             });
             was.update(away, self.now);
         }

@@ -1,6 +1,6 @@
 //! Asks durable actors while their worker is redeployed, both without faults and with a process killed during some phase.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{checks::Trouble, savers::SAVERS};
 use odeon_cluster::{capability::Map, rollout::DeployDuty};
 use odeon_protocol::{
@@ -36,7 +36,7 @@ impl ConventionWorld {
         self.checks.saved.trouble = Trouble::Crash(self.now);
         self.kill_one(host, last)?;
         self.put_until(2, |world| world.is_rolled_out(last))?;
-        self.until_agreed(AGREES)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.until_savers_answer()
     }
 
@@ -82,7 +82,7 @@ impl ConventionWorld {
 
     /// Runs until `is_over` holds. In each step, it asks a durable actor with a probability of `percent`.
     fn put_until(&mut self, percent: u64, is_over: impl Fn(&Self) -> bool) -> Result<(), String> {
-        let until = self.now + AGREES;
+        let until = self.now + AGREEMENT_TIMEOUT;
         while !is_over(self) {
             if self.now > until {
                 return Err(format!(

@@ -2,7 +2,7 @@
 //!
 //! The old host is evicted first, as an operator would do before admitting the new one.
 
-use super::{AGREES, ConventionWorld, admission::Newcomer, breaking::Lasting};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld, admission::Newcomer, breaking::ActiveFault};
 use crate::convention::faults::ConventionFault;
 use odeon_protocol::peer::{PeerReply, PeerRequest, Renewal, Renewed};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ impl ConventionWorld {
         for host in 0..self.machines.len() {
             self.lose_disk(host)?;
         }
-        self.all_answer(AGREES)
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     /// A host loses its disk while no other fault is active, and rejoins as a new host.
@@ -36,20 +36,20 @@ impl ConventionWorld {
         }
         self.admit(newcomer)?;
         self.start(host, false)?;
-        self.until_agreed(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)
     }
 
     /// A leader is cut off, so it learns of neither its successor nor a newly admitted host. It must not tell that host
     /// that it is not a member.
-    pub(in crate::convention) fn let_in_past_a_former_leader(&mut self) -> Result<(), String> {
+    pub(in crate::convention) fn admission_past_a_former_leader(&mut self) -> Result<(), String> {
         self.form()?;
-        let led = self.who_leads().ok_or("nobody leads")?;
+        let led = self.current_leader().ok_or("nobody leads")?;
         let host = (led + 1 + self.random.below(self.machines.len() as u64 - 1) as usize) % self.machines.len();
         self.tell(format!("h{}, which leads, is cut off from all but h{}, which has lost its disk", led + 1, host + 1));
         let until = self.now + CUT_OFF;
         let others = (0..self.machines.len()).filter(|other| *other != host && *other != led);
-        self.lasting.extend(others.map(|other| Lasting { fault: ConventionFault::Split, host: led, other, until }));
-        self.set_ways();
+        self.active.extend(others.map(|other| ActiveFault { fault: ConventionFault::Split, host: led, other, until }));
+        self.update_paths();
         self.kill(host);
         let newcomer = self.replace_disk(host);
         self.admit(newcomer)?;
@@ -65,7 +65,7 @@ impl ConventionWorld {
         if answers.is_empty() || answers.contains(&PeerReply::Renewed(Renewed::NotMember)) {
             return Err(format!("h{} answered h{} {answers:?}", led + 1, host + 1));
         }
-        self.until_agreed(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)
     }
 
     /// Sends a lease renewal to another host, as if that host were the leader.
@@ -75,7 +75,7 @@ impl ConventionWorld {
             let handle = handle.clone();
             let renewal = Renewal { node: handle.me(), boot: handle.boot(), generation: 1, number: 1 };
             tokio::spawn(async move {
-                let answer = handle.call(leader, PeerRequest::Renew(renewal), AGREES).await;
+                let answer = handle.call(leader, PeerRequest::Renew(renewal), AGREEMENT_TIMEOUT).await;
                 answers.lock().extend(answer);
             });
         });

@@ -1,6 +1,6 @@
 //! Asks durable actors while they move and while faults are injected.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{
     checks::Trouble,
     savers::{SAVERS, name_of, put},
@@ -29,13 +29,13 @@ impl ConventionWorld {
         self.put_for(700, &askers)?;
         self.tell(format!("h{} is stopped", leaving + 1));
         self.machines[leaving].stop();
-        let until = self.now + AGREES;
+        let until = self.now + AGREEMENT_TIMEOUT;
         while self.machines[leaving].process.is_some() && self.now < until {
             self.put_for(100, &askers)?;
         }
         self.start(leaving, false)?;
         self.put_for(1000, &askers)?;
-        self.until_agreed(AGREES)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.put_for(500, &askers)?;
 
         self.checks.saved.trouble = Trouble::Crash(self.now);
@@ -48,11 +48,11 @@ impl ConventionWorld {
             self.inject();
             self.put_for(1500, &[0, 1, 2])?;
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.until_savers_answer()
     }
 
@@ -93,13 +93,13 @@ impl ConventionWorld {
     }
 
     pub(super) fn until_these_answer(&mut self, keys: &[u64]) -> Result<(), String> {
-        let until = self.now + AGREES;
+        let until = self.now + AGREEMENT_TIMEOUT;
         while self.now < until {
-            self.until_nothing_is_open(AGREES)?;
+            self.until_nothing_is_open(AGREEMENT_TIMEOUT)?;
             let wanted = self.checks.saved.answered + keys.len() as u64;
             let asker = self.machines.iter().position(|machine| !machine.is_spare).unwrap_or_default();
             keys.iter().for_each(|key| self.put(asker, *key));
-            self.until_nothing_is_open(AGREES)?;
+            self.until_nothing_is_open(AGREEMENT_TIMEOUT)?;
             if self.checks.saved.answered == wanted {
                 return Ok(());
             }

@@ -1,16 +1,16 @@
 //! Processes that exit while another host cannot be notified.
 
-use super::{AGREES, ConventionWorld, SimulatedHost};
-use crate::convention::{faults::ConventionFault, programs::WorkerProgram, world::breaking::Lasting};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld, SimulatedHost};
+use crate::convention::{faults::ConventionFault, programs::WorkerProgram, world::breaking::ActiveFault};
 use odeon_cluster::lease::TIMING;
 use odeon_node::convention::ConventionHandle;
 use odeon_protocol::{Boot, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The time for names to be used and children to be created.
-const LIVES: Duration = Duration::from_secs(5);
+const WARM_UP: Duration = Duration::from_secs(5);
 /// The length of the partition. It exceeds the lifetime of a child.
-const UNHEARD: Duration = Duration::from_secs(8);
+const PARTITION_LENGTH: Duration = Duration::from_secs(8);
 /// The time for an agent to react to a change in its view of the directory.
 const NEWS: Duration = Duration::from_millis(40);
 
@@ -19,42 +19,47 @@ impl ConventionWorld {
     /// the other host's agent restarts.
     pub(in crate::convention) fn ends_unheard(&mut self, restarts: bool) -> Result<(), String> {
         self.form()?;
-        self.pass(LIVES)?;
+        self.pass(WARM_UP)?;
         let (host, other) = self.pair();
         self.tell(format!("h{} and h{} do not reach each other", host + 1, other + 1));
-        self.lasting.push(Lasting { fault: ConventionFault::Split, host, other, until: self.now + UNHEARD });
-        self.set_ways();
-        self.pass(UNHEARD / 4)?;
+        self.active.push(ActiveFault {
+            fault: ConventionFault::Split,
+            host,
+            other,
+            until: self.now + PARTITION_LENGTH,
+        });
+        self.update_paths();
+        self.pass(PARTITION_LENGTH / 4)?;
         self.machines[host].programs.lock().iter_mut().for_each(WorkerProgram::kill);
         if restarts {
             self.kill(other);
             self.start(other, false)?;
         }
-        self.pass(UNHEARD)?;
-        self.until_agreed(AGREES)?;
-        self.all_answer(AGREES)
+        self.pass(PARTITION_LENGTH)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     /// An agent is frozen for the maximum time, and is declared dead as it resumes. A link that was closed for this
     /// reason must not be reopened, because the new link would not know which messages were already accepted.
     pub(in crate::convention) fn wakes_too_late(&mut self) -> Result<(), String> {
         self.form()?;
-        self.pass(LIVES)?;
+        self.pass(WARM_UP)?;
         let (host, other) = self.pair();
         let start = self.machines[host].within(|handle| (handle.me(), handle.boot())).ok_or("it runs")?;
         let lasts = TIMING.dead - Duration::from_millis(self.random.below(400));
         self.tell(format!("the agent of h{} stands still for {lasts:?}", host + 1));
-        self.machines[host].stands = true;
-        self.lasting.push(Lasting { fault: ConventionFault::FreezeAgent, host, other, until: self.now + lasts });
-        self.set_ways();
+        self.machines[host].frozen = true;
+        self.active.push(ActiveFault { fault: ConventionFault::FreezeAgent, host, other, until: self.now + lasts });
+        self.update_paths();
         self.pass(lasts)?;
-        let (until, mut closed) = (self.now + LIVES, BTreeSet::new());
+        let (until, mut closed) = (self.now + WARM_UP, BTreeSet::new());
         while self.now < until {
             self.step()?;
             self.links_stay_closed(start, &mut closed)?;
         }
-        self.until_agreed(AGREES)?;
-        self.all_answer(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     /// `closed` has the machines that had no link to the incarnation when they knew that it was dead.
@@ -76,10 +81,10 @@ impl ConventionWorld {
     }
 
     /// Agents are killed and restart immediately. Messages must go to the new incarnations as soon as those are known.
-    pub(in crate::convention) fn starts_again_at_once(&mut self) -> Result<(), String> {
+    pub(in crate::convention) fn immediate_restarts(&mut self) -> Result<(), String> {
         self.form()?;
         for _ in 0..self.machines.len() {
-            self.pass(LIVES)?;
+            self.pass(WARM_UP)?;
             let (host, _) = self.pair();
             self.tell(format!("h{} ends", host + 1));
             self.kill(host);
@@ -90,12 +95,12 @@ impl ConventionWorld {
             self.pass(NEWS)?;
             self.no_link_to_a_former(start)?;
         }
-        self.until_agreed(AGREES)?;
-        self.all_answer(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     fn until_known(&mut self, (node, boot): (NodeId, Boot)) -> Result<(), String> {
-        let until = self.now + AGREES;
+        let until = self.now + AGREEMENT_TIMEOUT;
         let knows = |machine: &SimulatedHost| {
             let known = machine.within(|handle| handle.directory(|all| all.member(node).map(|member| member.boot)));
             known.flatten() == Some(boot)

@@ -1,6 +1,6 @@
 //! Watches and a topic under random faults.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{observers, stage};
 use odeon::Address;
 use odeon_protocol::operator::OperatorCommand;
@@ -18,11 +18,11 @@ impl ConventionWorld {
             self.inject();
             self.observe_for(1500)?;
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         if self.random.chance(15) {
             // This is long enough for the host to be declared dead, and for the other watches to be renewed.
             self.observe_for(500)?;
@@ -31,7 +31,7 @@ impl ConventionWorld {
             self.kill(host);
             self.idle_for(65_000)?;
             self.start(host, false)?;
-            self.until_agreed(AGREES)?;
+            self.until_agreed(AGREEMENT_TIMEOUT)?;
         }
         stage::calm();
         self.observe_for(500)?;
@@ -69,7 +69,7 @@ impl ConventionWorld {
 
     /// Stops the named actors repeatedly, because a watch that has not reached its target yet starts the next instance.
     fn until_all_watches_have_ended(&mut self) -> Result<(), String> {
-        let until = self.now + AGREES;
+        let until = self.now + AGREEMENT_TIMEOUT;
         while let Some(open) = self.checks.live.open_watch(&self.pids()) {
             if self.now > until {
                 return Err(open);

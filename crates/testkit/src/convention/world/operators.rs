@@ -10,7 +10,7 @@
 mod disasters;
 mod replicas;
 
-use super::{AGREES, ConventionWorld, admission::Newcomer, breaking::Lasting};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld, admission::Newcomer, breaking::ActiveFault};
 use crate::convention::{
     ConventionFault, OPERATIONS, Operation, checks::Trouble, machine::CommandResult, savers::SAVERS,
 };
@@ -105,7 +105,7 @@ impl Operator<'_> {
     }
 
     fn wait_for(&mut self, result: &CommandResult) -> Result<Result<Value, Refusal>, String> {
-        let until = self.world.now + 3 * AGREES;
+        let until = self.world.now + 3 * AGREEMENT_TIMEOUT;
         while self.world.now < until {
             if let Some(result) = result.lock().take() {
                 return Ok(result);
@@ -126,7 +126,7 @@ impl Operator<'_> {
 
     /// Waits until a host's `odeon health` succeeds, as a start script does.
     fn until_ready(&mut self, host: usize) -> Result<(), String> {
-        let until = self.world.now + AGREES;
+        let until = self.world.now + AGREEMENT_TIMEOUT;
         loop {
             let health = self.command(host, OperatorCommand::Health)?.map_err(|why| why.text)?;
             match health["ready"] == true {
@@ -142,13 +142,13 @@ impl Operator<'_> {
     fn join(&mut self, place: Option<usize>) -> Result<bool, String> {
         let spare = place.or_else(|| self.world.machines.iter().position(|machine| machine.is_spare));
         let Some(host) = spare else { return Ok(false) };
-        // A slow disk keeps the new replica incomplete while the operator goes on.
+        // A slow disk keeps the new replica incomplete while the operator continues.
         let sync = self.world.random.one(&[1, 1, 40, 400]).unwrap_or(1);
         self.world.machines[host].states.set_sync(Duration::from_millis(sync));
         self.world.admit(Newcomer::new(host, None))?;
         self.world.start(host, false)?;
         self.world.machines[host].is_spare = false;
-        let until = self.world.now + AGREES;
+        let until = self.world.now + AGREEMENT_TIMEOUT;
         while self.world.machines[host].within(|handle| handle.is_ready()) != Some(true) && self.world.now < until {
             self.pass(10)?;
         }
@@ -179,7 +179,7 @@ impl Operator<'_> {
             return Ok(false);
         }
         // The operator switches the host off at once, or waits for its agent to stop.
-        let until = self.world.now + if self.world.random.chance(50) { Duration::ZERO } else { AGREES };
+        let until = self.world.now + if self.world.random.chance(50) { Duration::ZERO } else { AGREEMENT_TIMEOUT };
         while self.world.machines[host].process.is_some() && self.world.now < until {
             self.pass(10)?;
         }
@@ -226,7 +226,7 @@ impl Operator<'_> {
         let evict =
             OperatorCommand::Evict { host: self.world.machines[host].name(), force: false, discard_unsaved: false };
         self.destroy(host);
-        let (pause, until) = (self.world.random.below(3000), self.world.now + AGREES);
+        let (pause, until) = (self.world.random.below(3000), self.world.now + AGREEMENT_TIMEOUT);
         self.pass(pause)?;
         while let Err(why) = self.command(other, evict.clone())? {
             if self.world.now > until {
@@ -241,11 +241,11 @@ impl Operator<'_> {
     fn keep_down(&mut self, host: usize, millis: u64) -> Result<(), String> {
         // The entry tells the other checks that the host is away. It is removed below, before it would start the host.
         let until = Time::ZERO + Duration::from_secs(1 << 30);
-        self.world.lasting.push(Lasting { fault: ConventionFault::Kill, host, other: host, until });
-        self.world.set_ways();
+        self.world.active.push(ActiveFault { fault: ConventionFault::Kill, host, other: host, until });
+        self.world.update_paths();
         self.pass(millis)?;
-        self.world.lasting.clear();
-        self.world.set_ways();
+        self.world.active.clear();
+        self.world.update_paths();
         self.world.start(host, false)
     }
 
@@ -288,7 +288,7 @@ impl Operator<'_> {
     }
 
     fn until_status(&mut self, host: usize, what: &str, holds: impl Fn(&Value) -> bool) -> Result<Value, String> {
-        let until = self.world.now + 3 * AGREES;
+        let until = self.world.now + 3 * AGREEMENT_TIMEOUT;
         loop {
             let status = self.status(host)?;
             match holds(&status) {
@@ -304,10 +304,10 @@ impl Operator<'_> {
     /// Pauses the load until `odeon status` shows no lag, and checks that this is true. Returns that status.
     fn until_caught_up(&mut self) -> Result<Value, String> {
         self.hot_keys.clear();
-        self.world.until_nothing_is_open(2 * AGREES)?;
+        self.world.until_nothing_is_open(2 * AGREEMENT_TIMEOUT)?;
         // Idle actors stop, and lazy ones save.
         self.pass(2000)?;
-        let until = self.world.now + AGREES;
+        let until = self.world.now + AGREEMENT_TIMEOUT;
         loop {
             let status = self.until_no_lag_is_shown()?;
             self.pass(100)?;
@@ -331,7 +331,7 @@ impl Operator<'_> {
     }
 
     fn settle(&mut self) -> Result<(), String> {
-        self.world.until_agreed(2 * AGREES)?;
+        self.world.until_agreed(2 * AGREEMENT_TIMEOUT)?;
         self.until_caught_up().map(drop)
     }
 }

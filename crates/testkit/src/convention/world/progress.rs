@@ -1,6 +1,6 @@
 //! Checks that accepted work finishes soon after the faults have ended, with limits so small that they are reached.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{
     programs::WorkerProgram,
     relays::{self, Depart, Package, Relay, SINK},
@@ -38,15 +38,15 @@ impl ConventionWorld {
                 self.idle_for(2000)?;
             }
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
         self.set_disks(Duration::from_millis(1));
         self.tell("all workers are killed".into());
         self.machines.iter().for_each(|machine| machine.programs.lock().iter_mut().for_each(WorkerProgram::kill));
         stage::calm();
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.until_packages_finish()?;
         self.delete_in_a_ring()
     }
@@ -89,7 +89,7 @@ impl ConventionWorld {
     /// A relay replies again once its deletion has finished or was cancelled.
     fn delete_in_a_ring(&mut self) -> Result<(), String> {
         let ring = GRAPH.end..GRAPH.end + 1 + self.random.below(3);
-        self.read_relays(ring.clone(), self.now + AGREES)?;
+        self.read_relays(ring.clone(), self.now + AGREEMENT_TIMEOUT)?;
         // Every relay begins its deletion before the first goodbye is committed.
         self.set_disks(Duration::from_millis(40));
         for (key, next) in ring.clone().zip(ring.clone().cycle().skip(1)) {

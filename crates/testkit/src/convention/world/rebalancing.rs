@@ -1,6 +1,6 @@
 //! Leaves one host without actors, and checks that rebalancing refills it without failing an ask or losing a state.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::checks::Trouble;
 use odeon_node::convention::ConventionHandle;
 use odeon_protocol::operator::OperatorCommand;
@@ -41,11 +41,11 @@ impl ConventionWorld {
             self.inject();
             self.ask_all(2)?;
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.until_these_answer(&keys())
     }
 

@@ -1,11 +1,11 @@
 //! Runs after the faults have healed, until all hosts agree, nothing is in flight, and every name responds.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::{
     balance::balance,
     convention::{
         actors::{Attempt, NAMES},
-        checks::{disagreement, without_bearer},
+        checks::{disagreement, without_holder},
         machine::{KeptMessages, SimulatedHost},
         stage,
     },
@@ -17,11 +17,11 @@ const TELLS: u64 = 2;
 
 impl ConventionWorld {
     /// Waits until a host that has lost its disk is admitted again, if there is one.
-    pub(super) fn until_nobody_is_new(&mut self) -> Result<(), String> {
-        let until = self.now + AGREES;
+    pub(super) fn until_newcomer_is_admitted(&mut self) -> Result<(), String> {
+        let until = self.now + AGREEMENT_TIMEOUT;
         while let Some(newcomer) = &self.newcomer {
             if self.now > until {
-                return Err(format!("h{} is not let in within {AGREES:?}", newcomer.host + 1));
+                return Err(format!("h{} is not let in within {AGREEMENT_TIMEOUT:?}", newcomer.host + 1));
             }
             self.step()?;
         }
@@ -58,7 +58,7 @@ impl ConventionWorld {
         stage::calm();
         self.until_nothing_is_open(within)?;
         // The actors must start without being sent a message.
-        self.until_none(within, "the actor of a name does not live", without_bearer)?;
+        self.until_none(within, "the actor of a name does not live", without_holder)?;
         // Wait until every controller has seen the last change, and until the one-second backoff has expired for a
         // troupe whose member failed to start during the faults.
         for _ in 0..550 {

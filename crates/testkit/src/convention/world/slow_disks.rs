@@ -1,6 +1,6 @@
 //! Slows down the disks of all hosts, as a cloud provider does when it throttles them, or only the leader's.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::checks::may_run;
 use std::time::Duration;
 
@@ -21,12 +21,12 @@ impl ConventionWorld {
     /// The leader stays, every host keeps its lease, and names are granted. Then a killed leader is replaced.
     pub(in crate::convention) fn slow_disks(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, granted) = (self.who_leads().ok_or("there is no leader")?, self.checks.granted);
+        let (leader, granted) = (self.current_leader().ok_or("there is no leader")?, self.checks.granted);
         self.slow_down_disks();
         let until = self.now + LASTS;
         while self.now < until {
             self.idle_for(20)?;
-            if self.who_leads() != Some(leader) || self.machines.iter().any(|machine| may_run(machine).is_none()) {
+            if self.current_leader() != Some(leader) || self.machines.iter().any(|machine| may_run(machine).is_none()) {
                 return Err("slow disks have cost the leader or a lease".into());
             }
         }
@@ -37,14 +37,14 @@ impl ConventionWorld {
         self.until_another_leads(leader)?;
         self.set_disks(Duration::from_millis(1));
         self.start(leader, false)?;
-        self.until_agreed(AGREES)?;
-        self.all_answer(AGREES)
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
+        self.all_answer(AGREEMENT_TIMEOUT)
     }
 
     /// A leader with the only slow disk hands over, and no lease is lost.
     pub(in crate::convention) fn slow_leader(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, lost) = (self.who_leads().ok_or("there is no leader")?, self.checks.leases_lost);
+        let (leader, lost) = (self.current_leader().ok_or("there is no leader")?, self.checks.leases_lost);
         self.machines[leader].disk.set_sync(Duration::from_millis(400));
         self.until_another_leads(leader)?;
         self.idle_for(5000)?;
@@ -54,7 +54,7 @@ impl ConventionWorld {
     /// The leader of three voters is killed, and only the survivor with a slow disk has the whole log.
     pub(in crate::convention) fn slow_successor(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, offset) = (self.who_leads().ok_or("there is no leader")?, 1 + self.random.below(2) as usize);
+        let (leader, offset) = (self.current_leader().ok_or("there is no leader")?, 1 + self.random.below(2) as usize);
         let (lagging, slow) = ((leader + offset) % 3, (leader + 3 - offset) % 3);
         self.kill(lagging);
         self.idle_for(5000)?;

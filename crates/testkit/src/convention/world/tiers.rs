@@ -1,6 +1,6 @@
 //! Lets durable actors fall idle again and again, so that they pass through all tiers.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{checks::Trouble, savers::name_of};
 use odeon_cluster::directory::Directory;
 use odeon_protocol::operator::OperatorCommand;
@@ -34,11 +34,11 @@ impl ConventionWorld {
             self.inject();
             self.wake_all()?;
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.until_these_answer(&SLEEPERS)
     }
 

@@ -1,6 +1,6 @@
 //! Checks the voter set while hosts join, leave and stay unreachable.
 
-use super::{AGREES, ConventionWorld, breaking::Lasting};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld, breaking::ActiveFault};
 use crate::convention::faults::ConventionFault;
 use odeon_cluster::directory::{Command, TokenId};
 use odeon_protocol::{Time, control::Value};
@@ -22,20 +22,20 @@ impl ConventionWorld {
         for (machine, zone) in self.machines.iter().zip(ZONES) {
             machine.within(|handle| handle.set_capabilities([("zone".into(), Value::Text(zone.into()))].into()));
         }
-        self.until_voters("no two of a zone vote", AGREES, |voters| {
+        self.until_voters("no two of a zone vote", AGREEMENT_TIMEOUT, |voters| {
             let zones: BTreeSet<&str> = voters.iter().map(|voter| ZONES[*voter]).collect();
             zones.len() == 3
         })?;
-        self.until_agreed(AGREES)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         let before = self.voters();
         let blip = self.a_follower()?;
-        self.lasting.push(Lasting { fault: ConventionFault::Cut, host: blip, other: blip, until: self.now + SHORT });
-        self.set_ways();
-        self.go_on(SHORT)?;
+        self.active.push(ActiveFault { fault: ConventionFault::Cut, host: blip, other: blip, until: self.now + SHORT });
+        self.update_paths();
+        self.run_for(SHORT)?;
         if self.voters() != before {
             return Err(format!("h{} was silent for a moment, and {:?} vote", blip + 1, self.voters()));
         }
-        self.until_agreed(AGREES)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         if self.voters() != before {
             return Err(format!("h{} is back, and {:?} vote", blip + 1, self.voters()));
         }
@@ -45,7 +45,7 @@ impl ConventionWorld {
         let second = self.a_follower()?;
         self.lose(second)?;
         let granted = self.checks.granted;
-        self.go_on(LONG)?;
+        self.run_for(LONG)?;
         if self.checks.granted == granted {
             return Err("after the second loss no name is granted".into());
         }
@@ -62,7 +62,7 @@ impl ConventionWorld {
             voters.len() == 3 && !voters.contains(&full)
         })?;
         self.machines[full].disk.set_full(false);
-        self.until_agreed(AGREES)?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         match self.voters().contains(&full) {
             true => Err(format!("h{} votes again, though nobody was lost", full + 1)),
             false => Ok(()),
@@ -104,12 +104,12 @@ impl ConventionWorld {
         self.tell(format!("h{} is lost", host + 1));
         self.kill(host);
         let until = Time::ZERO + Duration::from_secs(1 << 30);
-        self.lasting.push(Lasting { fault: ConventionFault::Kill, host, other: host, until });
-        self.set_ways();
+        self.active.push(ActiveFault { fault: ConventionFault::Kill, host, other: host, until });
+        self.update_paths();
         self.step()
     }
 
-    fn go_on(&mut self, span: Duration) -> Result<(), String> {
+    fn run_for(&mut self, span: Duration) -> Result<(), String> {
         let until = self.now + span;
         while self.now < until {
             self.step()?;
@@ -145,7 +145,7 @@ impl ConventionWorld {
             if self.now > until {
                 return Err(format!("not within {within:?}: {what}; {:?} vote", self.voters()));
             }
-            self.go_on(Duration::from_millis(50))?;
+            self.run_for(Duration::from_millis(50))?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Lets durable actors deliver to each other and set reminders while they move and while faults are injected.
 
-use super::{AGREES, ConventionWorld};
+use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{
     journals::{self, JOURNALS, Order, name_of},
     stage,
@@ -26,18 +26,18 @@ impl ConventionWorld {
             self.inject();
             self.order_for(1500)?;
         }
-        while let Some(lasting) = self.lasting.pop() {
-            self.heal(&lasting)?;
+        while let Some(active) = self.active.pop() {
+            self.heal(&active)?;
         }
-        self.until_nobody_is_new()?;
-        self.until_agreed(AGREES)?;
+        self.until_newcomer_is_admitted()?;
+        self.until_agreed(AGREEMENT_TIMEOUT)?;
         self.order_for(500)?;
         // Afterwards, only the due index knows about the work that is left.
         if self.random.chance(50) {
             self.tell("all hosts are killed".into());
             (0..3).for_each(|host| self.kill(host));
             (0..3).try_for_each(|host| self.start(host, false))?;
-            self.until_agreed(AGREES)?;
+            self.until_agreed(AGREEMENT_TIMEOUT)?;
         }
         self.check_journals()
     }
@@ -92,7 +92,7 @@ impl ConventionWorld {
             self.idle_for(5500)?;
         }
         while !self.checks.journals.are_all_read() {
-            if self.now > until + AGREES {
+            if self.now > until + AGREEMENT_TIMEOUT {
                 return Err("some journal cannot be read".to_owned());
             }
             JOURNALS.for_each(|key| self.in_some_worker(|system| journals::read(system, key)));

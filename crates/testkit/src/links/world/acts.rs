@@ -1,7 +1,7 @@
 //! Scheduled events: faults, and the actions of the controllers and the directory.
 
 use super::{
-    DEAD, Direct, Duration, FaultPhase, LEASE, LinksAction, LinksFault, LinksHost, LinksWorld, NodeId, PHASE_COMES,
+    DEAD, Direct, Duration, FaultPhase, LEASE, LinksAction, LinksFault, LinksHost, LinksWorld, NodeId, PHASE_TIMEOUT,
     PHASES, ReceiverName, ReceiverPlace, Time, faults, stage,
 };
 use odeon_protocol::{Boot, WorkerId};
@@ -34,7 +34,7 @@ impl LinksWorld {
                     && self.hosts[&node].boot == boot
                     && let Some(worker) = self.add_worker(node)
                 {
-                    self.hire_for_orphans(node, worker);
+                    self.resume_orphans(node, worker);
                 }
             }
             LinksAction::Begin(node, worker, source, order) => self.go((node, worker), source, order),
@@ -121,7 +121,7 @@ impl LinksWorld {
         if self.now >= at_last || self.is_in(phase) {
             return self.inject(fault);
         }
-        if at_last.since(self.now) + Duration::from_millis(1) > PHASE_COMES {
+        if at_last.since(self.now) + Duration::from_millis(1) > PHASE_TIMEOUT {
             match phase {
                 FaultPhase::Flowing | FaultPhase::Large => {}
                 FaultPhase::WindowFull => self.slow_down(),
@@ -258,7 +258,7 @@ impl LinksWorld {
         }
         for _ in 0..super::WORKERS {
             if let Some(worker) = self.add_worker(node) {
-                self.hire_for_orphans(node, worker);
+                self.resume_orphans(node, worker);
             }
         }
     }

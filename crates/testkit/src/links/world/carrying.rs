@@ -115,7 +115,7 @@ impl LinksWorld {
     }
 
     /// Dials missing connections, times out silent ones, and reports long disconnections.
-    pub(super) fn tend_pipes(&mut self) {
+    pub(super) fn maintain_pipes(&mut self) {
         let mut pipes = std::mem::take(&mut self.pipes);
         for (pair, pipe) in &mut pipes {
             let ends = [pair.0, pair.1];

@@ -1,8 +1,8 @@
 //! Assigns senders, receivers and messages.
 
 use super::{
-    Address, Context, Direct, Duration, FAULTS, Go, LinksAction, LinksHost, LinksWorld, MESSAGES, NAMED, NodeId,
-    PHASE_COMES, PHASES, RECEIVERS, ReceiverName, ReceiverPlace, Sink, Source, TROUBLE, Waker, WorkerId, stage,
+    Address, Context, Direct, Duration, FAULT_PERIOD, FAULTS, Go, LinksAction, LinksHost, LinksWorld, MESSAGES, NAMED,
+    NodeId, PHASE_TIMEOUT, PHASES, RECEIVERS, ReceiverName, ReceiverPlace, Sink, Source, Waker, WorkerId, stage,
 };
 use std::{future::Future, pin::pin, sync::Arc};
 
@@ -13,14 +13,14 @@ pub(super) struct SendOrder {
     pub(super) to: u32,
     pub(super) count: u64,
     gap_us: u64,
-    rest_every: u64,
+    pause_every: u64,
     ask_every: u64,
     large_every: u64,
 }
 
 impl LinksWorld {
     /// Creates the receivers, and the senders with their tasks.
-    pub(super) fn cast(&mut self) {
+    pub(super) fn create_actors(&mut self) {
         let nodes = self.nodes();
         for receiver in 0..RECEIVERS {
             if receiver < NAMED {
@@ -36,7 +36,7 @@ impl LinksWorld {
                 stage::with(|stage| stage.log.receivers.insert(Address::Direct(place).to_string(), receiver));
             }
         }
-        let span = TROUBLE.as_micros() as u64;
+        let span = FAULT_PERIOD.as_micros() as u64;
         let (start_takes, stop_takes) = (self.random.below(150), self.random.below(150));
         stage::with(|stage| {
             (stage.start_takes, stage.stop_takes) =
@@ -49,12 +49,12 @@ impl LinksWorld {
             let to = self.random.below(u64::from(RECEIVERS)) as u32;
             // A sender either sends in fast bursts, or spreads its messages over the whole run.
             let gap_us = if self.random.chance(60) { span / count } else { self.random.below(2_000) };
-            let rest_every = if self.random.chance(50) { 100 + self.random.below(400) } else { 0 };
+            let pause_every = if self.random.chance(50) { 100 + self.random.below(400) } else { 0 };
             let ask_every = if self.random.chance(30) { 2 + self.random.below(9) } else { 0 };
             let large_every = if self.random.chance(40) { 10 + self.random.below(60) } else { 0 };
             let (node, worker) = self.any_worker(&nodes);
-            let order = SendOrder { from: from as u32, to, count, gap_us, rest_every, ask_every, large_every };
-            self.hire(node, worker, order);
+            let order = SendOrder { from: from as u32, to, count, gap_us, pause_every, ask_every, large_every };
+            self.start_sender(node, worker, order);
         }
         for receiver in 0..RECEIVERS {
             if self.random.chance(60) {
@@ -67,13 +67,13 @@ impl LinksWorld {
             let at = Duration::from_micros(self.random.below(span));
             let fault = self.random.one(&FAULTS).expect("there are some");
             let phase = self.random.one(&PHASES).expect("there are some");
-            self.later(at, LinksAction::Inject(fault, phase, self.now + at + PHASE_COMES));
+            self.later(at, LinksAction::Inject(fault, phase, self.now + at + PHASE_TIMEOUT));
         }
         self.later(Duration::from_millis(500), LinksAction::Tick);
     }
 
     /// Starts a sender, which begins its task once it is running.
-    fn hire(&mut self, node: NodeId, worker: WorkerId, order: SendOrder) {
+    fn start_sender(&mut self, node: NodeId, worker: WorkerId, order: SendOrder) {
         stage::with(|stage| stage.log.begin((order.from, order.to)));
         self.orders.insert(order.from, order);
         let source = self.host(node).start(worker, "sim.source", None).expect("it lives");
@@ -82,10 +82,10 @@ impl LinksWorld {
     }
 
     /// Makes a new worker continue the tasks of lost senders.
-    pub(super) fn hire_for_orphans(&mut self, node: NodeId, worker: WorkerId) {
+    pub(super) fn resume_orphans(&mut self, node: NodeId, worker: WorkerId) {
         for order in std::mem::take(&mut self.orphans) {
             let from = self.orders.len() as u32;
-            self.hire(node, worker, SendOrder { from, ..order });
+            self.start_sender(node, worker, SendOrder { from, ..order });
         }
     }
 
@@ -119,9 +119,9 @@ impl LinksWorld {
         let workers = &self.host(node).workers;
         let Some(worker) = workers.get(&id).filter(|worker| !worker.dead) else { return };
         let system = worker.process.system().clone();
-        let SendOrder { from, to, count, gap_us, rest_every, ask_every, large_every } = order;
+        let SendOrder { from, to, count, gap_us, pause_every, ask_every, large_every } = order;
         let receiver = system.reference::<Sink>(receiver);
-        let go = Go { from, to, receiver, count, gap_us, rest_every, ask_every, large_every };
+        let go = Go { from, to, receiver, count, gap_us, pause_every, ask_every, large_every };
         let source = system.reference::<Source>(Address::Direct(place));
         let mut told = pin!(source.tell(go).into_future());
         let told = told.as_mut().poll(&mut Context::from_waker(Waker::noop()));

@@ -15,7 +15,7 @@ impl LinksWorld {
         let mut all = self.ended.clone();
         for host in self.hosts.values() {
             for (id, worker) in &host.workers {
-                let life = if worker.dead { Life::Ended } else { Life::Lives };
+                let life = if worker.dead { Life::Ended } else { Life::Running };
                 all.push(process((host.node, host.boot), *id, worker, life));
             }
         }

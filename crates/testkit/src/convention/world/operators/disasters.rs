@@ -8,7 +8,7 @@ use serde_json::Value;
 impl Operator<'_> {
     /// A replica that the status shows as caught up has every save.
     pub(super) fn recover(&mut self, host: usize) -> Result<bool, String> {
-        self.world.until_agreed(2 * super::AGREES)?;
+        self.world.until_agreed(2 * super::AGREEMENT_TIMEOUT)?;
         let (status, name) = (self.until_caught_up()?, Value::from(self.world.machines[host].name()));
         let lists = |hosts: &Value| hosts.as_array().is_some_and(|hosts| hosts.contains(&name));
         if !lists(&status["states"]["hosts"]) || !lists(&status["voters"]) && !lists(&status["stand_bys"]) {
@@ -35,7 +35,7 @@ impl Operator<'_> {
 
     pub(super) fn back_up_and_restore(&mut self) -> Result<bool, String> {
         let file = self.world.data.path().join("backup");
-        let Some(voter) = self.world.who_leads() else { return Ok(false) };
+        let Some(voter) = self.world.current_leader() else { return Ok(false) };
         self.hot_keys = super::SAVERS.collect();
         self.pass(300)?;
         let began = self.world.checks.saved.promises();
