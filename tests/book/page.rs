@@ -1,10 +1,9 @@
 //! Extracts the command lines and code blocks from a page of the manual.
 
+use crate::harness::http_client::Request;
 use serde_json::Value;
 use std::{
     collections::VecDeque,
-    io::{Read, Write},
-    net::TcpStream,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -105,22 +104,10 @@ pub(super) fn curl(line: &str, address: &str) -> Answer {
         }
     }
     let path = path.expect("a URL with a path");
-    let length = body.len();
-    let request = format!(
-        "{method} /{path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}"
-    );
-    exchange(&request, address)
-}
-
-fn exchange(request: &str, address: &str) -> Answer {
-    let mut stream = TcpStream::connect(address).expect("the agent serves HTTP");
-    stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a time-out");
-    stream.write_all(request.as_bytes()).expect("the agent reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the agent answers");
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no HTTP: {answer:?}"));
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-    Answer { status, body: serde_json::from_str(body).unwrap_or_default() }
+    let (line, headers) = (format!("{method} /{path} HTTP/1.1"), format!("connection: close\r\n{headers}"));
+    let request = Request { line: &line, headers: &headers, body: &body, timeout: Some(Duration::from_secs(30)) };
+    let response = request.send(address).expect("the agent serves HTTP");
+    Answer { status: response.status, body: serde_json::from_str(&response.body).unwrap_or_default() }
 }
 
 #[test]
