@@ -9,13 +9,13 @@ use odeon::client::{self, Admin, JsonAnswer};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
     Address, Direct, Reason,
-    api::{HostRow, Status},
+    api::{CreatedActor, Request, Status, request},
     control::{Placed, Policy, Spec, WireCodec},
     limits::TELL_WAIT,
     operator::OperatorCommand,
 };
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{path::Path, time::Duration};
 use tokio::time::sleep;
 
@@ -61,38 +61,56 @@ impl AgentClient {
         Ok(Self { admin })
     }
 
-    /// Sends an operator command, and returns its result.
-    pub(crate) async fn admin(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
-        let json = request(&command)?;
-        parse_answer(&self.admin.admin(json).await.map_err(command_failure)?)
+    /// Sends a request, and returns its reply.
+    pub(crate) async fn call<R: Request>(&self, request: R) -> Result<R::Reply, CommandFailure> {
+        parse_reply(self.send(request.into_command()).await?)
     }
 
-    /// Does the same as [`Self::admin`] for a request that an actor may refuse.
-    pub(crate) async fn request_of_actor(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
-        let answer = self.admin.admin(request(&command)?).await.map_err(|failure| match failure.reason {
+    /// Sends a request whose reply is only printed. The JSON includes the fields that this release does not know.
+    pub(crate) fn call_json(&self, request: impl Request) -> impl Future<Output = Result<Value, CommandFailure>> {
+        self.send(request.into_command())
+    }
+
+    /// Sends a request whose reply is both used and printed.
+    pub(crate) async fn call_with_json<R: Request>(&self, request: R) -> Result<(R::Reply, Value), CommandFailure> {
+        with_json(self.send(request.into_command()).await?)
+    }
+
+    async fn send(&self, command: OperatorCommand) -> Result<Value, CommandFailure> {
+        parse_json(&self.admin.admin(serialize(&command)?).await.map_err(command_failure)?)
+    }
+
+    /// Does the same as [`Self::call_json`] for an intervention, which the actor may refuse.
+    pub(crate) async fn intervene(&self, request: request::Intervene) -> Result<Value, CommandFailure> {
+        let reply = self.admin.admin(serialize(&request.into_command())?).await;
+        parse_json(&reply.map_err(|failure| match failure.reason {
             Reason::Unsupported => CommandFailure::new(ExitStatus::Refused, failure.text),
             _ => command_failure(failure),
-        });
-        parse_answer(&answer?)
-    }
-
-    /// Sends an operator command, and parses its result.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, CommandFailure> {
-        parse_reply(self.admin(command).await?)
+        })?)
     }
 
     /// Replaces the new name of a renamed actor type, also at the start of a global name, by the name under which it is stored.
     pub(crate) async fn use_stored_name(&self, name: &mut String) {
         // An agent of an earlier release refuses the request.
-        if let Ok(Value::String(stored)) = self.admin(OperatorCommand::StoredName { name: name.clone() }).await {
+        if let Ok(Some(stored)) = self.call(request::StoredName { name: name.clone() }).await {
             *name = stored;
         }
     }
 
-    /// Does the same as [`Self::admin_with_progress`], and tells a user who presses Ctrl-C that the agent continues.
-    pub(crate) async fn operation(&self, command: OperatorCommand, name: &str) -> Result<Value, CommandFailure> {
+    /// Does the same as [`Self::call_with_json`] for a request that may take long, and prints its progress. `name` is the agent's name
+    /// for the operation.
+    pub(crate) async fn operation<R: Request>(
+        &self,
+        request: R,
+        name: &str,
+    ) -> Result<(R::Reply, Value), CommandFailure> {
+        with_json(self.send_until_interrupted(request.into_command(), name).await?)
+    }
+
+    /// Does the same as [`Self::send_with_progress`], and tells a user who presses Ctrl-C that the agent continues.
+    async fn send_until_interrupted(&self, command: OperatorCommand, name: &str) -> Result<Value, CommandFailure> {
         tokio::select! {
-            done = self.admin_with_progress(command, name) => done,
+            done = self.send_with_progress(command, name) => done,
             Ok(()) = crate::signals::wait() => {
                 output::note(format!("interrupted. The agent continues `{name}`, and will finish it by itself"));
                 std::process::exit(INTERRUPTED)
@@ -100,21 +118,21 @@ impl AgentClient {
         }
     }
 
-    /// Sends a request that may take long, and prints its progress to standard error. `name` is the agent's name for the operation.
-    pub(crate) async fn admin_with_progress(
+    /// Sends a command that may take long, and prints its progress to standard error. `name` is the agent's name for the operation.
+    pub(crate) async fn send_with_progress(
         &self,
         command: OperatorCommand,
         name: &str,
     ) -> Result<Value, CommandFailure> {
-        let json = request(&command)?;
+        let json = serialize(&command)?;
         let report = async {
-            let mut last = Value::Null;
+            let mut last = None;
             loop {
                 sleep(PROGRESS_INTERVAL).await;
-                match self.admin(OperatorCommand::Progress).await {
-                    Ok(running) if running[name].is_string() && running[name] != last => {
-                        last = running[name].clone();
-                        output::note(output::cell(&last));
+                match self.call(request::Progress).await.map(|mut running| running.remove(name)) {
+                    Ok(Some(line)) if last.as_ref() != Some(&line) => {
+                        output::note(&line);
+                        last = Some(line);
                     }
                     // The agent hangs.
                     Err(failure) if failure.code == ExitStatus::TimedOut => return failure,
@@ -124,13 +142,17 @@ impl AgentClient {
             }
         };
         tokio::select! {
-            answer = self.admin.admin_without_deadline(json) => parse_answer(&answer.map_err(command_failure)?),
+            reply = self.admin.admin_without_deadline(json) => parse_json(&reply.map_err(command_failure)?),
             failure = report => Err(failure),
         }
     }
 
     /// Creates an actor.
-    pub(crate) async fn create(&self, args: &CreateArgs, fields: Option<String>) -> Result<Value, CommandFailure> {
+    pub(crate) async fn create(
+        &self,
+        args: &CreateArgs,
+        fields: Option<String>,
+    ) -> Result<CreatedActor, CommandFailure> {
         if let Some(Err(wrong)) = args.requires.as_deref().map(str::parse::<Requirement>) {
             output::note(format!("  {}\n  {:at$}^", wrong.text, "", at = wrong.at));
             return Err(CommandFailure::usage(format!("create: --requires: {}", wrong.why)));
@@ -153,12 +175,12 @@ impl AgentClient {
             }
             created => created?,
         };
-        Ok(json!({ "address": address.to_string(), "name": args.name, "host": host, "created": created }))
+        Ok(CreatedActor { address: address.to_string(), name: args.name.clone(), host, created })
     }
 
     /// Converts a placement failure. The exit code is `NotFound` if the requested host does not exist.
     async fn no_host(&self, on: Option<&str>, failure: client::Failure) -> CommandFailure {
-        let hosts = self.get::<Vec<HostRow>>(OperatorCommand::Hosts).await.ok();
+        let hosts = self.call(request::Hosts).await.ok();
         let is_there = |name| hosts.is_none_or(|hosts| hosts.iter().any(|host| host.name == name));
         let code = if on.is_none_or(is_there) { ExitStatus::Refused } else { ExitStatus::NotFound };
         CommandFailure::new(code, CommandFailure::from(failure).text)
@@ -192,7 +214,7 @@ impl AgentClient {
     /// Adds an explanation to a timed-out ask if the cluster has no leader, because named actors are then paused.
     pub(crate) async fn explain(&self, failure: CommandFailure) -> CommandFailure {
         if failure.code == ExitStatus::TimedOut
-            && let Ok(Status { leader: None, .. }) = self.get(OperatorCommand::Status).await
+            && let Ok(Status { leader: None, .. }) = self.call(request::Status).await
         {
             let why = "Named actors are paused because no quorum of the voters is reachable. See `odeon hosts`";
             return CommandFailure::new(failure.code, format_args!("{}. {why}", failure.text));
@@ -226,14 +248,12 @@ impl AgentClient {
                 "{name} is an address, but only a global name can be forgotten"
             )));
         };
-        let request =
-            OperatorCommand::Stop { target: address(name)?.to_string(), forget: true, discard_unsaved: false };
-        let reply = self.admin(request).await?;
-        if reply["unknown"] == true {
+        let reply = self.call(request::Forget { target: address(name)?.to_string() }).await?;
+        if reply.unknown == Some(true) {
             let text = format!("{name}: there is no global name or stored state of this name. See `odeon state list`");
             return Err(CommandFailure::reason(Reason::NoSuchActor, text));
         }
-        match reply["free"] == true {
+        match reply.free {
             true => Ok(()),
             false => Err(CommandFailure::failed(format!("the actor {name} is running. Run `odeon stop {name}` first"))),
         }
@@ -241,7 +261,7 @@ impl AgentClient {
 }
 
 /// Serializes a command, and adds the name of the user for the event that records it.
-fn request(command: &OperatorCommand) -> Result<String, CommandFailure> {
+fn serialize(command: &OperatorCommand) -> Result<String, CommandFailure> {
     // Serialization fails if a path is not valid UTF-8.
     let mut request = serde_json::to_value(command).map_err(CommandFailure::usage)?;
     if let Some(user) = ["SUDO_USER", "USER"].into_iter().find_map(|variable| std::env::var(variable).ok()) {
@@ -251,7 +271,7 @@ fn request(command: &OperatorCommand) -> Result<String, CommandFailure> {
 }
 
 /// Converts a reply to its type.
-pub(crate) fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, CommandFailure> {
+fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, CommandFailure> {
     serde_json::from_value(reply).map_err(|error| {
         CommandFailure::failed(format!(
             "cannot parse the agent's reply: {error}. Use the same Odeon version as the agent"
@@ -259,8 +279,12 @@ pub(crate) fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, Comman
     })
 }
 
-fn parse_answer(answer: &str) -> Result<Value, CommandFailure> {
-    serde_json::from_str(answer)
+fn with_json<T: DeserializeOwned>(reply: Value) -> Result<(T, Value), CommandFailure> {
+    Ok((parse_reply(reply.clone())?, reply))
+}
+
+fn parse_json(reply: &str) -> Result<Value, CommandFailure> {
+    serde_json::from_str(reply)
         .map_err(|error| CommandFailure::failed(format!("the agent's reply is not valid JSON: {error}")))
 }
 

@@ -10,9 +10,8 @@ use crate::{
 };
 use odeon::client::state_directory;
 use odeon_protocol::{
-    api::{Health, NewToken},
+    api::{NewToken, request},
     limits::STOP_GRACE,
-    operator::OperatorCommand,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -158,13 +157,13 @@ impl LocalHost {
                 )));
             }
             if let Ok(client) = self.client().await
-                && let Ok(health) = client.get::<Health>(OperatorCommand::Health).await
+                && let Ok(health) = client.call(request::Health).await
             {
                 if health.ready {
                     return Ok(());
                 }
                 waiting_for = health.waiting_for.unwrap_or_default();
-                let workers: Vec<_> = client.get(OperatorCommand::Workers).await.unwrap_or_default();
+                let workers: Vec<_> = client.call(request::Workers).await.unwrap_or_default();
                 workers.iter().try_for_each(|worker| crate::commands::membership::check_build(&self.name, worker))?;
             }
             if Instant::now() > deadline {
@@ -234,8 +233,8 @@ impl LocalHosts {
         logs.iter().for_each(|logs| logs.follow(&first.name, first.log()));
         first.ready(READY_WAIT).await?;
         let client = first.client().await?;
-        let request = OperatorCommand::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
-        let NewToken { token, join } = client.get(request).await?;
+        let request = request::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
+        let NewToken { token, join } = client.call(request).await?;
         let mut all = vec![first];
         for number in 2..=plan.hosts {
             let host = LocalHost::spawn(plan, number, root, Some((&join, &token)))?;

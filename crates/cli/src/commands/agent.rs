@@ -179,7 +179,7 @@ async fn stop_gracefully(agent: &Agent, stops: &mut signals::StopSignals, leaves
 
 async fn leave(agent: &Agent) -> CommandOutcome {
     let client = AgentClient::connect(agent.socket_path()).await?;
-    client.admin_with_progress(OperatorCommand::Leave { force: false, discard_unsaved: true }, "").await.map(drop)
+    client.send_with_progress(OperatorCommand::Leave { force: false, discard_unsaved: true }, "").await.map(drop)
 }
 
 /// Raises the soft limit on open files to the hard limit. The low default only protects programs that use `select`.

@@ -3,14 +3,13 @@
 use super::recovery::{NOT_EXACTLY_ONCE, ago};
 use crate::{
     args::RestoreArgs,
-    client::{AgentClient, parse_reply},
+    client::AgentClient,
     commands::{doctor::convention::many, lists::print_done},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
 use odeon_node::recovery::{self, RestoreError, RestoreRequest, Restored, RestoredStates};
-use odeon_protocol::api::{BackupReport, ProblemKind, Status};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::{ProblemKind, request};
 use serde_json::json;
 use std::{
     path::Path,
@@ -35,8 +34,7 @@ pub(crate) async fn backup(
         return Err(CommandFailure::failed(text));
     }
     let name = format!("backup {}", absolute.display());
-    let done = client.operation(OperatorCommand::Backup { file: absolute, force, without_states }, &name).await?;
-    let done: BackupReport = parse_reply(done)?;
+    let (done, _) = client.operation(request::Backup { file: absolute, force, without_states }, &name).await?;
     let [names, hosts, builds, bytes] =
         [(done.names, "global name"), (done.hosts, "host"), (done.builds, "build"), (done.bytes as usize, "byte")]
             .map(|(count, noun)| many(count, noun));
@@ -70,7 +68,7 @@ pub(crate) async fn backup(
 /// Names the actors whose latest changes are not in a backup or an export.
 pub(super) async fn warn_of_unsaved(client: &AgentClient, copy: &str) {
     // The file is complete, so a failure of this request does not fail the command.
-    let Ok(status) = client.get::<Status>(OperatorCommand::Status).await else { return };
+    let Ok(status) = client.call(request::Status).await else { return };
     for problem in status.problems.iter().filter(|problem| problem.kind == ProblemKind::UnsavedStates) {
         output::note(format!(
             "warning: the {copy} lacks recent changes, because {}",

@@ -7,20 +7,22 @@ use crate::{
     output,
 };
 use odeon_node::capability;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::request;
 use serde_json::Value;
 
 /// Runs `odeon capability …`. Every subcommand prints the host's resulting capabilities.
 pub(crate) async fn run(client: &AgentClient, command: CapabilityCommand, as_json: bool) -> CommandOutcome {
-    let request = match command {
+    let capabilities = match command {
         CapabilityCommand::Set { pairs } => {
             check(&pairs)?;
-            OperatorCommand::ChangeCapabilities { set: pairs, unset: Vec::new() }
+            client.call_json(request::ChangeCapabilities { set: pairs, unset: Vec::new() }).await?
         }
-        CapabilityCommand::Unset { keys } => OperatorCommand::ChangeCapabilities { set: Vec::new(), unset: keys },
-        CapabilityCommand::List => OperatorCommand::Capabilities,
+        CapabilityCommand::Unset { keys } => {
+            client.call_json(request::ChangeCapabilities { set: Vec::new(), unset: keys }).await?
+        }
+        CapabilityCommand::List => client.call_json(request::Capabilities).await?,
     };
-    show(&client.admin(request).await?, as_json);
+    show(&capabilities, as_json);
     Ok(())
 }
 

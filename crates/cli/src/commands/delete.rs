@@ -6,7 +6,7 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::{api::Page, operator::OperatorCommand};
+use odeon_protocol::api::{Page, request};
 use serde_json::json;
 use std::io::{self, IsTerminal};
 use tokio::task::JoinSet;
@@ -42,7 +42,7 @@ async fn delete_one(client: &AgentClient, name: String, force: bool) -> Result<u
 }
 
 async fn delete(client: AgentClient, name: String, force: bool) -> Result<bool, CommandFailure> {
-    Ok(client.admin(OperatorCommand::Delete { name, force }).await?["deleted"] == true)
+    Ok(client.call(request::Delete { name, force }).await?.deleted)
 }
 
 async fn delete_type(
@@ -53,7 +53,7 @@ async fn delete_type(
 ) -> Result<u64, CommandFailure> {
     let (mut deleted, mut failed, mut after) = (0, 0, None);
     loop {
-        let page: Page<String> = client.get(OperatorCommand::Keys { type_name: type_name.to_owned(), after }).await?;
+        let page: Page<String> = client.call(request::Keys { type_name: type_name.to_owned(), after }).await?;
         if !page.items.is_empty() && !std::mem::replace(&mut is_confirmed, true) {
             confirm(type_name)?;
         }

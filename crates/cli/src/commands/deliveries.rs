@@ -7,8 +7,7 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{DeliveryRow, Page},
-    operator::OperatorCommand,
+    api::{DeliveryRow, Page, request},
     workflow::Intervention,
 };
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -33,7 +32,7 @@ pub(super) async fn intervene(
     done: &str,
     as_json: bool,
 ) -> CommandOutcome {
-    let answer = client.request_of_actor(OperatorCommand::Intervene { name: name.to_owned(), intervention }).await?;
+    let answer = client.intervene(request::Intervene { name: name.to_owned(), intervention }).await?;
     if as_json {
         output::json(&answer)
     } else {
@@ -46,7 +45,7 @@ async fn list(client: &AgentClient, stuck: bool, limit: usize, as_json: bool) ->
     // A sender is listed again if its next attempt has moved it to a later page meanwhile.
     let (mut rows, mut after) = (BTreeMap::new(), None);
     loop {
-        let page: Page<DeliveryRow> = client.get(OperatorCommand::Deliveries { stuck, after }).await?;
+        let page: Page<DeliveryRow> = client.call(request::Deliveries { stuck, after }).await?;
         rows.extend(page.items.into_iter().map(|row| ((row.sender.clone(), row.id.len(), row.id.clone()), row)));
         after = page.next;
         if after.is_none() || rows.len() >= limit {

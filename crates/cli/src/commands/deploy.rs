@@ -13,7 +13,7 @@ use crate::{
     python::Deployable,
 };
 use odeon::{Deploy, Deployed, Reason, System};
-use odeon_protocol::{advice::in_python_terms, operator::OperatorCommand};
+use odeon_protocol::{advice::in_python_terms, api::request};
 use serde::Deserialize;
 use serde_json::json;
 use std::{
@@ -243,6 +243,6 @@ pub(crate) async fn undeploy(
     as_json: bool,
 ) -> CommandOutcome {
     let text = format!("stopping the workers of {name}. Its global names and their states are kept");
-    print_done(&client.admin(OperatorCommand::Undeploy { name, discard_unsaved }).await?, as_json, &text);
+    print_done(&client.call_json(request::Undeploy { name, discard_unsaved }).await?, as_json, &text);
     Ok(())
 }

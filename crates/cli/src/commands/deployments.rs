@@ -6,15 +6,12 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::{
-    api::{Deployment, Rollout, RolloutSettings},
-    operator::OperatorCommand,
-};
+use odeon_protocol::api::{Deployment, Rollout, RolloutSettings, request};
 use serde_json::json;
 use std::time::SystemTime;
 
 pub(crate) async fn list(client: &AgentClient, name: Option<String>, as_json: bool) -> CommandOutcome {
-    let mut all: Vec<Deployment> = client.get(OperatorCommand::Deployments).await?;
+    let mut all: Vec<Deployment> = client.call(request::Deployments).await?;
     // A deployment that has never had a version is shown only when it is named.
     all.retain(|one| match &name {
         Some(name) => one.name == *name,
@@ -51,7 +48,7 @@ fn describe(one: &Deployment) -> Vec<String> {
 }
 
 pub(crate) async fn history(client: &AgentClient, name: String, as_json: bool) -> CommandOutcome {
-    let rollouts: Vec<Rollout> = client.get(OperatorCommand::History { name }).await?;
+    let rollouts: Vec<Rollout> = client.call(request::History { name }).await?;
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs());
     let rows: Vec<_> = rollouts.iter().map(|rollout| history_row(rollout, now)).collect();
     if as_json || rows.is_empty() {

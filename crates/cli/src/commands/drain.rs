@@ -7,9 +7,8 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{DrainReport, Moved},
+    api::{DrainReport, Moved, request},
     limits::STOP_GRACE,
-    operator::OperatorCommand,
 };
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -29,7 +28,7 @@ pub(crate) async fn drain(
 ) -> CommandOutcome {
     let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
     let ask = |dry_run| {
-        client.get::<DrainReport>(OperatorCommand::Drain {
+        client.call(request::Drain {
             host: host.to_owned(),
             timeout_ms,
             dry_run,
@@ -131,7 +130,7 @@ fn describe_plan(host: &str, plan: &DrainReport) -> String {
 
 pub(crate) async fn undrain(client: &AgentClient, host: String, as_json: bool) -> CommandOutcome {
     let text = format!("{host} accepts new actors again");
-    print_done(&client.admin(OperatorCommand::Undrain { host }).await?, as_json, &text);
+    print_done(&client.call_json(request::Undrain { host }).await?, as_json, &text);
     Ok(())
 }
 
@@ -143,7 +142,7 @@ pub(crate) async fn move_name(
     as_json: bool,
 ) -> CommandOutcome {
     let text = format!("{target} is on {host}");
-    let moved: Moved = client.get(OperatorCommand::Move { target, host, discard_unsaved }).await?;
+    let moved: Moved = client.call(request::Move { target, host, discard_unsaved }).await?;
     let note = if moved.anew {
         ". It restarted with empty state, because its type is neither durable nor stateless"
     } else {

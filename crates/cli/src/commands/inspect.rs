@@ -5,10 +5,7 @@ use crate::{
     failure::CommandOutcome,
     output,
 };
-use odeon_protocol::{
-    api::{ActorDetail, DeliveryRow, WorkflowDetail},
-    operator::OperatorCommand,
-};
+use odeon_protocol::api::{ActorDetail, DeliveryRow, WorkflowDetail, request};
 use serde_json::Value;
 
 /// A longer value of a field is cut.
@@ -16,7 +13,7 @@ const VALUE_CHARS_MAX: usize = 200;
 
 pub(crate) async fn run(client: &AgentClient, target: String, as_json: bool) -> CommandOutcome {
     address(&target)?;
-    let actor: ActorDetail = client.get(OperatorCommand::Inspect { target }).await?;
+    let actor: ActorDetail = client.call(request::Inspect { target }).await?;
     if as_json {
         output::json(&actor);
         return Ok(());

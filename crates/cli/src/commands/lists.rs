@@ -7,22 +7,19 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{HostRow, ListKind, ListQuery, NameRow, Page},
+    api::{HostRow, ListKind, ListQuery, NameRow, Page, Request, request},
     limits::ARCHIVED_LISTED_MAX,
-    operator::OperatorCommand,
 };
 use serde::Serialize;
 use serde_json::Value;
 
-/// A table: the command that fetches its rows, its columns, and the text to print if it is empty.
+/// A table: its columns, and the text to print if it is empty.
 struct List {
-    command: OperatorCommand,
     columns: &'static [(&'static str, &'static str)],
     empty: &'static str,
 }
 
 const HOSTS: List = List {
-    command: OperatorCommand::Hosts,
     columns: &[
         ("NAME", "name"),
         ("STATE", "state"),
@@ -35,12 +32,10 @@ const HOSTS: List = List {
     empty: "no hosts",
 };
 const NAMES: List = List {
-    command: OperatorCommand::Names,
     columns: &[("NAME", "name"), ("STATE", "state"), ("HOST", "host"), ("EPOCH", "epoch"), ("TYPE", "type")],
     empty: "no global names",
 };
 const ACTORS: List = List {
-    command: OperatorCommand::Actors,
     columns: &[
         ("ADDRESS", "address"),
         ("TYPE", "type"),
@@ -53,12 +48,10 @@ const ACTORS: List = List {
     empty: "no actors",
 };
 const TROUPES: List = List {
-    command: OperatorCommand::Troupes,
     columns: &[("ADDRESS", "address"), ("TYPE", "type"), ("MAX", "max"), ("MEMBERS", "members")],
     empty: "no troupes",
 };
 const WORKERS: List = List {
-    command: OperatorCommand::Workers,
     columns: &[
         ("ID", "id"),
         ("NAME", "name"),
@@ -72,17 +65,15 @@ const WORKERS: List = List {
     ],
     empty: "no workers",
 };
-const TYPES: List =
-    List { command: OperatorCommand::Types, columns: &[("TYPE", "type"), ("TAKES", "takes")], empty: "no actor types" };
+const TYPES: List = List { columns: &[("TYPE", "type"), ("TAKES", "takes")], empty: "no actor types" };
 
 const LINKS: List = List {
-    command: OperatorCommand::Links,
     columns: &[("HOST", "host"), ("STATE", "state"), ("QUEUED", "queued")],
     empty: "no links, because nothing has been sent to another host",
 };
 
-async fn show(client: &AgentClient, list: &List, as_json: bool) -> CommandOutcome {
-    let items = client.admin(list.command.clone()).await?;
+async fn show(client: &AgentClient, request: impl Request, list: &List, as_json: bool) -> CommandOutcome {
+    let items = client.call_json(request).await?;
     if as_json {
         output::json(&items);
     } else {
@@ -93,7 +84,7 @@ async fn show(client: &AgentClient, list: &List, as_json: bool) -> CommandOutcom
 
 /// `odeon hosts`
 pub(crate) async fn hosts(client: &AgentClient, all: bool, as_json: bool) -> CommandOutcome {
-    let mut hosts: Vec<HostRow> = client.get(HOSTS.command.clone()).await?;
+    let mut hosts: Vec<HostRow> = client.call(request::Hosts).await?;
     if as_json {
         output::json(&hosts);
         return Ok(());
@@ -114,13 +105,13 @@ async fn show_page(
     as_json: bool,
 ) -> CommandOutcome {
     query.check(list).map_err(CommandFailure::usage)?;
-    let mut page: Page<Value> = client.get(OperatorCommand::List { list, query: query.clone() }).await?;
+    let mut page: Page<Value> = client.call(request::List { list, query: query.clone() }).await?;
     // A page of names can be short although more names match.
     while let Some(limit) = query.limit.and_then(|limit| limit.checked_sub(page.items.len())).filter(|left| *left > 0)
         && let Some(after) = page.next.take()
     {
         let query = ListQuery { after: Some(after), limit: Some(limit), ..query.clone() };
-        let more: Page<Value> = client.get(OperatorCommand::List { list, query }).await?;
+        let more: Page<Value> = client.call(request::List { list, query }).await?;
         page.items.extend(more.items);
         page.missing.extend(more.missing.into_iter().filter(|host| !page.missing.contains(host)).collect::<Vec<_>>());
         page.next = more.next;
@@ -143,7 +134,7 @@ pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_jso
     if let Some(query) = query {
         return show_page(client, &NAMES, (ListKind::Names, query), as_json).await;
     }
-    let names: Vec<NameRow> = client.get(NAMES.command.clone()).await?;
+    let names: Vec<NameRow> = client.call(request::Names).await?;
     if as_json {
         output::json(&names);
     } else {
@@ -163,7 +154,7 @@ pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_js
         Some(query) => show_page(client, &ACTORS, (ListKind::Actors, query), as_json).await,
         None => match show_page(client, &ACTORS, (ListKind::Actors, ListQuery::default()), as_json).await {
             // An agent of an earlier release has only the list that does not name missing hosts.
-            Err(failure) if failure.text == OLDER_AGENT => show(client, &ACTORS, as_json).await,
+            Err(failure) if failure.text == OLDER_AGENT => show(client, request::Actors, &ACTORS, as_json).await,
             shown => shown,
         },
     }
@@ -173,34 +164,38 @@ pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_js
 pub(crate) async fn troupes(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
     match query {
         Some(query) => show_page(client, &TROUPES, (ListKind::Troupes, query), as_json).await,
-        None => show(client, &TROUPES, as_json).await,
+        None => show(client, request::Troupes, &TROUPES, as_json).await,
     }
 }
 
 /// `odeon types`
 pub(crate) async fn types(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    show(client, &TYPES, as_json).await
+    show(client, request::Types, &TYPES, as_json).await
 }
 
 /// `odeon workers [stop|restart ID]`
 pub(crate) async fn workers(client: &AgentClient, command: Option<WorkersCommand>, as_json: bool) -> CommandOutcome {
-    let (order, what) = match command {
-        None => return show(client, &WORKERS, as_json).await,
-        Some(WorkersCommand::Stop { id, discard_unsaved }) => {
-            (OperatorCommand::StopWorker { id: id.clone(), discard_unsaved }, format!("stopping worker {id}"))
-        }
-        Some(WorkersCommand::Restart { id, discard_unsaved }) => {
-            (OperatorCommand::RestartWorker { id: id.clone(), discard_unsaved }, format!("restarting worker {id}"))
-        }
+    let (done, line) = match command {
+        None => return show(client, request::Workers, &WORKERS, as_json).await,
+        Some(WorkersCommand::Stop { id, discard_unsaved }) => (
+            client.call_json(request::StopWorker { id: id.clone(), discard_unsaved }).await?,
+            format!("stopping worker {id}"),
+        ),
+        Some(WorkersCommand::Restart { id, discard_unsaved }) => (
+            client.call_json(request::RestartWorker { id: id.clone(), discard_unsaved }).await?,
+            format!("restarting worker {id}"),
+        ),
     };
-    print_done(&client.admin(order).await?, as_json, &what);
+    print_done(&done, as_json, &line);
     Ok(())
 }
 
 /// `odeon links [close HOST]`
 pub(crate) async fn links(client: &AgentClient, command: Option<LinksCommand>, as_json: bool) -> CommandOutcome {
-    let Some(LinksCommand::Close { name }) = command else { return show(client, &LINKS, as_json).await };
-    let done = client.admin(OperatorCommand::CloseLink { host: name.clone() }).await?;
+    let Some(LinksCommand::Close { name }) = command else {
+        return show(client, request::Links, &LINKS, as_json).await;
+    };
+    let done = client.call_json(request::CloseLink { host: name.clone() }).await?;
     print_done(&done, as_json, &format!("closed the data connection to {name}. Traffic continues on a new connection"));
     Ok(())
 }

@@ -7,8 +7,7 @@ use crate::{
     output, python,
 };
 use odeon_node::WorkerCommand;
-use odeon_protocol::api::{BuildReview, Health, PinnedNames, WorkerRow};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::{BuildReview, Health, PinnedNames, RunReply, WorkerRow, request};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -24,8 +23,8 @@ pub(crate) async fn evict(
     discard_unsaved: bool,
     as_json: bool,
 ) -> CommandOutcome {
-    let done = client
-        .operation(OperatorCommand::Evict { host: host.to_owned(), force, discard_unsaved }, &format!("evict {host}"))
+    let (evicted, done) = client
+        .operation(request::Evict { host: host.to_owned(), force, discard_unsaved }, &format!("evict {host}"))
         .await?;
     let tokens = "it can still join as a new host if it has a valid join token. See `odeon token list`";
     print_done(
@@ -33,20 +32,20 @@ pub(crate) async fn evict(
         as_json,
         &format!("{host} is no longer a member. It cannot rejoin with its old key, but {tokens}"),
     );
-    warn_of_pinned(&done);
+    warn_of_pinned(&evicted.pinned);
     Ok(())
 }
 
 /// Removes this host from its cluster.
 pub(crate) async fn leave(client: &AgentClient, force: bool, discard_unsaved: bool, as_json: bool) -> CommandOutcome {
-    let done = client.operation(OperatorCommand::Leave { force, discard_unsaved }, "leave").await?;
+    let (left, done) = client.operation(request::Leave { force, discard_unsaved }, "leave").await?;
     print_done(&done, as_json, "this host has left the cluster, and its agent is stopping");
-    warn_of_pinned(&done);
+    warn_of_pinned(&left.pinned);
     Ok(())
 }
 
-fn warn_of_pinned(removal: &serde_json::Value) {
-    if let Ok(pinned @ PinnedNames { count: 1.., .. }) = serde_json::from_value(removal["pinned"].clone()) {
+fn warn_of_pinned(pinned: &PinnedNames) {
+    if pinned.count > 0 {
         output::note(format!("pinned actors cannot run until a host joins under the same name: {pinned}"));
     }
 }
@@ -59,9 +58,8 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
     let command = WorkerCommand { path: absolute, args: args.to_vec() };
     let command = python::worker_command(command, &python::Search::from_environment())
         .map_err(|why| CommandFailure::usage(format!("run: {why}")))?;
-    let request = OperatorCommand::Run { path: command.path, args: command.args };
-    let done = client.admin(request).await?;
-    let id = output::cell(&done["id"]);
+    let (RunReply { id, .. }, done) =
+        client.call_with_json(request::Run { path: command.path, args: command.args }).await?;
     await_review(client, &id).await?;
     print_done(&done, as_json, &format!("worker {id} runs {}", path.display()));
     Ok(())
@@ -71,11 +69,11 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
 async fn await_review(client: &AgentClient, id: &str) -> CommandOutcome {
     let deadline = Instant::now() + REVIEW_WAIT;
     while Instant::now() < deadline {
-        let workers: Vec<WorkerRow> = client.get(OperatorCommand::Workers).await?;
+        let workers: Vec<WorkerRow> = client.call(request::Workers).await?;
         let Some(worker) = workers.iter().find(|worker| worker.id == id) else { return Ok(()) };
         if let Err(refused) = check_build("run", worker) {
             // It would keep the host from being ready.
-            client.admin(OperatorCommand::StopWorker { id: id.to_owned(), discard_unsaved: false }).await?;
+            client.call(request::StopWorker { id: id.to_owned(), discard_unsaved: false }).await?;
             return Err(refused);
         }
         if worker.review.is_none() && worker.state != "starting" {
@@ -98,7 +96,7 @@ pub(crate) async fn log_level(client: &AgentClient, level: Option<String>, as_js
     if let Some(wrong) = level.as_deref().and_then(odeon::log::fault) {
         return Err(CommandFailure::usage(format!("log-level: {wrong}")));
     }
-    let done = client.admin(OperatorCommand::LogLevel { level: level.clone() }).await?;
+    let done = client.call_json(request::LogLevel { level: level.clone() }).await?;
     let text = level
         .map_or_else(|| "restored the original log filter".to_owned(), |level| format!("log filter set to {level}"));
     print_done(&done, as_json, &text);
@@ -108,14 +106,14 @@ pub(crate) async fn log_level(client: &AgentClient, level: Option<String>, as_js
 /// Stores a note in the name directory, or prints the stored note.
 #[cfg(feature = "next-level")]
 pub(crate) async fn note(client: &AgentClient, text: Option<String>, as_json: bool) -> CommandOutcome {
-    let note = client.admin(OperatorCommand::Note { text }).await?;
-    print_done(&note, as_json, &output::cell(&note["note"]));
+    let (reply, json) = client.call_with_json(request::Note { text }).await?;
+    print_done(&json, as_json, &reply.note);
     Ok(())
 }
 
 /// Succeeds if the agent is ready.
 pub(crate) async fn health(client: &AgentClient, as_json: bool) -> CommandOutcome {
-    let health: Health = client.get(OperatorCommand::Health).await?;
+    let health: Health = client.call(request::Health).await?;
     if !health.ready {
         let why = health.waiting_for.unwrap_or_default();
         return Err(CommandFailure::failed(format!("health: not ready: {why}. The agent's log has details")));

@@ -7,7 +7,7 @@ use crate::{
     output, signals,
 };
 use odeon::client::JsonAnswer;
-use odeon_protocol::{limits::ASK_WAIT, operator::OperatorCommand};
+use odeon_protocol::{api::request, limits::ASK_WAIT};
 use odeon_transport::json_client::JsonStream;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool
     if as_json {
         output::json(&made);
     } else {
-        output::line(output::cell(&made["address"]));
+        output::line(made.address);
     }
     Ok(())
 }
@@ -55,7 +55,7 @@ async fn print_items(client: &AgentClient, mut items: JsonStream) -> CommandOutc
         Ok(()) = signals::wait() => true,
     };
     // The response shows that the agent has read the cancellation, which was sent before the request.
-    drop(timeout(Duration::from_secs(1), client.admin(OperatorCommand::Progress)).await);
+    drop(timeout(Duration::from_secs(1), client.call_json(request::Progress)).await);
     if is_interrupted {
         std::process::exit(INTERRUPTED);
     }

@@ -6,8 +6,7 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::api::RebalanceHost;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::{RebalanceHost, request};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -26,7 +25,7 @@ fn remaining(hosts: &[RebalanceHost]) -> usize {
 
 /// Prints the plan. Unless `dry_run` is set, it then begins the moves and waits for them.
 pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> CommandOutcome {
-    let mut hosts: Vec<RebalanceHost> = client.get(OperatorCommand::Rebalance { dry_run: true }).await?;
+    let mut hosts: Vec<RebalanceHost> = client.call(request::Rebalance { dry_run: true }).await?;
     if dry_run || remaining(&hosts) == 0 {
         print_done(&hosts, as_json, &describe(&hosts));
         return Ok(());
@@ -36,7 +35,7 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
     }
     check_not_paused(&hosts)?;
     output::note("moving actors. Press Ctrl-C to stop; hosts that rebalance automatically will continue");
-    hosts = client.get(OperatorCommand::Rebalance { dry_run: false }).await?;
+    hosts = client.call(request::Rebalance { dry_run: false }).await?;
     let (mut least, mut progressed) = (remaining(&hosts), Instant::now());
     while remaining(&hosts) > 0 {
         check_not_paused(&hosts)?;
@@ -51,7 +50,7 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
         }
         sleep(POLL_INTERVAL).await;
-        hosts = client.get(OperatorCommand::Rebalance { dry_run: false }).await?;
+        hosts = client.call(request::Rebalance { dry_run: false }).await?;
     }
     let lines: Vec<String> = hosts.iter().map(describe_host).chain(["rebalancing has finished".to_owned()]).collect();
     print_done(&hosts, as_json, &lines.join("\n"));

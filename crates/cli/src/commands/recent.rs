@@ -2,9 +2,8 @@
 
 use crate::{client::AgentClient, failure::CommandOutcome, output, signals};
 use odeon_protocol::{
-    api::{Event, LogLine, Page, RecentQuery},
+    api::{Event, LogLine, Page, RecentQuery, Request, request},
     limits::PAGE_ENTRIES_MAX,
-    operator::OperatorCommand,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
@@ -18,7 +17,7 @@ trait Entry: Serialize + DeserializeOwned {
     /// Each request of `--follow` reaches back this much further than to the previous one.
     const OVERLAP: Duration;
     const PLURAL: &str;
-    fn command(query: RecentQuery) -> OperatorCommand;
+    fn request(query: RecentQuery) -> impl Request<Reply = Page<Self>>;
     /// Returns its host, and its number on that host.
     fn position(&self) -> (&str, u64);
     fn line(&self) -> String;
@@ -28,8 +27,8 @@ impl Entry for LogLine {
     const OVERLAP: Duration = Duration::from_secs(2);
     const PLURAL: &str = "log lines";
 
-    fn command(query: RecentQuery) -> OperatorCommand {
-        OperatorCommand::Logs(query)
+    fn request(query: RecentQuery) -> impl Request<Reply = Page<Self>> {
+        request::Logs(query)
     }
 
     fn position(&self) -> (&str, u64) {
@@ -47,8 +46,8 @@ impl Entry for Event {
     const OVERLAP: Duration = Duration::from_secs(60);
     const PLURAL: &str = "events";
 
-    fn command(query: RecentQuery) -> OperatorCommand {
-        OperatorCommand::Events(query)
+    fn request(query: RecentQuery) -> impl Request<Reply = Page<Self>> {
+        request::Events(query)
     }
 
     fn position(&self) -> (&str, u64) {
@@ -84,7 +83,7 @@ async fn run<T: Entry>(client: &AgentClient, query: RecentQuery, follows: bool, 
             () = output::reader_gone() => Ok(()),
         };
     }
-    let page: Page<T> = client.get(T::command(query.clone())).await?;
+    let page: Page<T> = client.call(T::request(query.clone())).await?;
     if as_json {
         output::json(&page.items);
     } else if page.items.is_empty() {
@@ -105,7 +104,7 @@ async fn follow<T: Entry>(client: &AgentClient, mut query: RecentQuery, as_json:
     let mut earliest = query.since_ms.map(Duration::from_millis);
     loop {
         let asked = Instant::now();
-        let page: Page<T> = client.get(T::command(query.clone())).await?;
+        let page: Page<T> = client.call(T::request(query.clone())).await?;
         let is_new = |entry: &&T| printed.get(entry.position().0).is_none_or(|last| *last < entry.position().1);
         let new: Vec<_> = page.items.iter().filter(is_new).collect();
         if Some(new.len()) == query.limit {

@@ -8,8 +8,7 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{Page, ReminderRow},
-    operator::OperatorCommand,
+    api::{Page, ReminderRow, request},
     workflow::Intervention,
 };
 
@@ -33,7 +32,7 @@ async fn list(
 ) -> CommandOutcome {
     let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.map_or(usize::MAX, usize::from));
     loop {
-        let page: Page<_> = client.get(OperatorCommand::Reminders { type_name: type_name.clone(), after }).await?;
+        let page: Page<_> = client.call(request::Reminders { type_name: type_name.clone(), after }).await?;
         rows.extend(page.items);
         after = page.next;
         if after.is_none() || rows.len() >= limit {

@@ -10,11 +10,10 @@ use crate::{
 };
 use odeon::client::state_to_json;
 use odeon_protocol::{
-    api::{StoredState, StoredStates},
-    operator::OperatorCommand,
+    api::{AdoptReply, StoredState, StoredStates, request},
     state::unhex,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::time::SystemTime;
 
 const IMPORT_FIRST: &str = "States are not copied from another store, so an actor that has no state in this one \
@@ -26,8 +25,8 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
     match command {
         StateCommand::List => list(client, as_json).await,
         StateCommand::Show { target } => {
-            let shown = client.admin(OperatorCommand::ShowState { name: target.clone() }).await?;
-            let (fields, _) = read(&target, shown["state"].as_str())?;
+            let shown = client.call(request::ShowState { name: target.clone() }).await?;
+            let (fields, _) = read(&target, Some(&shown.state))?;
             output::json(&fields);
             Ok(())
         }
@@ -36,7 +35,7 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             state_file::import(client, &file, replace, partial, as_json).await
         }
         StateCommand::Adopt { store } if store == "built-in" => {
-            let done = client.admin(OperatorCommand::AdoptStore { host: None }).await?;
+            let done = client.call_json(request::AdoptStore { host: None }).await?;
             print_done(
                 &done,
                 as_json,
@@ -51,11 +50,11 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
 
 async fn adopt_replica(client: &AgentClient, host: &str, as_json: bool) -> CommandOutcome {
     // An agent of the previous release would ignore the host, and switch the cluster to the built-in store.
-    if client.admin(OperatorCommand::Progress).await.is_err() {
+    if client.call_json(request::Progress).await.is_err() {
         return Err(CommandFailure::failed("state adopt: this agent cannot adopt a host's replica. Upgrade it first"));
     }
-    let done = client.admin(OperatorCommand::AdoptStore { host: Some(host.to_owned()) }).await?;
-    let text = match (done["changed"] == true, done["states"].as_u64()) {
+    let (adopted, done) = client.call_with_json(request::AdoptStore { host: Some(host.to_owned()) }).await?;
+    let text = match (adopted.changed == Some(true), adopted.states) {
         (false, _) => "nothing was changed, because the replicas that are up have every committed save".to_owned(),
         (true, None) => "durable actors can start again, with the states that are now in the store".to_owned(),
         (true, Some(states)) => format!(
@@ -74,7 +73,7 @@ pub(crate) async fn adopt_database(url: &str, as_json: bool) -> CommandOutcome {
         url.parse().map_err(|why| CommandFailure::usage(format!("state adopt: {why}")))?;
     url.adopt().await.map_err(CommandFailure::failed)?;
     let text = format!("the next cluster that uses {url} continues with the states in it\n{IMPORT_FIRST}");
-    print_done(&json!({ "adopted": url.to_string() }), as_json, &text);
+    print_done(&AdoptReply { adopted: url.to_string(), ..AdoptReply::default() }, as_json, &text);
     Ok(())
 }
 
@@ -86,7 +85,7 @@ pub(super) async fn each(
 ) -> CommandOutcome {
     let mut after = None;
     loop {
-        let page: StoredStates = client.get(OperatorCommand::States { after, whole }).await?;
+        let page: StoredStates = client.call(request::States { after, whole }).await?;
         page.states.into_iter().try_for_each(&mut take)?;
         after = page.next;
         if after.is_none() {

@@ -14,9 +14,9 @@ use crate::{
 use odeon::client::state_from_json;
 use odeon_protocol::{
     address::check_name,
-    api::{NameRow, StateStore, Status, TypeRow},
+    api::{NameRow, StateStore, Status, TypeRow, request},
     nesting,
-    operator::{ImportedState, OperatorCommand},
+    operator::ImportedState,
     state::{hex, unhex},
     workflow::{WORKFLOW_FIELD, WorkflowRecord, check_state_size},
 };
@@ -178,7 +178,7 @@ fn open(file: &Path) -> io::Result<File> {
 
 /// Returns whether the cluster was restored without its states.
 async fn awaits_import(client: &AgentClient) -> Result<bool, CommandFailure> {
-    let status: Status = client.get(OperatorCommand::Status).await?;
+    let status: Status = client.call(request::Status).await?;
     Ok(matches!(status.states, Some(StateStore::BuiltIn(store)) if store.awaits_import))
 }
 
@@ -194,8 +194,8 @@ struct KnownNames {
 impl KnownNames {
     async fn fetch(client: &AgentClient, replace: bool) -> Result<Self, CommandFailure> {
         let may_run = replace || awaits_import(client).await?;
-        let names: Vec<NameRow> = client.get(OperatorCommand::Names).await?;
-        let types: Vec<TypeRow> = client.get(OperatorCommand::Types).await?;
+        let names: Vec<NameRow> = client.call(request::Names).await?;
+        let types: Vec<TypeRow> = client.call(request::Types).await?;
         Ok(Self {
             running: names.iter().filter(|row| !may_run && row.state == "live").map(|row| row.name.clone()).collect(),
             types: types
@@ -270,8 +270,8 @@ pub(super) async fn import(
             if let (number, Line::State(state, _)) = line? {
                 let (client, size) = (client.clone(), state.state.len());
                 bytes += size;
-                let command = OperatorCommand::ImportState(ImportedState { replace, ..state });
-                in_flight.spawn(async move { (number, size, client.admin(command).await) });
+                let import = request::ImportState(ImportedState { replace, ..state });
+                in_flight.spawn(async move { (number, size, client.call(import).await) });
             }
         } else if let Some(done) = in_flight.join_next().await {
             let (number, size, done) = done.map_err(CommandFailure::failed)?;
@@ -283,13 +283,13 @@ pub(super) async fn import(
                 );
                 CommandFailure::new(failure.code, wrong(file, text).text)
             })?;
-            if let Some(warning) = done["warning"].as_str().filter(|_| warnings < WARNINGS_SHOWN) {
+            if let Some(warning) = done.warning.as_ref().filter(|_| warnings < WARNINGS_SHOWN) {
                 output::note(output::printable(&format!(
                     "warning: {warning}. Deploy a build that reads it before you use the actor"
                 )));
                 warnings += 1;
             }
-            (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(done["named"] == false));
+            (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(!done.named));
         }
         if reported.elapsed() >= PROGRESS_INTERVAL {
             output::note(format!("{count} of {total} states imported"));
@@ -297,7 +297,7 @@ pub(super) async fn import(
         }
     }
     if awaits_import(client).await? {
-        client.admin(OperatorCommand::EndImport).await?;
+        client.call(request::EndImport).await?;
     }
     if unnamed > 0 {
         output::note(format!(

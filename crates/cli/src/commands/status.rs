@@ -3,19 +3,18 @@
 use crate::{client::AgentClient, commands::doctor::convention::FAR_US, failure::CommandOutcome, output};
 use odeon_node::problems::store;
 use odeon_protocol::{
-    api::{DatabaseStatus, HostRow, MissingLink, Problem, ProblemKind, StateStore, Status},
+    api::{DatabaseStatus, HostRow, MissingLink, Problem, ProblemKind, StateStore, Status, request},
     limits::PROBLEMS_PER_KIND_MAX,
-    operator::OperatorCommand,
 };
 use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) async fn run(client: &AgentClient, as_json: bool) -> CommandOutcome {
     if as_json {
-        output::json(&client.admin(OperatorCommand::Status).await?);
+        output::json(&client.call_json(request::Status).await?);
         return Ok(());
     }
-    let status: Status = client.get(OperatorCommand::Status).await?;
-    let mut voters: Vec<HostRow> = client.get(OperatorCommand::Hosts).await?;
+    let status: Status = client.call(request::Status).await?;
+    let mut voters: Vec<HostRow> = client.call(request::Hosts).await?;
     voters.retain(|host| status.voters.contains(&host.name));
     row("convention", &status.convention);
     row("leader", status.leader.as_deref().unwrap_or("-"));

@@ -6,9 +6,8 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{ActorDetail, RunningHandler, StopReply},
+    api::{ActorDetail, RunningHandler, StopReply, request},
     limits::HANDLER_STUCK,
-    operator::OperatorCommand,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -27,16 +26,16 @@ pub(crate) async fn run(
 ) -> CommandOutcome {
     let full = address(target)?.to_string();
     let reply = if kill {
-        let before = client.get::<ActorDetail>(OperatorCommand::Inspect { target: full.clone() }).await;
+        let before = client.call(request::Inspect { target: full.clone() }).await;
         let before = match before {
             Err(failure) if failure.code == ExitStatus::NotFound => return Err(failure),
             other => other.ok(),
         };
-        let reply: StopReply = client.get(OperatorCommand::Kill { target: full }).await?;
+        let reply: StopReply = client.call(request::Kill { target: full }).await?;
         confirm_kill(client, target, before.map(|actor| actor.epoch)).await?;
         reply
     } else {
-        let reply = client.get(OperatorCommand::Stop { target: full, forget: false, discard_unsaved }).await?;
+        let reply = client.call(request::Stop { target: full, discard_unsaved }).await?;
         report_stuck(client, target).await?;
         reply
     };
@@ -63,7 +62,7 @@ pub(crate) async fn forget(client: &AgentClient, target: &str, as_json: bool) ->
 
 /// Returns the actor and its handler, if one is running. The actor may be gone, and an older agent cannot tell.
 async fn running(client: &AgentClient, target: &str) -> Option<(RunningHandler, ActorDetail)> {
-    let mut actor: ActorDetail = client.get(OperatorCommand::Inspect { target: target.to_owned() }).await.ok()?;
+    let mut actor: ActorDetail = client.call(request::Inspect { target: target.to_owned() }).await.ok()?;
     Some((actor.running.take()?, actor))
 }
 

@@ -1,8 +1,7 @@
 //! `odeon token create | list | revoke`.
 
 use crate::{args::TokenCommand, client::AgentClient, commands::lists::print_done, failure::CommandOutcome, output};
-use odeon_protocol::api::{NewToken, TokenRow};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::{NewToken, TokenRow, request};
 use std::time::{Duration, SystemTime};
 
 /// Runs `odeon token …`.
@@ -11,9 +10,8 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
         TokenCommand::Create { role, ttl, uses } => {
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             let is_admin = role == "admin";
-            let request =
-                OperatorCommand::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
-            let made: NewToken = client.get(request).await?;
+            let request = request::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
+            let made: NewToken = client.call(request).await?;
             if as_json {
                 output::json(&made);
                 return Ok(());
@@ -39,7 +37,7 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             }
         }
         TokenCommand::List => {
-            let tokens: Vec<TokenRow> = client.get(OperatorCommand::Tokens).await?;
+            let tokens: Vec<TokenRow> = client.call(request::Tokens).await?;
             let row = |token: &TokenRow| {
                 let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
                 let role = if token.admin { "admin" } else { &token.role };
@@ -52,7 +50,7 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             }
         }
         TokenCommand::Revoke { id } => {
-            let done = client.admin(OperatorCommand::RevokeToken { id: id.clone() }).await?;
+            let done = client.call_json(request::RevokeToken { id: id.clone() }).await?;
             print_done(&done, as_json, &format!("token {id} revoked"));
         }
     }

@@ -1,10 +1,7 @@
 //! `odeon top`: shows the rates, errors and latencies of the handlers of all hosts.
 
 use crate::{client::AgentClient, failure::CommandOutcome, output, signals};
-use odeon_protocol::{
-    api::{ActorLoad, HandlerStats, Percentiles, Stats},
-    operator::OperatorCommand,
-};
+use odeon_protocol::api::{ActorLoad, HandlerStats, Percentiles, Stats, request};
 use serde_json::json;
 use std::{
     io::{IsTerminal, stdout},
@@ -19,7 +16,7 @@ const FAILURES_SHOWN: usize = 5;
 pub(crate) async fn run(client: &AgentClient, watch: bool, as_json: bool) -> CommandOutcome {
     let show = async {
         loop {
-            let stats: Stats = client.get(OperatorCommand::Stats).await?;
+            let stats: Stats = client.call(request::Stats).await?;
             match (as_json, watch) {
                 (true, true) => output::line(json!(stats).to_string()),
                 (true, false) => output::json(&stats),

@@ -1,14 +1,11 @@
 //! `odeon types TYPE`: shows the messages of an actor type, each with a command that sends it.
 
 use crate::{client::AgentClient, failure::CommandOutcome, output};
-use odeon_protocol::{
-    api::{MessageDetail, TypeDetail},
-    operator::OperatorCommand,
-};
+use odeon_protocol::api::{MessageDetail, TypeDetail, request};
 use serde_json::Value;
 
 pub(crate) async fn describe(client: &AgentClient, name: String, as_json: bool) -> CommandOutcome {
-    let found: Vec<TypeDetail> = client.get(OperatorCommand::DescribeTypes { name: Some(name) }).await?;
+    let found: Vec<TypeDetail> = client.call(request::DescribeTypes { name: Some(name) }).await?;
     for detail in found {
         if as_json {
             output::json(&detail);

@@ -61,6 +61,12 @@ pub struct DeploymentHost {
 impl DeploymentHost {
     /// The state of a host whose previous version keeps running, because one of its actors cannot be saved.
     pub const BLOCKED: &str = "blocked";
+
+    /// Returns the version that a host's [`detail`](Self::detail) reports as running. The progress of a rollout has only that text.
+    #[must_use]
+    pub fn running_version(detail: &str) -> Option<u64> {
+        detail.strip_prefix("running version ")?.split([' ', ',']).next()?.parse().ok()
+    }
 }
 
 /// One entry in the history of a deployment.

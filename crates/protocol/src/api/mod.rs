@@ -1,9 +1,11 @@
-//! The replies of an agent to operators. The command line, the HTTP API and the dashboard all use these types.
+//! The requests of operators, and the replies of an agent. The command line, the HTTP API and the dashboard all use these types.
 //!
 //! They travel as JSON, and their field names are promised. Every field has a default, so that the reply of an older agent can be read.
 //!
 //! | module | contents |
 //! |---|---|
+//! | [`request`] | each request with the type of its reply |
+//! | `replies` | the short replies that confirm a command |
 //! | `cluster` | the status, hosts, workers, links and state replicas |
 //! | `problems` | the list of problems, and the resources of hosts |
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
@@ -22,7 +24,11 @@ mod list;
 mod operations;
 mod problems;
 mod recent;
+mod replies;
+pub mod request;
 mod stats;
+#[cfg(test)]
+mod tests;
 mod types;
 mod workflows;
 
@@ -41,6 +47,14 @@ pub use operations::{
 };
 pub use problems::{HostResources, Problem, ProblemKind, Severity};
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
+pub use replies::{
+    AdoptReply, CapabilityRow, CloseLinkReply, CreatedActor, DeleteReply, DeployReply, EndImportReply, EvictReply,
+    ForgetReply, ImportReply, InterveneReply, LeaveReply, LogLevelReply, RevokeTokenReply, RunReply, ShownState,
+    UndeployReply, UploadReply, WorkerReply,
+};
+#[cfg(feature = "next-level")]
+pub use replies::{DirectoryView, NoteReply};
+pub use request::Request;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use types::{MessageDetail, TypeDetail, TypeRow};
 pub use workflows::{DeliveryRow, ReminderRow, WorkflowDetail};

@@ -6,11 +6,9 @@ use crate::{
     client::AgentClient,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     local_hosts::{LocalHosts, Plan},
-    output,
 };
-use odeon_node::StoreStatus;
 use odeon_node::problems::store;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::{StateStore, StoreStatus, request};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -202,11 +200,14 @@ async fn measure_on(
 async fn wait_for_replicas(client: &AgentClient, count: usize) -> CommandOutcome {
     let deadline = Instant::now() + REPLICAS_WAIT;
     loop {
-        let status = client.admin(OperatorCommand::Status).await?;
-        let states: StoreStatus = serde_json::from_value(status["states"].clone()).unwrap_or_default();
+        let status = client.call(request::Status).await?;
+        let states = match status.states {
+            Some(StateStore::BuiltIn(store)) => store,
+            Some(StateStore::Database(_)) | None => StoreStatus::default(),
+        };
         let has_all = states.hosts.len() == count && states.moving_to.is_empty();
         let is_complete = states.available && states.replicas.iter().all(|replica| replica.complete);
-        if has_all && is_complete && status["failover"] == true {
+        if has_all && is_complete && status.failover {
             return Ok(());
         }
         if Instant::now() > deadline {
@@ -242,7 +243,7 @@ async fn driver(client: &AgentClient, layout: Layout) -> Result<String, CommandF
         let failure = match &driver {
             None => match client.create(&args, None).await {
                 Ok(created) => {
-                    driver = Some(output::cell(&created["address"]));
+                    driver = Some(created.address);
                     continue;
                 }
                 Err(failure) => failure,

@@ -1,11 +1,11 @@
 //! Benchmarks asks over HTTP, as a web server or a script would send them to an agent.
 
 use super::between::nameless;
-use crate::{client::AgentClient, failure::CommandFailure, output};
+use crate::{client::AgentClient, failure::CommandFailure};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::api::request;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, task::JoinSet, time::Instant};
@@ -15,7 +15,7 @@ const CONNECTIONS: usize = 32;
 
 /// Asks an echo through the HTTP interface at `agent` for `length`.
 pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duration) -> Result<Value, CommandFailure> {
-    let echo = output::cell(&client.create(&nameless("bench.echo"), None).await?["address"]);
+    let echo = client.create(&nameless("bench.echo"), None).await?.address;
     let path = format!("/v1/ask/{}/Ping", echo.replace(':', "%3A"));
     let from = Instant::now();
     let mut asking = JoinSet::new();
@@ -31,7 +31,7 @@ pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duratio
         );
     }
     let rate = times.len() as f64 / from.elapsed().as_secs_f64();
-    client.admin(OperatorCommand::Stop { target: echo, forget: false, discard_unsaved: false }).await?;
+    client.call(request::Stop { target: echo, discard_unsaved: false }).await?;
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e6;
     Ok(json!({ "rate": rate, "p50": at(0.5), "p99": at(0.99) }))

@@ -2,13 +2,9 @@
 //! host, and has a higher epoch and its tally.
 
 use super::{Demo, MEANWHILE, is_of, responses_to, stream::Stream};
-use crate::{
-    failure::{CommandFailure, CommandOutcome, ExitStatus},
-    output,
-};
-use odeon_protocol::operator::OperatorCommand;
+use crate::failure::{CommandFailure, CommandOutcome, ExitStatus};
+use odeon_protocol::api::{NameRow, request};
 use poll::client::{Analytics, Client};
-use serde_json::Value;
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -57,21 +53,20 @@ pub(super) async fn kill_one(demo: &mut Demo) -> CommandOutcome {
 /// The questions of a host, by key, with their epochs.
 type Questions = BTreeMap<String, u64>;
 
-async fn names(demo: &Demo) -> Result<Value, CommandFailure> {
-    demo.hosts.all[0].client().await?.admin(OperatorCommand::Names).await
+async fn names(demo: &Demo) -> Result<Vec<NameRow>, CommandFailure> {
+    demo.hosts.all[0].client().await?.call(request::Names).await
 }
 
-fn questions_by_host(names: &Value) -> BTreeMap<String, Questions> {
+fn questions_by_host(names: &[NameRow]) -> BTreeMap<String, Questions> {
     let mut hosts: BTreeMap<String, Questions> = BTreeMap::new();
-    for name in names.as_array().into_iter().flatten().filter(|name| name["type"] == TYPE) {
-        let whole = output::cell(&name["name"]);
-        let key = whole.strip_prefix(TYPE).and_then(|rest| rest.strip_prefix('/')).unwrap_or(&whole).to_owned();
-        hosts.entry(output::cell(&name["host"])).or_default().insert(key, name["epoch"].as_u64().unwrap_or(0));
+    for row in names.iter().filter(|row| row.type_name == TYPE) {
+        let key = row.name.strip_prefix(TYPE).and_then(|rest| rest.strip_prefix('/')).unwrap_or(&row.name);
+        hosts.entry(row.host.clone()).or_default().insert(key.to_owned(), row.epoch);
     }
     hosts
 }
 
-fn choose(names: &Value) -> Result<(String, Questions), CommandFailure> {
+fn choose(names: &[NameRow]) -> Result<(String, Questions), CommandFailure> {
     questions_by_host(names)
         .into_iter()
         .filter(|(host, _)| host != FIRST_HOST)
@@ -123,8 +118,8 @@ async fn until_missed(demo: &Demo, victim: &str, killed: Instant) -> CommandOutc
     for host in &demo.hosts.all {
         let client = host.client().await?;
         loop {
-            let links = client.admin(OperatorCommand::Links).await?;
-            if !links.as_array().into_iter().flatten().any(|link| link["host"] == victim && link["state"] == "up") {
+            let links = client.call(request::Links).await?;
+            if !links.iter().any(|link| link.host == victim && link.state == "up") {
                 break;
             }
             if killed.elapsed() > FAILOVER_WAIT {
@@ -137,7 +132,7 @@ async fn until_missed(demo: &Demo, victim: &str, killed: Instant) -> CommandOutc
     Ok(())
 }
 
-fn all_newer(names: &Value, before: &Questions) -> bool {
+fn all_newer(names: &[NameRow], before: &Questions) -> bool {
     let now: Questions = questions_by_host(names).into_values().flatten().collect();
     before.iter().all(|(key, epoch)| now.get(key).is_some_and(|after| after > epoch))
 }
@@ -157,21 +152,26 @@ async fn lost(demo: &Demo, questions: &Questions) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn the_host_with_most_questions_is_chosen_but_never_the_first() {
-        let name = |name: &str, kind: &str, host: &str, epoch: u64| json!({ "name": name, "type": kind, "host": host, "epoch": epoch });
-        let names = json!([
+        let name = |name: &str, kind: &str, host: &str, epoch: u64| NameRow {
+            name: name.into(),
+            type_name: kind.into(),
+            host: host.into(),
+            epoch,
+            ..NameRow::default()
+        };
+        let names = [
             name("poll.cast/cast", "poll.cast", "h3", 1),
             name("poll.question/a", TYPE, "h1", 2),
             name("poll.question/b", TYPE, "h1", 3),
             name("poll.question/c", TYPE, "h2", 4),
-        ]);
+        ];
         let (victim, questions) = choose(&names).unwrap();
         assert_eq!(victim, "h2");
         assert_eq!(questions, Questions::from([("c".to_owned(), 4)]));
         assert!(!all_newer(&names, &questions));
-        assert!(all_newer(&json!([name("poll.question/c", TYPE, "h1", 5)]), &questions));
+        assert!(all_newer(&[name("poll.question/c", TYPE, "h1", 5)], &questions));
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     signals::StopSignals,
 };
 use control::{Control, Request};
-use odeon_protocol::{api::WorkerRow, operator::OperatorCommand};
+use odeon_protocol::api::{WorkerRow, request};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -83,7 +83,7 @@ fn prepare(root: &std::path::Path) -> CommandOutcome {
 async fn show(hosts: &LocalHosts, as_json: bool) -> CommandOutcome {
     let mut shown = Vec::new();
     for host in &hosts.all {
-        let workers: Vec<WorkerRow> = host.client().await?.get(OperatorCommand::Workers).await?;
+        let workers: Vec<WorkerRow> = host.client().await?.call(request::Workers).await?;
         let listeners: BTreeMap<_, _> = workers.into_iter().flat_map(|worker| worker.listeners).collect();
         shown.push(json!({
             "name": host.name, "pid": host.pid(), "http": format!("http://{}", host.http), "serves": listeners,

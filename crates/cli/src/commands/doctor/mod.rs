@@ -15,12 +15,23 @@ use crate::{
 use odeon_node::doctor::DoctorFacts;
 use odeon_node::problems;
 use odeon_protocol::{
-    api::{Problem, ProblemKind, Stats, Status, StuckHandler, WorkerRow},
+    api::{Problem, ProblemKind, Request, Stats, Status, StuckHandler, WorkerRow, request},
     operator::OperatorCommand,
     warnings::{StateWarning, WithWarnings},
 };
 use serde_json::{Value, json};
 use std::path::Path;
+
+/// The request for the facts that this command checks.
+struct Doctor;
+
+impl Request for Doctor {
+    type Reply = WithWarnings<DoctorFacts>;
+
+    fn into_command(self) -> OperatorCommand {
+        OperatorCommand::Doctor
+    }
+}
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,15 +81,15 @@ fn print(findings: &[Finding], as_json: bool) {
 }
 
 async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
-    let WithWarnings::<DoctorFacts> { report: facts, warnings } = client.get(OperatorCommand::Doctor).await?;
+    let WithWarnings { report: facts, warnings } = client.call(Doctor).await?;
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
-    findings.splice(1..1, workers(&client.get::<Vec<_>>(OperatorCommand::Workers).await?));
+    findings.splice(1..1, workers(&client.call(request::Workers).await?));
     // An older agent has no statistics.
-    let stats: Stats = client.get(OperatorCommand::Stats).await.unwrap_or_default();
+    let stats: Stats = client.call(request::Stats).await.unwrap_or_default();
     findings.extend(stats.stuck.iter().map(stuck));
     findings.extend(warnings.list().iter().map(state_field));
-    add_problems(&mut findings, &client.get(OperatorCommand::Status).await?);
+    add_problems(&mut findings, &client.call(request::Status).await?);
     Ok(findings)
 }
 
