@@ -2,13 +2,13 @@
 
 use crate::{
     args::CreateArgs,
-    failure::{CommandFailure, ExitStatus},
+    failure::{Cause, CommandFailure, ExitStatus},
     output,
 };
 use odeon::client::{self, Admin, JsonAnswer};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
-    Address, Direct, Reason,
+    Address, Direct, FailureDetail, Reason,
     api::{CreatedActor, Request, Status, request},
     control::{Placed, Policy, Spec, WireCodec},
     limits::TELL_WAIT,
@@ -28,7 +28,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const INTERRUPTED: i32 = 130;
 
 /// The error for a request that the agent does not know.
-pub(crate) const OLDER_AGENT: &str = "the agent is older than this command. Upgrade Odeon on its host";
+const OLDER_AGENT: &str = "the agent is older than this command. Upgrade Odeon on its host";
 
 /// A connection to an agent.
 #[derive(Clone, Debug)]
@@ -46,8 +46,8 @@ impl From<client::Failure> for CommandFailure {
 
 /// Converts the failure of an operator command, which involves no handler.
 fn command_failure(failure: client::Failure) -> CommandFailure {
-    if failure.reason == Reason::Protocol && failure.text.contains("unknown variant") {
-        return CommandFailure::failed(OLDER_AGENT);
+    if failure.detail() == Some(FailureDetail::UnknownRequest) {
+        return CommandFailure::failed(OLDER_AGENT).caused_by(Cause::OlderAgent);
     }
     let maybe = if failure.may_have_run { ". The command may have taken effect" } else { "" };
     CommandFailure::reason(failure.reason, format!("{}{maybe}", failure.text))

@@ -3,7 +3,7 @@
 use crate::{
     args::Global,
     client::AgentClient,
-    failure::{CommandFailure, ExitStatus},
+    failure::{Cause, CommandFailure, ExitStatus},
     from_environment, local_hosts,
 };
 use odeon::{System, client::Admin};
@@ -82,9 +82,9 @@ fn explain(failure: CommandFailure, global: &Global, path: &Path) -> CommandFail
         None if runs && global.agent.is_none() => {
             format!("{}. `odeon dev` is running: add --host h1 to use its first host", failure.text)
         }
-        None => failure.text,
+        None => return failure,
     };
-    CommandFailure::new(failure.code, text)
+    CommandFailure::new(failure.code, text).caused_by(Cause::DevHosts)
 }
 
 pub(crate) fn socket(global: &Global) -> PathBuf {

@@ -1,7 +1,6 @@
 //! Command failures, which consist of an exit code and one line of the form `odeon: operation: cause. Advice`.
 
-use odeon_node::convention::ProposeError;
-use odeon_protocol::{Reason, access::NOT_PERMITTED};
+use odeon_protocol::{FailureDetail, Reason};
 use std::{fmt, process::ExitCode};
 
 /// Exit codes, as scripts rely on them.
@@ -22,16 +21,32 @@ pub(crate) enum ExitStatus {
     Refused = 6,
 }
 
+/// A cause of a failure that some commands handle specially.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The agent does not know the request.
+    OlderAgent,
+    /// A message that has fields was sent without any.
+    NullBody,
+    /// No agent was reached, and the text explains how to reach the hosts of `odeon dev`.
+    DevHosts,
+}
+
 /// A failed command.
 #[derive(Debug)]
 pub(crate) struct CommandFailure {
     pub(crate) code: ExitStatus,
     pub(crate) text: String,
+    pub(crate) cause: Option<Cause>,
 }
 
 impl CommandFailure {
     pub(crate) fn new(code: ExitStatus, text: impl fmt::Display) -> Self {
-        Self { code, text: text.to_string() }
+        Self { code, text: text.to_string(), cause: None }
+    }
+
+    pub(crate) fn caused_by(self, cause: Cause) -> Self {
+        Self { cause: Some(cause), ..self }
     }
 
     /// A failure without a more specific exit code.
@@ -46,17 +61,16 @@ impl CommandFailure {
     /// A refusal by the runtime, with its typed reason.
     pub(crate) fn reason(reason: Reason, text: impl fmt::Display) -> Self {
         let (code, text) = (code_of(reason), text.to_string());
-        if reason == Reason::Unsupported && text.ends_with(NOT_PERMITTED) {
-            return Self::new(ExitStatus::Refused, text);
+        match FailureDetail::of(reason, &text) {
+            Some(FailureDetail::NotPermitted) => Self::new(ExitStatus::Refused, text),
+            Some(FailureDetail::QuorumUnreachable) => {
+                let advice = "Start the hosts that `odeon hosts` shows as down. If they are permanently lost, see \
+                    `odeon recover`";
+                Self::new(code, format_args!("{text}. {advice}"))
+            }
+            Some(FailureDetail::NullBody) => Self::new(code, text).caused_by(Cause::NullBody),
+            _ => Self::new(code, text),
         }
-        // Other `NoQuorum` refusals contain their own, different advice. The second text is that of earlier agents.
-        let without_advice = [&ProposeError::NoQuorum.to_string(), "`odeon doctor` says why"];
-        if reason == Reason::NoQuorum && without_advice.iter().any(|known| text.contains(known)) {
-            let advice =
-                "Start the hosts that `odeon hosts` shows as down. If they are permanently lost, see `odeon recover`";
-            return Self::new(code, format_args!("{text}. {advice}"));
-        }
-        Self::new(code, text)
     }
 
     /// A failure to connect to the agent.
@@ -94,6 +108,7 @@ pub(crate) type CommandOutcome = Result<(), CommandFailure>;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use odeon_node::convention::ProposeError;
 
     #[test]
     fn without_a_quorum_it_says_what_to_do() {

@@ -9,6 +9,7 @@
 //! | [`address`] | direct, named and troupe (pool) addresses, and their text forms |
 //! | [`frame`] | the fixed header that routers read, and extensions |
 //! | [`reason`] | the reasons for returned messages and actor exits |
+//! | [`failure_detail`] | the causes of failures that a reason alone does not distinguish |
 //! | [`capability`] | the text form of a capability's value |
 //! | [`control`] | messages between a worker or client and its agent |
 //! | [`program`] | the number of a worker's processes, and the age of its code |
@@ -29,7 +30,7 @@
 //! | [`operator`] | operator requests to an agent |
 //! | [`activity`], [`histogram`] | the figures that workers report about their handlers |
 //! | [`trace`] | traces of asks across processes |
-//! | [`api`] | the replies to those requests |
+//! | [`api`] | the typed form of those requests, and their replies |
 //! | [`level`] | compatibility between agents of different builds |
 
 pub mod access;
@@ -45,6 +46,7 @@ pub mod dead_letter;
 pub mod deployment;
 pub mod directory;
 mod failure;
+pub mod failure_detail;
 pub mod fast_hash;
 pub mod frame;
 #[cfg(feature = "simulation")]
@@ -81,6 +83,7 @@ pub use address::{Address, Direct, ParseAddressError};
 pub use counts::Counts;
 pub use dead_letter::DeadLetter;
 pub use failure::{Failure, is_worth_retrying};
+pub use failure_detail::FailureDetail;
 pub use host::HostInfo;
 pub use id::{Boot, ConventionId, NodeId, Serial, WorkerId};
 pub use reason::{ExitCause, Reason};

@@ -13,7 +13,11 @@ use crate::{
     python::Deployable,
 };
 use odeon::{Deploy, Deployed, Reason, System};
-use odeon_protocol::{advice::in_python_terms, api::request};
+use odeon_protocol::{
+    FailureDetail,
+    advice::in_python_terms,
+    api::{DeploymentHost, request},
+};
 use serde::Deserialize;
 use serde_json::json;
 use std::{
@@ -76,15 +80,14 @@ async fn roll_out(
     let translate = if matches!(build, Some(Deployable::Packed(_))) { in_python_terms } else { str::to_owned };
     let say = |text: String| if as_json { output::note(translate(&text)) } else { output::line(translate(&text)) };
     let failure = |error| {
-        let CommandFailure { code, text } = failure(error);
+        let CommandFailure { code, text, .. } = failure(error);
         CommandFailure::new(code, translate(&text))
     };
     let mut rollout = with_options(deploy, how).begin().await.map_err(failure)?;
     let Deployed { name, version, hosts, changes, aborted, .. } = rollout.plan().clone();
     let progress = |host: &str, does: &str| {
         // The figures that follow any other version belong to an earlier rollout.
-        let is_earlier =
-            does.starts_with("running version") && !does.starts_with(&format!("running version {version} "));
+        let is_earlier = DeploymentHost::running_version(does).is_some_and(|running| running != version);
         say(format!("  {host}: {}", does.split_once(" (").filter(|_| is_earlier).map_or(does, |(state, _)| state)));
     };
     if changes.is_empty() {
@@ -215,11 +218,12 @@ pub(crate) async fn apply(system: &System, file: &Path, how: &RolloutArgs, as_js
             continue;
         };
         // An earlier table may hand a type over to this one.
-        let is_owner = |earlier: &String| {
-            [";", ". "].iter().any(|end| error.text().contains(&format!("belongs to the deployment {earlier}{end}")))
+        let is_handed_over = match FailureDetail::of(error.reason(), &error.text()) {
+            Some(FailureDetail::TypeOwned { owner }) => declared.keys().take(at).any(|earlier| earlier == owner),
+            _ => false,
         };
-        if !declared.keys().take(at).any(is_owner) {
-            let CommandFailure { code, text } = failure(error);
+        if !is_handed_over {
+            let CommandFailure { code, text, .. } = failure(error);
             return Err(CommandFailure::new(
                 code,
                 format!("{text}. The check of [{}] failed, so nothing was deployed", table.0),

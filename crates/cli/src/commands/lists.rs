@@ -2,8 +2,8 @@
 
 use crate::{
     args::{LinksCommand, WorkersCommand},
-    client::{AgentClient, OLDER_AGENT},
-    failure::{CommandFailure, CommandOutcome},
+    client::AgentClient,
+    failure::{Cause, CommandFailure, CommandOutcome},
     output,
 };
 use odeon_protocol::{
@@ -154,7 +154,9 @@ pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_js
         Some(query) => show_page(client, &ACTORS, (ListKind::Actors, query), as_json).await,
         None => match show_page(client, &ACTORS, (ListKind::Actors, ListQuery::default()), as_json).await {
             // An agent of an earlier release has only the list that does not name missing hosts.
-            Err(failure) if failure.text == OLDER_AGENT => show(client, request::Actors, &ACTORS, as_json).await,
+            Err(failure) if failure.cause == Some(Cause::OlderAgent) => {
+                show(client, request::Actors, &ACTORS, as_json).await
+            }
             shown => shown,
         },
     }

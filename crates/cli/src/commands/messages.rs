@@ -3,7 +3,7 @@
 use crate::{
     args::{AskArgs, CreateArgs, TellArgs},
     client::{AgentClient, INTERRUPTED, address},
-    failure::{CommandFailure, CommandOutcome},
+    failure::{Cause, CommandFailure, CommandOutcome},
     output, signals,
 };
 use odeon::client::JsonAnswer;
@@ -64,7 +64,7 @@ async fn print_items(client: &AgentClient, mut items: JsonStream) -> CommandOutc
 
 /// Replaces serde's error about the `null` that is sent if the command line has no fields.
 fn explain_missing_fields(failure: CommandFailure, message: &str) -> CommandFailure {
-    if !failure.text.contains("invalid type: null") {
+    if failure.cause != Some(Cause::NullBody) {
         return failure;
     }
     let text = format!("{message} has fields. Give them as JSON after the message's name, as in '{{\"field\": 1}}'");

@@ -13,6 +13,7 @@ use odeon_protocol::{
     NodeId,
     control::encode,
     deployment::{DeployStep, DeploymentRecord, RolloutHost, RolloutRecord, RolloutStage},
+    failure_detail::TYPE_OWNED,
     limits::{DEPLOY_STEP_BYTES_MAX, DEPLOYMENTS_MAX, HOST_NAME_BYTES_MAX},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -116,7 +117,7 @@ impl Directory {
                 reach(*node, RolloutStage::Checked);
                 let taken =
                     types.keys().find_map(|own| Some((own, self.owner_of(own).filter(|owner| *owner != name)?)));
-                record.error = taken.map(|(own, owner)| format!("the type {own} belongs to the deployment {owner}"));
+                record.error = taken.map(|(own, owner)| format!("the type {own} {TYPE_OWNED}{owner}"));
                 rollout.types.extend(types.clone());
             }
             DeployStep::Done(node) if had_stepped => reach(*node, RolloutStage::Done),

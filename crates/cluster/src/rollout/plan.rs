@@ -5,6 +5,7 @@ use super::{
     schema::{MessageSchema, TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
+    FailureDetail, Reason,
     deployment::{SampleKind, ShapeSample},
     rollout::{PlanItem, RolloutTerms, Severity},
     shape::{ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema},
@@ -105,7 +106,7 @@ impl Plan {
         // Such a worker also refuses the differences that depend on the values, and the plan already has those.
         let is_new_reply =
             matches!(question.sample.kind, SampleKind::Reply(_)) && question.sample.bytes.0[..] == [Plain::Unit as u8];
-        if !why.contains("there is no variant") && !is_new_reply {
+        if FailureDetail::of(Reason::Decode, why) != Some(FailureDetail::MissingVariant) && !is_new_reply {
             let (subject, why) = why.split_once(": ").unwrap_or(("a value", why));
             self.unreadable(question.direction, subject, why);
         }

@@ -1,7 +1,7 @@
 //! The checks that run when no agent is reachable, and advice on starting one.
 
 use super::{Finding, machine};
-use crate::failure::CommandFailure;
+use crate::failure::{Cause, CommandFailure};
 use odeon_node::{config::DEFAULT_PORT, doctor, identity};
 use odeon_transport::quic::try_socket;
 use std::{
@@ -16,7 +16,7 @@ pub(super) async fn look(failure: &CommandFailure, socket: &Path) -> Vec<Finding
     let mut findings = match identity::waits_for(beside) {
         Some(why) => vec![Finding::look("agent", format!("running, but waiting to join the cluster: {why}"))],
         // The failure already explains how to reach the hosts of `odeon dev`, which also use the default port.
-        None if failure.text.contains("`odeon dev") => vec![Finding::look("agent", &failure.text)],
+        None if failure.cause == Some(Cause::DevHosts) => vec![Finding::look("agent", &failure.text)],
         None => {
             let port = port((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT).into());
             [agent(failure, socket)].into_iter().chain(port).collect()

@@ -2,7 +2,7 @@
 
 use super::suspects::Suspicion;
 use crate::workflow::{Delivery, Rejection, WorkflowRecord, backoff};
-use odeon_protocol::{Failure, Reason, Time, address::check_name, limits::DELIVERY_LINGERS, rollout::KEY_REJECTED};
+use odeon_protocol::{Failure, FailureDetail, Reason, Time, address::check_name, limits::DELIVERY_LINGERS};
 use std::time::Duration;
 
 /// The first retry is immediate, because the usual cause is that the receiver has just restarted. The second one waits for this long.
@@ -85,7 +85,7 @@ impl Progress {
         match failure.reason {
             Reason::Protocol => delivery.to.name().is_some_and(|name| check_name(name).is_err()),
             // An earlier version of the receiver may have accepted the key, and an attempt in doubt with it.
-            Reason::StartFailed => failure.text.contains(KEY_REJECTED) && !delivery.is_in_doubt,
+            Reason::StartFailed => failure.detail() == Some(FailureDetail::KeyRejected) && !delivery.is_in_doubt,
             // An earlier attempt could reach a durable receiver that is created again.
             _ if is_gone(failure) && delivery.is_to_durable => {
                 self.in_doubt_since.is_none_or(|since| now.since(since) >= DELIVERY_LINGERS)

@@ -1,0 +1,143 @@
+//! Decodes the causes of failures that a [`Reason`] alone does not distinguish.
+//!
+//! The wire format has only a reason and a text, and processes of earlier releases send no more than that. The phrases that this module
+//! looks for are therefore part of the protocol. Other code matches on a [`FailureDetail`], and does not search the text.
+
+use crate::{Failure, Reason, access::NOT_PERMITTED, control::Refusal, rollout::KEY_REJECTED};
+
+/// The text of [`FailureDetail::QuorumUnreachable`].
+pub const QUORUM_UNREACHABLE: &str = "cannot reach a quorum of voters. Run `odeon doctor` to find out why";
+/// The end of that text in earlier releases.
+const EARLIER_QUORUM_UNREACHABLE: &str = "`odeon doctor` says why";
+/// The words before the name of the owner in [`FailureDetail::TypeOwned`].
+pub const TYPE_OWNED: &str = "belongs to the deployment ";
+
+/// The specific cause of a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureDetail<'a> {
+    /// A remote client lacks the right to make the request.
+    NotPermitted,
+    /// The actor type does not accept the key of the global name.
+    KeyRejected,
+    /// The agent does not know the operator request, because it runs an earlier release.
+    UnknownRequest,
+    /// No quorum of the voters is reachable. Other failures with [`Reason::NoQuorum`] contain their own advice.
+    QuorumUnreachable,
+    /// The reader of a value lacks one of its enum variants.
+    MissingVariant,
+    /// The JSON of a message is `null`, but its type has fields.
+    NullBody,
+    /// A rollout failed because another deployment provides one of its actor types.
+    TypeOwned {
+        /// The other deployment.
+        owner: &'a str,
+    },
+}
+
+impl<'a> FailureDetail<'a> {
+    /// Decodes the reason and the text of a failure. Returns `None` if they show no specific cause.
+    #[must_use]
+    pub fn of(reason: Reason, text: &'a str) -> Option<Self> {
+        match reason {
+            Reason::Unsupported if text.ends_with(NOT_PERMITTED) => Some(Self::NotPermitted),
+            Reason::StartFailed if text.contains(KEY_REJECTED) => Some(Self::KeyRejected),
+            // These words are serde's.
+            Reason::Protocol if text.contains("unknown variant") => Some(Self::UnknownRequest),
+            Reason::NoQuorum if text.contains(QUORUM_UNREACHABLE) || text.contains(EARLIER_QUORUM_UNREACHABLE) => {
+                Some(Self::QuorumUnreachable)
+            }
+            Reason::Decode if text.contains("there is no variant") => Some(Self::MissingVariant),
+            // These words are serde's too.
+            _ if text.contains("invalid type: null") => Some(Self::NullBody),
+            _ => owner_in(text).map(|owner| Self::TypeOwned { owner }),
+        }
+    }
+}
+
+/// A deployment's name may contain a period, but no space or semicolon. Earlier releases wrote a semicolon after it.
+fn owner_in(text: &str) -> Option<&str> {
+    let (_, rest) = text.split_once(TYPE_OWNED)?;
+    let end = [";", ". "].into_iter().filter_map(|separator| rest.find(separator)).min();
+    Some(&rest[..end.unwrap_or(rest.len())])
+}
+
+impl Failure {
+    /// Returns the specific cause, if there is one.
+    #[must_use]
+    pub fn detail(&self) -> Option<FailureDetail<'_>> {
+        FailureDetail::of(self.reason, &self.text)
+    }
+}
+
+impl Refusal {
+    /// Returns the specific cause, if there is one.
+    #[must_use]
+    pub fn detail(&self) -> Option<FailureDetail<'_>> {
+        FailureDetail::of(self.reason, &self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FailureDetail::*, *};
+    use crate::operator::OperatorCommand;
+
+    /// Texts that released agents and workers send. They are spelled out, so that a changed constant fails the test.
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 11] = [
+        (
+            Reason::Unsupported,
+            "this command works only on the agent's own host, so a remote call is not permitted",
+            NotPermitted,
+        ),
+        (Reason::StartFailed, "shop.cart/x: the key is rejected: invalid digit found in string", KeyRejected),
+        (
+            Reason::Protocol,
+            "the operator request is not valid: unknown variant `list`, expected one of `status`, `hosts`",
+            UnknownRequest,
+        ),
+        (
+            Reason::NoQuorum,
+            "c1: cannot reach a quorum of voters. Run `odeon doctor` to find out why",
+            QuorumUnreachable,
+        ),
+        (Reason::NoQuorum, "no majority of the voters is reached: `odeon doctor` says why", QuorumUnreachable),
+        (Reason::Decode, "shop.Pay: there is no variant `Cash` here", MissingVariant),
+        (Reason::Decode, "invalid type: null, expected struct Add at line 1 column 4", NullBody),
+        (
+            Reason::StartFailed,
+            "b: the type t belongs to the deployment a.v2. Nothing changed",
+            TypeOwned { owner: "a.v2" },
+        ),
+        (Reason::StartFailed, "b: the type t belongs to the deployment a; b is as it was", TypeOwned { owner: "a" }),
+        (
+            Reason::StartFailed,
+            "its type t belongs to the deployment a. Use `odeon deploy a`; ",
+            TypeOwned { owner: "a" },
+        ),
+        (Reason::StartFailed, "the type t belongs to the deployment a", TypeOwned { owner: "a" }),
+    ];
+
+    #[test]
+    fn golden_texts_are_decoded() {
+        for (reason, text, detail) in GOLDEN {
+            assert_eq!(Failure::not_run(reason, text).detail(), Some(detail), "{text}");
+            assert_eq!(Refusal { reason, text: text.to_owned() }.detail(), Some(detail), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_handler_that_quotes_a_refusal_is_not_taken_for_one() {
+        for (_, text, _) in GOLDEN.iter().filter(|(_, _, detail)| !matches!(detail, NullBody | TypeOwned { .. })) {
+            assert_eq!(FailureDetail::of(Reason::Failed, text), None, "{text}");
+        }
+        assert_eq!(FailureDetail::of(Reason::NoQuorum, "h1 is the only host that can currently vote"), None);
+    }
+
+    #[test]
+    fn serde_still_uses_the_expected_words() {
+        let unknown = serde_json::from_str::<OperatorCommand>(r#"{"command":"hots"}"#).unwrap_err().to_string();
+        assert_eq!(FailureDetail::of(Reason::Protocol, &unknown), Some(UnknownRequest));
+        let null = serde_json::from_str::<Refusal>("null").unwrap_err().to_string();
+        assert_eq!(FailureDetail::of(Reason::Decode, &null), Some(NullBody));
+    }
+}
