@@ -11,7 +11,7 @@ if [ $form = short ]; then
   built=$(cargo build --profile optimized --quiet --bin odeon --bin probe --test namespaces --message-format=json)
 else
   # The full form measures, so it uses the programs with the features that ship.
-  cargo build --release --quiet -p odeon-cli
+  cargo build --release --quiet -p odeon-cli -p probe
   export ODEON_BUILT=$PWD/target/release
   built=$(cargo test --quiet --test namespaces --no-run --message-format=json)
 fi

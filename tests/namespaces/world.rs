@@ -94,7 +94,7 @@ impl World {
     }
 
     fn spawn_in(&self, name: &str, listens_on: &str, args: &[&str]) -> Agent {
-        let worker = format!("{} worker probe", executable("odeon").display());
+        let worker = executable("probe").display().to_string();
         let place = format!("place={name}");
         let mut all = vec!["--worker", &worker, "--capability", &place];
         all.extend_from_slice(args);

@@ -360,7 +360,7 @@ pub(crate) enum Command {
     /// A worker that is built in.
     #[command(hide = true)]
     Worker {
-        /// `poll`, `probe`, `bench-driver`, `bench-echo` or `bench-durable`.
+        /// `poll`, `bench-driver`, `bench-echo` or `bench-durable`.
         name: String,
     },
 }

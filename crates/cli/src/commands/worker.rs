@@ -1,4 +1,4 @@
-//! The built-in workers: poll and probe for the demo, and three for cross-process benchmarks.
+//! The built-in workers: poll for the demo, and three for cross-process benchmarks.
 
 use crate::{
     bench_actors::{
@@ -18,12 +18,11 @@ pub(crate) fn run(name: &str) -> CommandOutcome {
 pub(crate) fn built_in(name: &str) -> Result<Worker, CommandFailure> {
     match name {
         "poll" => Ok(poll::worker()),
-        "probe" => Ok(probe::worker()),
         "bench-driver" => Ok(odeon::worker![Driver, Asker, DurableDriver]),
         "bench-echo" => Ok(odeon::worker![Echo, Named]),
         "bench-durable" => Ok(odeon::worker![Counter, IdleCounter]),
         other => Err(CommandFailure::usage(format!(
-            "worker: there is no built-in worker {other:?}. Choose poll, probe, bench-driver, bench-echo or bench-durable"
+            "worker: there is no built-in worker {other:?}. Choose poll, bench-driver, bench-echo or bench-durable"
         ))),
     }
 }
