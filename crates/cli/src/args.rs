@@ -17,6 +17,7 @@ pub(crate) use state::StateCommand;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
+use odeon_protocol::duration;
 use std::{path::PathBuf, time::Duration};
 
 /// Odeon runs actors across machines. Start an agent on each host, join the agents into a convention (cluster), and deploy your
@@ -247,7 +248,7 @@ pub(crate) enum Command {
         #[arg(value_name = "HOST")]
         name: String,
         /// Stop the actors that have not left after this time.
-        #[arg(long, default_value = "60s", value_parser = duration)]
+        #[arg(long, default_value = "60s", value_parser = duration::parse)]
         timeout: Duration,
         /// Only print what would happen.
         #[arg(long)]
@@ -507,7 +508,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "HOST")]
     pub(crate) on: Option<String>,
     /// How long to wait if no host meets the requirement.
-    #[arg(long, default_value = "0s", value_parser = duration)]
+    #[arg(long, default_value = "0s", value_parser = duration::parse)]
     pub(crate) wait: Duration,
 }
 
@@ -541,26 +542,10 @@ pub(crate) struct BenchArgs {
 
 /// Parses a duration that is not zero.
 fn some_time(text: &str) -> Result<Duration, String> {
-    match duration(text)? {
+    match duration::parse(text).map_err(|error| error.to_string())? {
         Duration::ZERO => Err("the duration has to be greater than zero".to_owned()),
         some => Ok(some),
     }
-}
-
-/// Parses a duration such as `250ms`, `5s`, `10m` or `1h`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "d" => 86400.0,
-        _ => return Err("expected a number and a unit: 250ms, 5s, 10m, 1h".to_owned()),
-    };
-    let number: f64 = number.parse().map_err(|_| "expected a number and a unit: 250ms, 5s".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -571,15 +556,6 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn durations_have_units() {
-        assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
-        assert_eq!(duration("1.5h"), Ok(Duration::from_secs(5400)));
-        for wrong in ["5", "s", "", "5 s", "-1s", "1e400s"] {
-            assert!(duration(wrong).is_err(), "{wrong:?}");
-        }
     }
 
     #[test]

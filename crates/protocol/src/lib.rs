@@ -10,6 +10,7 @@
 //! | [`frame`] | the fixed header that routers read, and extensions |
 //! | [`reason`] | the reasons for returned messages and actor exits |
 //! | [`failure_detail`] | the causes of failures that a reason alone does not distinguish |
+//! | [`duration`] | the text form of a duration |
 //! | [`capability`] | the text form of a capability's value |
 //! | [`control`] | messages between a worker or client and its agent |
 //! | [`program`] | the number of a worker's processes, and the age of its code |
@@ -45,6 +46,7 @@ pub mod counts;
 pub mod dead_letter;
 pub mod deployment;
 pub mod directory;
+pub mod duration;
 mod failure;
 pub mod failure_detail;
 pub mod fast_hash;

@@ -1,8 +1,10 @@
 //! The arguments of `odeon ask`, `odeon tell`, `odeon delete`, `odeon deliveries` and `odeon reminders`.
 
-use super::duration;
 use clap::{Args, Subcommand};
-use odeon_protocol::workflow::{DeliveryId, check_idempotency_key};
+use odeon_protocol::{
+    duration,
+    workflow::{DeliveryId, check_idempotency_key},
+};
 use std::{num::NonZeroUsize, time::Duration};
 
 #[derive(Debug, Args)]
@@ -15,7 +17,7 @@ pub(crate) struct AskArgs {
     #[arg(value_name = "JSON")]
     pub(crate) fields: Option<String>,
     /// How long to wait for the reply.
-    #[arg(long, default_value = "5s", value_parser = duration)]
+    #[arg(long, default_value = "5s", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
     /// Fail if the actor does not exist, instead of creating it.
     #[arg(long)]
@@ -41,7 +43,7 @@ pub(crate) struct TellArgs {
     #[arg(long)]
     pub(crate) existing: bool,
     /// How long --settled waits [default: 5s].
-    #[arg(long, value_parser = duration, requires = "settled")]
+    #[arg(long, value_parser = duration::parse, requires = "settled")]
     pub(crate) timeout: Option<Duration>,
 }
 

@@ -1,7 +1,7 @@
 //! The arguments of `odeon deploy`, `rollback` and `apply`.
 
-use super::duration;
 use clap::Args;
+use odeon_protocol::duration;
 use std::{path::PathBuf, time::Duration};
 
 /// `odeon deploy`. Settings that are not given stay as they were.
@@ -54,7 +54,7 @@ pub(crate) struct RolloutArgs {
     #[arg(long, value_name = "HOST")]
     pub(crate) canary: Option<String>,
     /// How long the first host has to run it without a failure, and how long an actor may take to start [default with --canary: 10s].
-    #[arg(long, value_parser = duration)]
+    #[arg(long, value_parser = duration::parse)]
     pub(crate) trial: Option<Duration>,
     /// Start and check the version on every host, and print the plan, but change nothing.
     #[arg(long)]

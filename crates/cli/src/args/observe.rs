@@ -1,8 +1,10 @@
 //! The arguments that select a part of a list, of the log or of the events.
 
-use super::duration;
 use clap::{Args, ValueEnum};
-use odeon_protocol::api::{ListQuery, LogLevel, RecentQuery, SortKey};
+use odeon_protocol::{
+    api::{ListQuery, LogLevel, RecentQuery, SortKey},
+    duration,
+};
 use std::time::Duration;
 
 /// Selects a part of a list.
@@ -53,7 +55,7 @@ pub(crate) struct RecentArgs {
     #[arg(short, long)]
     pub(crate) follow: bool,
     /// Show only the entries of this last period, such as `10m` or `1h`.
-    #[arg(long, value_parser = duration)]
+    #[arg(long, value_parser = duration::parse)]
     since: Option<Duration>,
     /// Show only the entries that this host has recorded.
     #[arg(long = "host", value_name = "NAME")]

@@ -1,17 +1,13 @@
 //! Builds an [`AgentConfig`] from flags, environment variables and the configuration file.
 
-use crate::{
-    args::{AgentArgs, duration},
-    failure::CommandFailure,
-    from_environment, python,
-};
+use crate::{args::AgentArgs, failure::CommandFailure, from_environment, python};
 use odeon::client::state_directory;
 use odeon_node::{
     capability,
     config::{AgentConfig, Bind, DEFAULT_HTTP_PORT, DEFAULT_PORT, WorkerCommand},
     identity,
 };
-use odeon_protocol::control::Value;
+use odeon_protocol::{control::Value, duration};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -170,7 +166,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     };
     if let Some(text) = args.archive_after.or(file.archive_after) {
         config.tiers.archive_after =
-            duration(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
+            duration::parse(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
     }
     config.tiers.dormant_max = args.dormant_max.or(file.dormant_max).unwrap_or(config.tiers.dormant_max);
     read_tracing(&mut config, args.otlp_endpoint.or(file.otlp_endpoint), args.trace_sample.or(file.trace_sample))?;
