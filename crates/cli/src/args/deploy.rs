@@ -79,9 +79,14 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().to_owned(), value.to_owned()))
 }
 
-/// Reads `512MiB`, `1.5 GB`, `2g`.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
-    let (text, wrong) = (text.trim(), || format!("{text:?} is no size: expected a number and a unit, such as 512MiB"));
+/// A string that is not a valid size.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is no size: expected a number and a unit, such as 512MiB")]
+pub(crate) struct ParseSizeError(String);
+
+/// Parses a size such as `512MiB`, `1.5 GB` or `2g`.
+pub(crate) fn size(text: &str) -> Result<u64, ParseSizeError> {
+    let (text, wrong) = (text.trim(), || ParseSizeError(text.to_owned()));
     let (number, unit) =
         text.split_at(text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len()));
     let unit: u32 = match &*unit.trim().to_lowercase() {

@@ -1,7 +1,7 @@
 //! `odeon deploy`, `rollback`, `apply` and `undeploy`.
 
 use crate::{
-    args::deploy::{DeployArgs, RolloutArgs, size},
+    args::deploy::{DeployArgs, ParseSizeError, RolloutArgs, size},
     client::{AgentClient, INTERRUPTED},
     commands::{
         doctor::convention::many,
@@ -10,7 +10,7 @@ use crate::{
     },
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
-    python::Deployable,
+    python::{Deployable, ProgramError},
 };
 use odeon::{Deploy, Deployed, Reason, System};
 use odeon_protocol::{
@@ -166,24 +166,34 @@ struct DeclaredWorker {
     no_dependencies: bool,
 }
 
+/// The reason why a [`DeclaredWorker`] cannot be deployed.
+#[derive(Debug, thiserror::Error)]
+enum TableError {
+    #[error("{0:?} is not a file. Set `path` to the worker's executable or Python program")]
+    NotAFile(PathBuf),
+    #[error(transparent)]
+    Program(#[from] ProgramError),
+    #[error("the {} {value} would not reach the worker as it is written. Put it in quotes", value.type_str())]
+    Unquoted { value: toml::Value },
+    #[error("memory: {0}")]
+    Memory(#[from] ParseSizeError),
+}
+
 impl DeclaredWorker {
-    async fn prepare(&self, file: &Path) -> Result<Deployable, String> {
+    async fn prepare(&self, file: &Path) -> Result<Deployable, TableError> {
         let path = file.parent().unwrap_or(file).join(at_home(self.path.clone()));
         if !(path.is_file() || path.is_dir()) || self.path.as_os_str().is_empty() {
-            return Err(format!("{path:?} is not a file. Set `path` to the worker's executable or Python program"));
+            return Err(TableError::NotAFile(path));
         }
-        Deployable::prepare(path, self.no_dependencies).await
+        Ok(Deployable::prepare(path, self.no_dependencies).await?)
     }
 
-    fn to_deploy(&self, system: &System, name: &str, path: PathBuf) -> Result<Deploy, String> {
+    fn to_deploy(&self, system: &System, name: &str, path: PathBuf) -> Result<Deploy, TableError> {
         let is_exact = |value: &&toml::Value| value.is_str() || value.is_integer() || value.is_bool();
         if let Some(value) = self.args.iter().chain(self.env.values()).find(|value| !is_exact(value)) {
-            return Err(format!(
-                "the {} {value} would not reach the worker as it is written. Put it in quotes",
-                value.type_str()
-            ));
+            return Err(TableError::Unquoted { value: value.clone() });
         }
-        let memory = size(self.memory.as_deref().unwrap_or("0")).map_err(|why| format!("memory: {why}"))?;
+        let memory = size(self.memory.as_deref().unwrap_or("0"))?;
         let deploy = system.deploy(name, path).requires(&self.requires).listen(&self.listen).memory(memory);
         Ok(deploy.args(self.args.iter().map(bare)).env(self.env.iter().map(|(key, value)| (key, bare(value)))))
     }

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     ffi::OsString,
+    fmt::Display,
     net::{Ipv6Addr, SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
 };
@@ -200,10 +201,12 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
 }
 
 fn workers(texts: &[String], search: &python::Search) -> Result<Vec<WorkerCommand>, CommandFailure> {
-    let read =
-        |text: &String| python::worker_command(WorkerCommand::parse(text).map_err(|error| error.to_string())?, search);
-    let commands: Result<_, _> = texts.iter().filter(|worker| *worker != "off").map(read).collect();
-    commands.map_err(|why| CommandFailure::usage(format!("agent: --worker: {why}")))
+    let wrong = |why: &dyn Display| CommandFailure::usage(format!("agent: --worker: {why}"));
+    let read = |text: &String| {
+        let command = WorkerCommand::parse(text).map_err(|error| wrong(&error))?;
+        python::worker_command(command, search).map_err(|error| wrong(&error))
+    };
+    texts.iter().filter(|worker| *worker != "off").map(read).collect()
 }
 
 fn read_tracing(config: &mut AgentConfig, endpoint: Option<String>, share: Option<f64>) -> Result<(), CommandFailure> {

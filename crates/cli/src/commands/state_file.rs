@@ -13,12 +13,13 @@ use crate::{
 };
 use odeon::client::state_from_json;
 use odeon_protocol::{
+    ParseAddressError,
     address::check_name,
     api::{NameRow, StateStore, Status, TypeRow, request},
     nesting,
     operator::ImportedState,
     state::{hex, unhex},
-    workflow::{WORKFLOW_FIELD, WorkflowRecord, check_state_size},
+    workflow::{StateTooBig, WORKFLOW_FIELD, WorkflowRecord, check_state_size},
 };
 use serde_json::json;
 use std::{
@@ -132,20 +133,38 @@ enum Line {
     Count(u64),
 }
 
-fn parse(line: &str) -> Result<Line, String> {
-    let entry = nesting::parse(line, LINE_DEPTH_MAX).map_err(|error| error.to_string())?;
+/// The reason why a line cannot be imported.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("it has format {0}, which needs a later release")]
+    LaterFormat(u64),
+    #[error("it has no {0}")]
+    MissingField(&'static str),
+    #[error("{name}: {error}")]
+    State { name: String, error: odeon::Error },
+    #[error(transparent)]
+    Name(#[from] ParseAddressError),
+    #[error(transparent)]
+    Size(#[from] StateTooBig),
+}
+
+fn parse(line: &str) -> Result<Line, LineError> {
+    let entry = nesting::parse(line, LINE_DEPTH_MAX)?;
     match (entry["format"].as_u64(), entry["states"].as_u64()) {
         (Some(format), _) if format > WORKFLOW_FORMAT => {
-            return Err(format!("it has format {format}, which needs a later release"));
+            return Err(LineError::LaterFormat(format));
         }
         (Some(_), Some(count)) => return Ok(Line::Count(count)),
         _ => {}
     }
-    let text = |key: &str| entry[key].as_str().map(str::to_owned).ok_or_else(|| format!("it has no {key}"));
+    let text = |key: &'static str| entry[key].as_str().map(str::to_owned).ok_or(LineError::MissingField(key));
     let (name, type_name) = (text("name")?, text("type")?);
-    let state = state_from_json(&entry["fields"], &entry["shapes"]).map_err(|error| format!("{name}: {error}"))?;
-    check_name(&name).map_err(|error| error.to_string())?;
-    check_state_size(&state).map_err(|error| error.to_string())?;
+    let state = state_from_json(&entry["fields"], &entry["shapes"])
+        .map_err(|error| LineError::State { name: name.clone(), error })?;
+    check_name(&name)?;
+    check_state_size(&state)?;
     let imported =
         ImportedState { name, type_name, state: hex(&state), declaration: text("declaration").ok(), replace: false };
     Ok(Line::State(imported, entry["format"].is_u64() && entry["counted"] != false))

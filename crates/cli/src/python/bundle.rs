@@ -1,6 +1,11 @@
 //! Packs a Python program with `python -m odeon.bundle`.
 
-use super::{Search, interpreters::probe, is_script};
+use super::{
+    Search,
+    error::{ProgramError, ProgramFault},
+    interpreters::probe,
+    is_script,
+};
 use crate::output;
 use std::{
     fs::File,
@@ -24,17 +29,17 @@ pub(crate) enum Deployable {
 
 impl Deployable {
     /// Packs `path` if it is a Python script or a folder.
-    pub(crate) async fn prepare(path: PathBuf, no_dependencies: bool) -> Result<Self, String> {
+    pub(crate) async fn prepare(path: PathBuf, no_dependencies: bool) -> Result<Self, ProgramError> {
         let prepared = if is_script(&path) || is_project(&path) {
             pack(&path, no_dependencies).await.map(Self::Packed)
         } else if path.is_dir() {
-            Err("the folder has no Python program. Specify a worker's executable or a Python script".to_owned())
+            Err(ProgramFault::EmptyFolder)
         } else if no_dependencies && path.exists() {
-            Err("--no-dependencies applies only to a Python script or folder".to_owned())
+            Err(ProgramFault::NotPython)
         } else {
             return Ok(Self::Given(path));
         };
-        prepared.map_err(|why| format!("{}: {why}", path.display()))
+        prepared.map_err(|fault| ProgramError { path, fault })
     }
 
     /// Returns a path that is valid while this value exists.
@@ -51,21 +56,19 @@ fn is_project(path: &Path) -> bool {
     files.any(|file| file.file_name() == "pyproject.toml" || is_script(&file.path()))
 }
 
-async fn pack(source: &Path, no_dependencies: bool) -> Result<File, String> {
+async fn pack(source: &Path, no_dependencies: bool) -> Result<File, ProgramFault> {
     let (version, python) = probe(&Search::from_environment().preferred()?).await?;
     output::note(format!("packing {} for {version} with {}", source.display(), python.display()));
-    let bundle = tempfile::NamedTempFile::new().map_err(|error| format!("cannot create a temporary file: {error}"))?;
+    let bundle = tempfile::NamedTempFile::new().map_err(ProgramFault::TemporaryFile)?;
     let mut command = Command::new(&python);
     // `-P` keeps the modules in the current folder from replacing those of the bundler.
     command.args(["-P", "-m", "odeon.bundle"]).args(no_dependencies.then_some("--no-dependencies"));
     command.arg("--").arg(source).arg(bundle.path()).stdin(Stdio::null()).stdout(std::io::stderr());
-    let status = command.status().await.map_err(|error| format!("cannot start {}: {error}", python.display()))?;
+    let status =
+        command.status().await.map_err(|error| ProgramFault::BundlerSpawn { python: python.clone(), error })?;
     match status.code() {
         Some(0) => Ok(bundle.into_file()),
-        Some(REFUSED) => Err("it cannot be packed, so nothing was deployed".to_owned()),
-        _ => Err(format!(
-            "the bundler failed ({status}). Activate the program's virtualenv, or run `{} -m pip install odeon-actors`",
-            python.display()
-        )),
+        Some(REFUSED) => Err(ProgramFault::Refused),
+        _ => Err(ProgramFault::BundlerFailed { python, status }),
     }
 }

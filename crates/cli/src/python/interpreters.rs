@@ -1,6 +1,9 @@
 //! Finds Python interpreters. Symbolic links are never resolved, because the path of an interpreter selects its virtualenv.
 
-use super::is_executable;
+use super::{
+    error::{InterpreterError, InterpreterFault},
+    is_executable,
+};
 use crate::from_environment;
 use odeon_node::Interpreters;
 use odeon_protocol::bundle::PythonVersion;
@@ -50,22 +53,18 @@ impl Search {
         self.folders.iter().map(move |folder| folder.join(name)).filter(|path| is_executable(path))
     }
 
-    fn locate(&self, name: &str) -> Result<PathBuf, String> {
+    fn locate(&self, name: &str) -> Result<PathBuf, InterpreterError> {
         let path = if name.contains('/') { std::path::absolute(name).ok() } else { self.executables(name).next() };
-        path.filter(|path| is_executable(path)).ok_or_else(|| {
-            format!(
-                "the interpreter {name} was not found. Install Python 3.11 or later, or set ODEON_PYTHON to its path"
-            )
-        })
+        path.filter(|path| is_executable(path)).ok_or_else(|| InterpreterError::NotFound(name.to_owned()))
     }
 
     /// Returns the interpreter that runs and packs scripts.
-    pub(super) fn preferred(&self) -> Result<PathBuf, String> {
+    pub(super) fn preferred(&self) -> Result<PathBuf, InterpreterError> {
         self.locate(self.named.iter().find(|name| *name != "off").map_or("python3", String::as_str))
     }
 
     /// Returns the first working interpreter of each version. Fails only if one that was named does not work.
-    pub(crate) async fn all(&self) -> Result<Interpreters, String> {
+    pub(crate) async fn all(&self) -> Result<Interpreters, InterpreterError> {
         let mut found = Interpreters::default();
         for name in self.named.iter().filter(|name| *name != "off") {
             let (version, path) = probe(&self.locate(name)?).await?;
@@ -91,17 +90,16 @@ impl Search {
 }
 
 /// Runs an interpreter, and returns its version and executable if Odeon supports it.
-pub(super) async fn probe(path: &Path) -> Result<(PythonVersion, PathBuf), String> {
-    let wrong = |why: String| format!("{} {why}. Odeon needs CPython 3.11 or later, with the GIL", path.display());
+pub(super) async fn probe(path: &Path) -> Result<(PythonVersion, PathBuf), InterpreterError> {
+    let wrong = |fault| InterpreterError::Unusable { path: path.to_owned(), fault };
     let running = Command::new(path).args(["-I", "-S", "-c", PROBE]).stdin(Stdio::null()).kill_on_drop(true).output();
-    let output =
-        timeout(PROBE_WAIT, running).await.map_err(|_| wrong("did not report its version in time".to_owned()))?;
-    let output = output.map_err(|error| wrong(format!("cannot be started: {error}")))?;
+    let output = timeout(PROBE_WAIT, running).await.map_err(|_| wrong(InterpreterFault::Timeout))?;
+    let output = output.map_err(|error| wrong(InterpreterFault::Spawn(error)))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let reported = text.trim_end().split_once(' ').filter(|_| output.status.success());
-    let (name, executable) = reported.ok_or_else(|| wrong("is not a working Python 3".to_owned()))?;
+    let (name, executable) = reported.ok_or_else(|| wrong(InterpreterFault::Broken))?;
     let version = PythonVersion::from_name(name).filter(|version| *version >= PythonVersion::OLDEST);
-    Ok((version.ok_or_else(|| wrong(format!("is {name}")))?, executable.into()))
+    Ok((version.ok_or_else(|| wrong(InterpreterFault::Unsupported(name.to_owned())))?, executable.into()))
 }
 
 #[cfg(test)]
@@ -121,13 +119,13 @@ mod tests {
             let folders = vec![root.path().join("a"), root.path().join("b")];
             let found = Search { named: named.into_iter().map(str::to_owned).collect(), folders }.all().await?;
             let paths = (0..NEWEST).filter_map(|minor| found.get(PythonVersion(minor))?.to_str());
-            Ok::<_, String>(paths.collect::<Vec<_>>().join(" "))
+            Ok::<_, InterpreterError>(paths.collect::<Vec<_>>().join(" "))
         };
         assert_eq!(all(None).await.unwrap(), "/venv /system");
         assert_eq!(all(Some("python3.11")).await.unwrap(), "/other");
         assert_eq!(all(Some("off")).await.unwrap(), "");
         for (name, why) in [("old", "is python3.9"), ("python3.12", "not a working"), ("./none", "not found")] {
-            assert!(all(Some(name)).await.unwrap_err().contains(why), "{name}");
+            assert!(all(Some(name)).await.unwrap_err().to_string().contains(why), "{name}");
         }
     }
 }

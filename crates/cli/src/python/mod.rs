@@ -1,11 +1,14 @@
 //! Runs Python scripts as workers, and packs them for `odeon deploy`.
 
 mod bundle;
+mod error;
 mod interpreters;
 
 pub(crate) use bundle::Deployable;
+pub(crate) use error::ProgramError;
 pub(crate) use interpreters::Search;
 
+use error::ProgramFault;
 use odeon_node::WorkerCommand;
 use std::{
     fs::File,
@@ -22,19 +25,22 @@ fn is_executable(path: &Path) -> bool {
 }
 
 /// Puts an interpreter in front of a worker that is a Python script, unless the script is executable and names its own.
-pub(crate) fn worker_command(command: WorkerCommand, search: &Search) -> Result<WorkerCommand, String> {
+pub(crate) fn worker_command(command: WorkerCommand, search: &Search) -> Result<WorkerCommand, ProgramError> {
     if !is_script(&command.path) {
         return Ok(command);
     }
-    let wrong = |why: String| format!("{}: {why}", command.path.display());
-    let path = std::path::absolute(&command.path).map_err(|error| wrong(error.to_string()))?;
+    let wrong = |fault| ProgramError { path: command.path.clone(), fault };
+    let path = std::path::absolute(&command.path).map_err(|error| wrong(ProgramFault::Unreadable(error)))?;
     let mut head = [0; 2];
-    File::open(&path).and_then(|file| file.read_at(&mut head, 0)).map_err(|error| wrong(error.to_string()))?;
+    File::open(&path)
+        .and_then(|file| file.read_at(&mut head, 0))
+        .map_err(|error| wrong(ProgramFault::Unreadable(error)))?;
     if head == *b"#!" && is_executable(&path) {
         return Ok(WorkerCommand { path, ..command });
     }
-    let script = path.to_str().ok_or_else(|| wrong("the path is not UTF-8".to_owned()))?.to_owned();
-    Ok(WorkerCommand { path: search.preferred().map_err(wrong)?, args: [vec![script], command.args].concat() })
+    let script = path.to_str().ok_or_else(|| wrong(ProgramFault::NotUtf8))?.to_owned();
+    let interpreter = search.preferred().map_err(|error| wrong(error.into()))?;
+    Ok(WorkerCommand { path: interpreter, args: [vec![script], command.args].concat() })
 }
 
 #[cfg(test)]
@@ -52,7 +58,7 @@ mod tests {
         for (text, mode, expected) in [("#!", 0o600, &interpreted), ("", 0o700, &interpreted), ("#!", 0o700, &command)]
         {
             fs::write(&path, text).and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(mode))).unwrap();
-            assert_eq!(worker_command(command.clone(), &search).as_ref(), Ok(expected));
+            assert_eq!(worker_command(command.clone(), &search).unwrap(), *expected);
         }
     }
 }
