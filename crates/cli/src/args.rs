@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn global_flags_are_taken_anywhere() {
+    fn global_flags_are_accepted_in_any_position() {
         let cli = Cli::parse_from(["odeon", "ask", "c1", "--json", "Get", "--agent", "/s"]);
         assert!(cli.global.json);
         assert_eq!(cli.global.agent, Some("/s".into()));

@@ -11,7 +11,7 @@ const CROWD: usize = 10_000;
 /// The number of in-process asks between two pauses. Without pauses, the two actors would never need a free thread.
 const BURST: usize = 50;
 /// How long handlers block their threads before the measurement starts.
-const HELD_BEFORE: Duration = Duration::from_secs(1);
+const BLOCKING_HEAD_START: Duration = Duration::from_secs(1);
 
 /// A 64-byte message that the echo counts.
 #[message]
@@ -292,11 +292,11 @@ impl Driver {
             holders.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
         }
         let (asked, half) = (holders.split_off(run.holders), run.ms / 2);
-        let held = HELD_BEFORE + Duration::from_millis(run.ms);
+        let held = BLOCKING_HEAD_START + Duration::from_millis(run.ms);
         for holder in &holders {
             holder.tell(Hold { ms: held.as_millis() as u64, computes: run.computes }).await?;
         }
-        tokio::time::sleep(HELD_BEFORE).await;
+        tokio::time::sleep(BLOCKING_HEAD_START).await;
         let measured = ask_in_turn(&asked[0], Duration::from_millis(half), None).await?;
         let inside = asked[1].ask(AskNeighbour { ms: half }).timeout(2 * held).await?;
         // The next run begins with free threads.

@@ -20,7 +20,7 @@ use std::{path::Path, time::Duration};
 use tokio::time::sleep;
 
 /// How long `odeon tell` waits to see whether its message is returned.
-const TELL_LOOK: Duration = Duration::from_millis(500);
+const TELL_RETURN_WAIT: Duration = Duration::from_millis(500);
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -231,7 +231,7 @@ impl AgentClient {
         fields: &str,
         until_settled: Option<Duration>,
     ) -> Result<bool, CommandFailure> {
-        let wait = until_settled.unwrap_or(TELL_LOOK);
+        let wait = until_settled.unwrap_or(TELL_RETURN_WAIT);
         let settled = self.admin.tell_json(target, message, fields, wait).await?;
         if until_settled.is_some() && !settled {
             let target = target.name().map_or_else(|| target.to_string(), ToString::to_string);

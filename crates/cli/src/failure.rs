@@ -111,7 +111,7 @@ mod tests {
     use odeon_node::convention::ProposeError;
 
     #[test]
-    fn without_a_quorum_it_says_what_to_do() {
+    fn an_unreachable_quorum_comes_with_advice() {
         let failure = CommandFailure::reason(Reason::NoQuorum, ProposeError::NoQuorum);
         assert_eq!(failure.code, ExitStatus::Refused);
         assert!(failure.text.starts_with(&ProposeError::NoQuorum.to_string()), "{}", failure.text);

@@ -153,7 +153,7 @@ impl LocalHost {
                 return Err(CommandFailure::failed(format!(
                     "{}: its agent exited ({status}): {}",
                     self.name,
-                    self.last_words()
+                    self.last_log_line()
                 )));
             }
             if let Ok(client) = self.client().await
@@ -175,7 +175,7 @@ impl LocalHost {
         }
     }
 
-    fn last_words(&self) -> String {
+    fn last_log_line(&self) -> String {
         let log = std::fs::read_to_string(self.log()).unwrap_or_default();
         log.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
     }

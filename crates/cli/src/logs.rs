@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn while_hosts_start_only_what_is_wrong_is_shown() {
+    fn only_problems_are_shown_while_hosts_start() {
         assert!(is_wrong("2026-12-24T10:00:00.123Z  WARN worker x: it ended\n"));
         assert!(!is_wrong("2026-12-24T10:00:00.123Z  INFO ready, and WARN is but a word here\n"));
     }

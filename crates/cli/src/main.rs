@@ -34,7 +34,7 @@ use std::{
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How long to wait for running tasks after a command has finished.
-const LAST_CALLS: Duration = Duration::from_secs(1);
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let matches = without_empty_variables(args::help::command()).get_matches();
@@ -75,7 +75,7 @@ fn run(cli: Cli) -> CommandOutcome {
     // Run on the main thread, which lives as long as the process. A child's parent-death signal is tied to the thread that spawned it.
     let outcome = runtime.block_on(dispatch(cli));
     // Without a timeout, a call that is blocked on a disk or a name server would prevent the exit.
-    runtime.shutdown_timeout(LAST_CALLS);
+    runtime.shutdown_timeout(SHUTDOWN_WAIT);
     outcome
 }
 

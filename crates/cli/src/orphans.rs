@@ -18,12 +18,12 @@ pub(crate) async fn reap() {
     let mut before = BTreeSet::new();
     loop {
         sleep(EVERY).await;
-        before = look(&before);
+        before = reap_and_list(&before);
     }
 }
 
 /// Reaps the zombies that were already in `before`, and returns the new ones.
-fn look(before: &BTreeSet<i32>) -> BTreeSet<i32> {
+fn reap_and_list(before: &BTreeSet<i32>) -> BTreeSet<i32> {
     let (old, new): (BTreeSet<i32>, BTreeSet<i32>) = ended_children().into_iter().partition(|pid| before.contains(pid));
     for pid in old.into_iter().filter_map(Pid::from_raw) {
         // The exit status is not needed.
@@ -54,7 +54,7 @@ mod tests {
     };
 
     #[test]
-    fn who_is_nobodys_is_asked_for_at_the_second_look() {
+    fn an_orphan_is_reaped_by_the_second_check() {
         let mut child = Command::new("true").stdin(Stdio::null()).spawn().expect("it starts");
         let pid = i32::try_from(child.id()).expect("a number");
         let begun = Instant::now();
@@ -62,9 +62,9 @@ mod tests {
             assert!(begun.elapsed() < Duration::from_secs(20), "it does not end");
             std::thread::yield_now();
         }
-        let first = look(&BTreeSet::new());
+        let first = reap_and_list(&BTreeSet::new());
         assert!(first.contains(&pid) && ended_children().contains(&pid), "it may still be asked for");
-        look(&[pid].into());
+        reap_and_list(&[pid].into());
         assert!(!ended_children().contains(&pid));
         assert!(child.wait().is_err(), "nothing is left to be known");
     }

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_told_as_people_do() {
+    fn durations_use_a_readable_unit() {
         for (seconds, expected) in [(0, "0 s"), (119, "119 s"), (120, "2 min"), (7200, "2 h"), (172_800, "2 days")] {
             assert_eq!(span(seconds), expected);
         }

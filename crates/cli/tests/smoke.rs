@@ -16,14 +16,14 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 #[test]
-fn it_says_its_version() {
+fn the_version_is_printed() {
     let said = odeon(&["--version"]);
     assert!(said.status.success());
     assert_eq!(text(&said.stdout), format!("odeon {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-fn wrong_usage_is_2_and_says_what_is_wrong() {
+fn wrong_usage_exits_with_2_and_names_the_mistake() {
     let cases: [(&[&str], &str); 6] = [
         (&[], "Usage"),
         (&["frobnicate"], "frobnicate"),
@@ -54,7 +54,7 @@ fn switches_and_lists_are_read_from_the_environment() {
 }
 
 #[test]
-fn without_an_agent_commands_are_3() {
+fn commands_exit_with_3_without_an_agent() {
     for args in
         [["status"].as_slice(), &["ask", "c1", "Get"], &["--json", "hosts"], &["dead-letters"], &["token", "create"]]
     {

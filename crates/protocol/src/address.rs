@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn text_forms_are_read_back() {
+    fn text_forms_round_trip() {
         for (address, text) in [
             (Address::Direct(place()), "odeon:ab.10.7"),
             (Address::named("poll.question/pizza", true), "odeon:name/poll.question/pizza"),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_addresses_are_refused() {
         for text in ["", "odeon:", "odeon:1.2", "odeon:1.2.3.4", "odeon:x.y.z", "odeon:name/", "a\nb", "odeon:troupe/1"]
         {
             assert!(text.parse::<Address>().is_err(), "{text:?}");

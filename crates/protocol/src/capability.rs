@@ -10,7 +10,7 @@ const MICROS: i64 = 1_000_000;
 impl FromStr for Value {
     type Err = std::convert::Infallible;
 
-    /// Reads what stands behind `K=`. Whatever is neither `true`, `false` nor a number is text.
+    /// Parses the text after `K=`. Anything other than `true`, `false` or a number is a string.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(match text {
             "true" => Self::Bool(true),
@@ -41,7 +41,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A decimal number in millionths; nothing if it is none, is too large, or has more than six digits behind the point.
+/// Parses a decimal number into millionths. Returns `None` if it is malformed, is too large, or has more than six decimal places.
 #[must_use]
 pub fn micros(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
@@ -59,7 +59,7 @@ pub fn micros(text: &str) -> Option<i64> {
     i64::try_from(if negative { -micros } else { micros }).ok()
 }
 
-/// The text in quotes that `text` begins with, and what follows it; nothing if it begins with none.
+/// Parses the quoted string at the start of `text`, and returns it with the remainder. Returns `None` if there is no such string.
 #[must_use]
 pub fn quoted(text: &str) -> Option<(String, &str)> {
     let (mut inner, mut rest) = (String::new(), text.strip_prefix('"')?);
@@ -75,7 +75,7 @@ pub fn quoted(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// The character that is written behind a backslash.
+/// Parses the escape sequence after a backslash.
 fn escaped(text: &str) -> Option<(char, &str)> {
     if let Some(numbered) = text.strip_prefix("u{") {
         let (number, rest) = numbered.split_once('}')?;
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_exact_number_is_text() {
+    fn an_inexact_number_is_a_string() {
         for text in ["1e3", "99999999999999", "0.1234567", "-", ".5", "5.", "+1"] {
             assert_eq!(micros(text), None, "{text}");
         }

@@ -37,16 +37,16 @@ use std::sync::Arc;
 pub enum ToAgent {
     /// The first message of a process.
     Hello(Hello),
-    /// The worker has taken its listening sockets and serves.
+    /// The worker has received its listening sockets and is ready.
     Listening,
     /// Place and start an actor. Answered by [`FromAgent::Created`].
     Create {
         /// Chosen by the process, and echoed in the reply.
         request: u64,
-        /// What to create.
+        /// The actor to create.
         spec: Spec,
     },
-    /// Look a global name up, creating nothing. Answered by [`FromAgent::Found`].
+    /// Look up a global name without creating an actor. Answered by [`FromAgent::Found`].
     Find {
         /// Echoed in the reply.
         request: u64,
@@ -60,38 +60,38 @@ pub enum ToAgent {
     },
     /// An actor that the agent started is running.
     Started {
-        /// Which.
+        /// The actor.
         serial: Serial,
     },
-    /// An actor with a record at the agent has ended; its unhandled messages were sent before this, as `Returned`.
+    /// An actor that the agent has a record of has ended. Its unhandled messages were sent before this, as `Returned` frames.
     Ended {
-        /// Which.
+        /// The actor.
         serial: Serial,
-        /// Why.
+        /// Why it ended.
         cause: ExitCause,
-        /// Whether `start` answered `NotFound`: the name is to be freed without a trace.
+        /// Whether `start` returned `NotFound`. The name is then freed completely.
         not_found: bool,
         /// Whether a stop was requested. If so, the restart policy does not apply, whatever the cause of the exit.
         told_to_stop: bool,
     },
-    /// An actor with a record has begun to stop: what arrives for its name is to be held for the successor.
+    /// An actor that the agent has a record of has begun to stop. The agent holds new messages for its name until the next instance starts.
     Stopping {
-        /// Which.
+        /// The actor.
         serial: Serial,
-        /// Why it did not start, if it did not.
+        /// Why its start failed, if it did.
         failed: Option<String>,
     },
     /// The worker's own capabilities, replacing earlier ones.
     Capabilities(Vec<(String, Value)>),
     /// Stop or kill an actor by address, named, direct or troupe.
     End {
-        /// Which.
+        /// The actor or troupe.
         target: Address,
-        /// At once, without what is queued and without `stopping`.
+        /// Whether to end it immediately, without handling its queued messages or running `stopping`.
         kill: bool,
         /// The requesting actor or process, if any. The signal is ordered after that sender's earlier messages to the target.
         sender: Direct,
-        /// Its flow to the actor; 0 if nothing is on the way there.
+        /// The sender's flow to the actor, or 0 if it has no message in flight to it.
         flow: u32,
     },
     /// An operator's request. Answered by [`FromAgent::Admin`].
@@ -105,19 +105,19 @@ pub enum ToAgent {
     Listed {
         /// Copied from the request.
         request: u64,
-        /// One entry an actor.
+        /// One entry for each actor.
         actors: Vec<ActorInfo>,
     },
     /// The worker has finished stopping and is about to exit.
     Stopped,
-    /// A load report: messages waiting in all mailboxes.
+    /// A load report.
     Load {
-        /// Actors alive.
+        /// The number of running actors.
         actors: u64,
-        /// Messages waiting.
+        /// The number of messages in all mailboxes.
         waiting: u64,
     },
-    /// Report an end to [`FromAgent::ChildExited`] on behalf of a child whose parent is elsewhere.
+    /// A child whose parent is in another process has ended. The parent's process receives [`FromAgent::ChildExited`].
     ChildEnded {
         /// The parent.
         parent: Direct,
@@ -128,7 +128,7 @@ pub enum ToAgent {
     },
     /// Subscribes to the dead letters of all hosts, or unsubscribes.
     ListenDeadLetters {
-        /// From now on.
+        /// Whether to subscribe.
         listen: bool,
     },
     /// A dead letter of this process. It is sent only while [`FromAgent::DeadLettersWanted`].
@@ -143,8 +143,8 @@ pub enum ToAgent {
     },
     /// Subscribes to hosts. The agent first reports the current hosts, then each change.
     WatchHosts,
-    /// The process begins to stop, and so do its actors from now on: their global names are to be held on, in a worker's next
-    /// process or elsewhere.
+    /// The process and its actors begin to stop. Their global names stay in use, and are started again in the worker's next process or
+    /// elsewhere.
     Leaving,
     /// Read the state that was saved under a name, for an instance that starts. From then on, saves of earlier instances are rejected.
     /// Answered by [`FromAgent::StateLoaded`].
@@ -153,30 +153,30 @@ pub enum ToAgent {
         request: u64,
         /// The whole global name.
         name: Arc<str>,
-        /// The instance.
+        /// The epoch of the instance.
         epoch: u64,
     },
     /// Persist a state. Answered by [`FromAgent::StateSaved`].
     SaveState {
         /// Echoed in the reply.
         request: u64,
-        /// The state, and whose it is.
+        /// The state, with its name and its id.
         save: Box<StateSave>,
     },
     /// The schemas for this process's fingerprints. Each is sent before the first frame that uses it.
     Shapes(Vec<NamedShape>),
-    /// A frame has come with a fingerprint that this process does not know. Answered by [`FromAgent::Shape`].
+    /// A frame has arrived with a fingerprint that this process does not know. Answered by [`FromAgent::Shape`].
     FindShape {
-        /// Which.
+        /// The unknown fingerprint.
         fingerprint: u64,
         /// The agent of the frame's sender.
         from: NodeId,
     },
-    /// The worker's types whose actors lose nothing by a move. It is sent once, at launch.
+    /// The worker's types whose actors can move without losing data. It is sent once, at launch.
     Movable {
-        /// Their state is kept.
+        /// The types whose state is persisted.
         durable: Vec<String>,
-        /// They have none.
+        /// The types that have no state.
         stateless: Vec<String>,
     },
     /// The worker's durable actors whose saves fail. It is sent each second while there are any, and once when there are none again.
@@ -185,14 +185,14 @@ pub enum ToAgent {
     Described {
         /// Copied from the request.
         request: u64,
-        /// All that the worker's types write.
+        /// A sample of everything that the worker's types serialize.
         samples: Vec<ShapeSample>,
     },
     /// The answer to [`FromAgent::Compare`].
     Compared {
         /// Copied from the request.
         request: u64,
-        /// The first that the worker cannot read: type, field, and why.
+        /// The type and field of the first sample that the worker cannot read, and the reason.
         unfit: Option<String>,
     },
     /// The worker's types that set `idle`. It is sent once, at launch.
@@ -256,7 +256,7 @@ pub enum ToAgent {
 pub enum FromAgent {
     /// The process is admitted.
     Welcome(Welcome),
-    /// It is not, and why; the socket is closed.
+    /// The process is not admitted, and the agent closes the socket.
     Refused {
         /// The cause and the advice, in one line.
         text: String,
@@ -265,14 +265,14 @@ pub enum FromAgent {
     Created {
         /// Copied from the request.
         request: u64,
-        /// The actor, or why there is none.
+        /// The actor, or the reason why it was not created.
         result: Result<Placed, Refusal>,
     },
     /// The answer to [`ToAgent::Find`].
     Found {
         /// Copied from the request.
         request: u64,
-        /// Where the name is, nothing if nobody holds it. A dormant name is found without a place.
+        /// The actor, or `None` if the name is free. A dormant name is found, but has no place.
         result: Result<Option<Placed>, Refusal>,
     },
     /// The answer to [`ToAgent::Lease`].
@@ -284,7 +284,7 @@ pub enum FromAgent {
     },
     /// Start an actor. Frames for it follow on the same socket.
     Start(Start),
-    /// Where a name is now; frames for it that the agent held were sent before this.
+    /// The current location of a name. The frames that the agent held for it were sent before this.
     Resolved {
         /// The whole global name.
         name: Arc<str>,
@@ -293,11 +293,11 @@ pub enum FromAgent {
         /// Its epoch.
         epoch: u64,
     },
-    /// A name is no longer where it was.
+    /// The known location of a name is no longer valid.
     Unresolved {
         /// The whole global name.
         name: Arc<str>,
-        /// The epoch that is gone.
+        /// The epoch that has ended.
         epoch: u64,
     },
     /// List the process's actors. Answered by [`ToAgent::Listed`].
@@ -311,7 +311,7 @@ pub enum FromAgent {
     Admin {
         /// Copied from the request.
         request: u64,
-        /// JSON, or what went wrong.
+        /// The reply as JSON, or the error.
         result: Result<String, Refusal>,
     },
     /// An actor that one of this process's actors created elsewhere has ended.
@@ -320,7 +320,7 @@ pub enum FromAgent {
         parent: Direct,
         /// The child.
         child: Address,
-        /// Why.
+        /// Why it ended.
         cause: ExitCause,
     },
     /// The members of a troupe that this process created or asked for.
@@ -330,35 +330,35 @@ pub enum FromAgent {
         /// Its members.
         members: Vec<Direct>,
     },
-    /// Processes or a host are gone: what was sent to actors there and is not settled may have run.
+    /// Processes or a host are gone. Unsettled messages to their actors may have run.
     Lost {
         /// The agent of the lost actors.
         node: NodeId,
         /// Its incarnation. If `blocks` is empty, earlier incarnations are lost as well.
         boot: Boot,
-        /// The blocks whose actors are lost; empty for all of that boot.
+        /// The blocks whose actors are lost. It is empty if the whole incarnation is lost.
         blocks: Vec<u64>,
-        /// Why.
+        /// The cause.
         reason: Reason,
     },
     /// The time (`CLOCK_BOOTTIME`) until which this process's named actors may run. It is sent again after every renewal.
     Lease {
-        /// From here on no handler of a named actor may start.
+        /// After this time, no handler of a named actor may start.
         pause_at: Time,
-        /// From here on a process with a named actor is ended unless it said [`ToAgent::AtRest`].
+        /// After this time, a process with a named actor is killed unless it has sent [`ToAgent::AtRest`].
         kill_at: Time,
     },
-    /// Actors are gone with their hosts' leases: what was sent to them and is not settled may have run. Others of these
-    /// hosts may live on.
+    /// Actors were lost because their hosts' leases expired. Unsettled messages to them may have run. Other actors of these hosts may still
+    /// be running.
     PlacesLost {
-        /// Where they were.
+        /// The locations of the lost actors.
         places: Vec<Direct>,
-        /// Why.
+        /// The cause.
         reason: Reason,
     },
     /// Whether any host has a subscriber for the dead letters of this process.
     DeadLettersWanted {
-        /// From now on.
+        /// Whether to report them from now on.
         wanted: bool,
     },
     /// A dead letter of any host. It is sent to processes that subscribed with [`ToAgent::ListenDeadLetters`].
@@ -389,19 +389,19 @@ pub enum FromAgent {
     Shape {
         /// Copied from the request.
         fingerprint: u64,
-        /// Nothing if no agent knows it.
+        /// The shape, or `None` if no agent knows it.
         shape: Option<Vec<u8>>,
     },
-    /// Say what the worker's types write. Answered by [`ToAgent::Described`].
+    /// Describe the values that the worker's types serialize. Answered by [`ToAgent::Described`].
     Describe {
         /// Echoed in the reply.
         request: u64,
     },
-    /// Say whether they can read this. Answered by [`ToAgent::Compared`].
+    /// Check whether the worker's types can read these samples. Answered by [`ToAgent::Compared`].
     Compare {
         /// Echoed in the reply.
         request: u64,
-        /// Of another version.
+        /// The samples of another version.
         samples: Vec<ShapeSample>,
     },
     /// A worker that was staged begins to serve.
@@ -423,7 +423,7 @@ pub enum FromAgent {
         /// The state, or `None` if exactly that save was not found. The actor then has to stop, and its name gets a new grant.
         state: Option<StateBytes>,
     },
-    /// List the running named actors that would lose nothing by a move. Answered by [`ToAgent::ListedMovable`].
+    /// List the running named actors that can move without losing data. Answered by [`ToAgent::ListedMovable`].
     ListMovable {
         /// Echoed in the reply.
         request: u64,
@@ -450,11 +450,11 @@ pub enum FromAgent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Signal {
-    /// Stop after what is queued.
+    /// Stop after handling the queued messages.
     Stop,
     /// Stop now.
     Kill,
-    /// Make way for the name's next instance: stop after the running handler, and leave what is queued to that one.
+    /// Stop after the running handler, and leave the queued messages to the name's next instance.
     Next,
     /// Stop if deactivated, and otherwise continue.
     Release,
@@ -462,13 +462,13 @@ pub enum Signal {
     NextIfFree,
 }
 
-/// What a process is.
+/// The role of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Role {
-    /// Runs actors.
+    /// It runs actors.
     Worker,
-    /// Only talks to them.
+    /// It only sends messages to actors.
     Client,
 }
 
@@ -477,9 +477,9 @@ pub enum Role {
 pub struct Hello {
     /// [`crate::PROTOCOL_VERSION`].
     pub protocol: u8,
-    /// The Odeon version, for people.
+    /// The Odeon version, for display.
     pub version: String,
-    /// What the process is.
+    /// The role of the process.
     pub role: Role,
     /// The executable's name.
     pub name: String,
@@ -489,44 +489,44 @@ pub struct Hello {
     pub types: Vec<TypeInfo>,
     /// The listening sockets that it asks for: name and default address.
     pub listeners: Vec<(String, String)>,
-    /// Capabilities that it gives its host.
+    /// The capabilities that it adds to its host.
     pub capabilities: Vec<(String, Value)>,
 }
 
 /// An actor type of a worker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeInfo {
-    /// `poll.question`.
+    /// Its name, such as `poll.question`.
     pub name: String,
-    /// What it takes.
+    /// The messages that it accepts.
     pub messages: Vec<MessageInfo>,
-    /// Declared defaults, used where a creation says nothing else.
+    /// The declared policy, which applies unless a creation has its own.
     pub policy: Policy,
 }
 
-/// A message that an actor type takes.
+/// A message that an actor type accepts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageInfo {
-    /// `poll.Response`.
+    /// Its name, such as `poll.Response`.
     pub name: String,
     /// FNV-1a of the name.
     pub type_id: u64,
     /// Its schema.
     pub fingerprint: u64,
-    /// The reply's schema; nothing for a tell.
+    /// The reply's schema, or `None` for a tell.
     pub reply: Option<u64>,
 }
 
-/// What becomes of an actor in the cases that need a decision.
+/// The settings that determine where an actor runs, and what happens when it stops or fails.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// What stopping does to its global name.
+    /// What happens to its global name when it stops.
     pub on_stop: OnStop,
-    /// After a panic or failure.
+    /// Whether it restarts after a panic or failure.
     pub restart: Restart,
-    /// A process of its own.
+    /// Whether it runs in a process of its own.
     pub own_process: bool,
-    /// Where it may run; empty for anywhere.
+    /// The requirement that its host must meet. It is empty if any host will do.
     pub requires: String,
     /// Set for troupes.
     pub troupe: Option<Troupe>,
@@ -566,26 +566,26 @@ pub struct Troupe {
     pub idle: u32,
 }
 
-/// What to create.
+/// A request to create an actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spec {
     /// The type's name.
     pub type_name: Arc<str>,
     /// Its arguments.
     pub args: Vec<u8>,
-    /// How they are written.
+    /// The encoding of the arguments.
     pub codec: WireCodec,
-    /// The whole global name, if it is to hold one.
+    /// The whole global name, if it has one.
     pub global_name: Option<Arc<str>>,
-    /// Only on this host, by name.
+    /// The name of the only host on which it may run.
     pub on: Option<String>,
-    /// On this actor's host, if it fits.
+    /// Prefer this actor's host, if that host meets the requirement.
     pub near: Option<Direct>,
     /// Replaces the type's policy.
     pub policy: Option<Policy>,
     /// The parent, which is notified when the actor exits.
     pub parent: Direct,
-    /// Milliseconds that the creator waits.
+    /// How long the creator waits, in milliseconds.
     pub remaining_ms: u32,
 }
 
@@ -597,7 +597,7 @@ pub enum WireCodec {
     Postcard,
     /// JSON text.
     Json,
-    /// The key of a global name: the type makes its arguments of it.
+    /// The key of a global name, from which the type derives its arguments.
     Key,
 }
 
@@ -614,9 +614,9 @@ impl From<WireCodec> for Codec {
 /// Where an actor was placed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    /// How it is reached from now on.
+    /// The actor's address.
     pub address: Address,
-    /// Whether this request made it (a name that lives already is answered with its holder).
+    /// Whether this request created it. If the name already had an actor, the address is that actor's.
     pub created: bool,
     /// The host's name.
     pub host: String,
@@ -628,7 +628,7 @@ pub struct Placed {
 pub struct Refusal {
     /// The typed reason.
     pub reason: Reason,
-    /// The cause and the advice, for people.
+    /// The cause and the advice, in human-readable form.
     pub text: String,
 }
 
@@ -648,7 +648,7 @@ pub struct Start {
     pub type_name: Arc<str>,
     /// Its arguments.
     pub args: Vec<u8>,
-    /// How they are written.
+    /// The encoding of the arguments.
     pub codec: WireCodec,
     /// The global name, if it holds one.
     pub global_name: Option<Arc<str>>,
@@ -656,7 +656,7 @@ pub struct Start {
     pub epoch: u64,
     /// The parent, which is notified when the actor exits.
     pub parent: Direct,
-    /// What becomes of it.
+    /// Its policy.
     pub policy: Policy,
     /// Set if it is a member of that troupe.
     pub troupe: Option<Direct>,
@@ -673,7 +673,7 @@ pub struct Welcome {
     pub node: NodeId,
     /// The agent's incarnation.
     pub boot: Boot,
-    /// What this process is called.
+    /// The id of this process.
     pub worker: WorkerId,
     /// A block of serials to give to local children.
     pub block: u64,
@@ -681,9 +681,9 @@ pub struct Welcome {
     pub placed_block: u64,
     /// The names of the listening sockets that follow, one descriptor each, in this order.
     pub listeners: Vec<String>,
-    /// What the host can do.
+    /// The host's capabilities.
     pub capabilities: Vec<(String, Value)>,
-    /// Whether it was started for one actor: what its program serves is served by another process of it.
+    /// Whether the process was started for one actor. Another process of the same program then serves the listeners.
     pub dedicated: bool,
 }
 
@@ -698,7 +698,7 @@ pub enum Value {
     Text(String),
 }
 
-/// One actor, as lists show it.
+/// One entry in a list of actors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorInfo {
     /// Its number.
@@ -711,23 +711,23 @@ pub struct ActorInfo {
     pub epoch: u64,
     /// Its parent, [`Direct::NONE`] without one.
     pub parent: Direct,
-    /// Messages waiting.
+    /// The number of queued messages.
     pub mailbox: u64,
-    /// Messages handled.
+    /// The number of handled messages.
     pub handled: u64,
 }
 
 /// Writes a control message as a frame's body.
 #[must_use]
 pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    // Serialising these types into memory has no failing case: no maps of unknown length, no custom impls.
+    // Serializing these types into memory cannot fail, because they have no maps of unknown length and no custom implementations.
     postcard::to_stdvec(message).unwrap_or_default()
 }
 
 /// Reads a control message from a frame's body.
 ///
 /// # Errors
-/// The bytes are no such message, or bytes are left over.
+/// Fails if the bytes are not a `T`, or if bytes are left over.
 pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> {
     match postcard::take_from_bytes(body) {
         Ok((message, [])) => Ok(message),
@@ -744,13 +744,13 @@ pub fn is_save(body: &[u8]) -> bool {
     body.first() == Some(&TAG)
 }
 
-/// Why a body is no control message.
+/// The reason why a body is not a control message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode a control message of {bytes} bytes: {why}")]
 pub struct DecodeError {
     /// The body's size.
     pub bytes: usize,
-    /// What the decoder said.
+    /// The decoder's error.
     pub why: String,
 }
 

@@ -13,41 +13,41 @@ use std::fmt;
 /// The message counters of a process (see the module documentation). It reports them to its agent with [`crate::control::ToAgent::Counts`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Messages that this process sent to other processes: numbered in a flow and queued towards the agent.
+    /// Messages that this process sent to other processes, by numbering them in a flow and queueing them for the agent.
     pub accepted: u64,
-    /// Of those, messages that their receivers reported as ended, or whose ask was answered, be it with an error.
+    /// Accepted messages that their receivers reported as finished, or whose ask got a reply or an error.
     pub settled: u64,
-    /// Of those, messages that came back, by reason; each reason at most once.
+    /// Accepted messages that were returned, by reason. Each reason appears at most once.
     pub returned: Vec<(Reason, u64)>,
-    /// Of those, messages of which nobody will say what became of them: they went down with their receiver's process or
-    /// host, or this process has lost its agent.
+    /// Accepted messages whose outcome will never be reported, because their receiver's process or host was lost, or because this process
+    /// has lost its agent.
     pub unsettled: u64,
-    /// Of those, messages that have not ended.
+    /// Accepted messages that have no outcome yet.
     pub outstanding: u64,
-    /// Of [`Counts::returned`], messages that an agent gave back though they may have arrived: their host was not reached
-    /// for too long. They may be counted as handled there as well.
+    /// The part of [`Counts::returned`] that may have arrived nevertheless, because an agent returned them after their host had been
+    /// unreachable for too long. That host may also count them as handled.
     pub doubtful: u64,
-    /// Messages sent beside the flows, as they must not wait and every window was used up. Nobody reports how they end, so
-    /// they are in none of the other numbers.
+    /// Messages that were sent outside the flows, because they could not wait and every window was full. Their outcome is not reported, so
+    /// no other counter includes them.
     pub beside: u64,
-    /// Messages of flows that this process received for an actor that was there.
+    /// Messages of flows that this process received for an existing actor.
     pub taken: u64,
-    /// Of those, messages whose handler has ended, or whose ask was answered.
+    /// Taken messages whose handler has finished, or whose ask got a reply.
     pub handled: u64,
-    /// Of those, messages that were sent back: not handled, or told and failed. Some have gone on to another actor.
+    /// Taken messages that were returned, because they were not handled or were tells that failed. Some were then sent to another actor.
     pub given_back: u64,
-    /// Of those, messages that have not ended.
+    /// Taken messages that have no outcome yet.
     pub waiting: u64,
 }
 
 impl Counts {
-    /// All messages that came back.
+    /// Returns the number of returned messages.
     #[must_use]
     pub fn all_returned(&self) -> u64 {
         self.returned.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }
 
-    /// So many messages came back for that reason.
+    /// Counts `count` messages that were returned for this reason.
     pub fn add_returned(&mut self, reason: Reason, count: u64) {
         match self.returned.iter_mut().find(|(known, _)| *known == reason) {
             Some((_, all)) => *all = all.saturating_add(count),
@@ -55,7 +55,7 @@ impl Counts {
         }
     }
 
-    /// Adds those of another process, or of another part of this one.
+    /// Adds the counters of another process, or of another part of this one.
     pub fn add(&mut self, other: &Self) {
         let Self { accepted, settled, returned, unsettled, outstanding, doubtful, beside, .. } = other;
         for (sum, count) in [
@@ -75,10 +75,10 @@ impl Counts {
         returned.iter().for_each(|(reason, count)| self.add_returned(*reason, *count));
     }
 
-    /// Whether they add up.
+    /// Checks that the counters add up.
     ///
     /// # Errors
-    /// CO-1 or CO-2 does not hold.
+    /// Fails if CO-1 or CO-2 does not hold.
     pub fn check(&self) -> Result<(), Unbalanced> {
         let Self { accepted, settled, unsettled, outstanding, taken, handled, given_back, waiting, .. } = *self;
         let sums = [
@@ -93,7 +93,7 @@ impl Counts {
     }
 }
 
-/// As people read it.
+/// The human-readable form.
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { accepted, settled, unsettled, outstanding, taken, handled, given_back, waiting, .. } = self;
@@ -106,13 +106,13 @@ impl fmt::Display for Counts {
     }
 }
 
-/// Numbers of one process that do not add up.
+/// The counters of a process that do not add up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invariant {rule} is violated: {counts}")]
 pub struct Unbalanced {
-    /// Which of the module's rules.
+    /// The invariant that is violated.
     pub rule: &'static str,
-    /// The numbers.
+    /// The counters.
     pub counts: Box<Counts>,
 }
 
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_nobody_can_have_do_not_overflow() {
+    fn huge_counters_saturate() {
         let mut sum = Counts { accepted: u64::MAX, returned: vec![(Reason::Full, u64::MAX)], ..Counts::default() };
         sum.add(&sum.clone());
         assert_eq!((sum.accepted, sum.all_returned()), (u64::MAX, u64::MAX));

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_returned_frame_says_it_all() {
+    fn a_dead_letter_is_built_from_a_returned_frame() {
         let header = Header {
             to: place(3),
             from: place(4),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_cut_between_characters() {
+    fn long_strings_are_truncated_at_a_character_boundary() {
         let frame = Frame::new(Header::new(Kind::Returned), &[], b"");
         let mut letter = DeadLetter::of_frame(&frame, "");
         letter.text = "é".repeat(2000);

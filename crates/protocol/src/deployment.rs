@@ -9,10 +9,10 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-/// An executable, by its content.
+/// Identifies an executable by its content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BuildId {
-    /// BLAKE3.
+    /// Its BLAKE3 hash.
     pub hash: [u8; 32],
     /// Its size.
     pub bytes: u64,
@@ -27,87 +27,87 @@ impl fmt::Display for BuildId {
 /// Where and how a build runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerSettings {
-    /// On hosts with these capabilities; empty for all.
+    /// The requirement that its hosts must meet. It is empty if it runs on all hosts.
     pub requires: String,
     /// Its arguments.
     pub args: Vec<String>,
-    /// Its environment, besides the agent's.
+    /// Environment variables in addition to the agent's.
     pub env: BTreeMap<String, String>,
-    /// Addresses of its listeners by name, in place of those that it declares.
+    /// The addresses of its listeners by name, which override the declared ones.
     pub listen: BTreeMap<String, String>,
-    /// Bytes that each of its processes may allocate; 0 for any number.
+    /// The memory limit of each process in bytes, or 0 for no limit.
     pub memory: u64,
 }
 
 /// One version of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerVersion {
-    /// One more than that of the version before; a rollback is a version, too.
+    /// One more than the previous version's number. A rollback also creates a version.
     pub number: u64,
-    /// What runs.
+    /// Its executable.
     pub build: BuildId,
-    /// Where and how.
+    /// Its settings.
     pub settings: WorkerSettings,
 }
 
-/// Actor types by name, each with whether its actors lose nothing by a move.
+/// Actor types by name, each with whether its actors can move without losing data.
 pub type DeployedTypes = BTreeMap<String, bool>;
 
 /// A named worker, and its versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentRecord {
-    /// What every host runs that fits, unless a rollout has reached it.
+    /// The version on every host that meets the requirement, unless a rollout has reached that host.
     pub current: Option<Arc<WorkerVersion>>,
-    /// What a rollback goes back to.
+    /// The version to which a rollback returns.
     pub previous: Option<Arc<WorkerVersion>>,
-    /// The actor types of the current version: nobody else may offer them.
+    /// The actor types of the current version. No other worker may provide them.
     pub types: DeployedTypes,
-    /// Rollouts that were begun; the last one's number.
+    /// The number of rollouts so far, which is also the number of the last one.
     pub attempts: u64,
-    /// The one that is under way.
+    /// The rollout that is in progress.
     pub rollout: Option<RolloutRecord>,
-    /// Why the last one failed.
+    /// Why the last rollout failed.
     pub error: Option<String>,
 }
 
-/// A new version on its way to all hosts.
+/// The rollout of a new version to all hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutRecord {
     /// The version.
     pub version: Arc<WorkerVersion>,
-    /// In the order in which they step over.
+    /// The hosts, in the order in which they switch.
     pub hosts: Vec<RolloutHost>,
-    /// For so many milliseconds the first host has to run it without a crash.
+    /// How many milliseconds the first host has to run the version without a crash.
     pub trial_ms: u32,
-    /// It ends once all hosts have checked it.
+    /// Whether the rollout ends once all hosts have checked the version.
     pub dry_run: bool,
-    /// The old version need not read what the new one writes.
+    /// Whether the old version may be unable to read the data that the new one writes.
     pub no_way_back: bool,
     /// The version's actor types, once a host has checked it.
     pub types: DeployedTypes,
 }
 
-/// A host in a rollout. With another start or lease it is lost to it.
+/// A host in a rollout. The rollout treats it as lost if its incarnation or its lease generation changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutHost {
     /// Its agent.
     pub node: NodeId,
-    /// That one's start.
+    /// The incarnation of that agent.
     pub boot: Boot,
-    /// Its lease.
+    /// Its lease generation.
     pub generation: u64,
-    /// How far it is.
+    /// Its progress.
     pub stage: RolloutStage,
 }
 
-/// How far a host is in a rollout.
+/// The progress of a host in a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RolloutStage {
     /// It fetches, starts and checks the version.
     Preparing,
-    /// It waits for its turn, or steps over.
+    /// It waits for its turn, or is switching.
     Checked,
-    /// Its names have moved, and the version has stood its trial.
+    /// Its names have moved, and the version has passed its trial.
     Done,
 }
 
@@ -116,30 +116,30 @@ pub enum RolloutStage {
 pub enum DeployStep {
     /// Begins a rollout.
     Begin(Box<RolloutRecord>),
-    /// That host has found nothing wrong with the version, which has these types.
+    /// The version has passed this host's checks, and has these types.
     Checked(NodeId, DeployedTypes),
-    /// That host runs it.
+    /// This host runs the version.
     Done(NodeId),
-    /// Ends the rollout, and why.
+    /// Ends the rollout with this error.
     Failed(String),
-    /// No host is to run it any more.
+    /// Removes the deployment from all hosts.
     Remove,
 }
 
-/// What an operator or a program wants deployed. Settings that are not given stay as they are.
+/// A request to deploy. Settings that are omitted keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[expect(missing_docs, reason = "the fields of `WorkerSettings`, `RolloutRecord` and `RolloutTerms`")]
 pub struct DeployRequest {
     pub name: String,
-    /// The executable, as it was uploaded; without one the version before.
+    /// The id of the uploaded executable, or `None` to return to the previous version.
     pub upload: Option<u32>,
     pub requires: Option<String>,
     pub args: Option<Vec<String>>,
     pub env: Option<BTreeMap<String, String>>,
     pub listen: Option<BTreeMap<String, String>>,
     pub memory: Option<u64>,
-    /// The host that goes first.
+    /// The host that switches first.
     pub canary: Option<String>,
     pub trial_ms: Option<u32>,
     pub dry_run: bool,
@@ -148,22 +148,22 @@ pub struct DeployRequest {
     pub force: bool,
     /// Whether actors may lose the changes that they cannot save.
     pub discard_unsaved: bool,
-    /// The user who asks.
+    /// The user who makes the request.
     pub user: Option<String>,
 }
 
-/// Something that one version of an actor type writes, for another to say whether it can read it.
+/// A value that one version of an actor type serializes, with which another version checks its compatibility.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShapeSample {
     /// The actor type.
     pub type_name: Arc<str>,
-    /// What it is.
+    /// The kind of value.
     pub kind: SampleKind,
-    /// Its shape; of a state the state as it is saved, with or without values.
+    /// Its shape. For a state, it is the saved form, with or without values.
     pub bytes: StateBytes,
 }
 
-/// What a [`ShapeSample`] is of.
+/// The kind of value in a [`ShapeSample`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SampleKind {
     /// The message with that type id.
@@ -269,7 +269,7 @@ pub struct DescribedShape {
 }
 
 impl DescribedShape {
-    /// Stands for a default whose value only the worker knows.
+    /// A placeholder for a default whose value only the worker knows.
     pub const UNKNOWN_DEFAULT: FieldDefault = FieldDefault::OfType(|| Some(Vec::new()));
 
     /// Parses the shape. One that is too deep is opaque.

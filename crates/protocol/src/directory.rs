@@ -31,7 +31,7 @@ pub enum Command {
     Found {
         /// The convention.
         convention: Convention,
-        /// The authority's private key; voters only.
+        /// The private key of the certificate authority. Only voters have it.
         ca_key: Secret,
         /// The first member, a voter.
         founder: Joiner,
@@ -43,59 +43,58 @@ pub enum Command {
     Admit {
         /// The token.
         token: TokenId,
-        /// Who joins.
+        /// The joining host or client.
         joiner: Joiner,
-        /// Seconds since 1970, against the token's expiry.
+        /// The time in seconds since 1970, which is compared with the token's expiry.
         now: u64,
     },
     /// A member's agent has restarted. The names of its previous incarnation become unplaced. Answered by [`Answer::Booted`].
     BootStarted {
-        /// Whose.
+        /// The member.
         node: NodeId,
-        /// Larger than every earlier one.
+        /// The new incarnation, which is larger than every earlier one.
         boot: Boot,
-        /// What other agents dial from now on.
+        /// The address that other agents dial from now on.
         address: String,
         /// The feature level of its agent.
         level: u16,
         /// Whether it hosts no actors.
         witness: bool,
     },
-    /// A member leaves of its own will, with all its actors stopped.
+    /// A member leaves voluntarily, after it has stopped all its actors.
     Leave {
-        /// Who.
+        /// The member.
         node: NodeId,
     },
     /// Evicts a member. Its names are freed when its lease has expired.
     Evict {
-        /// Who.
+        /// The member.
         node: NodeId,
     },
-    /// Makes a token.
+    /// Creates a token.
     CreateToken {
         /// The token.
         token: Token,
-        /// The key of its proof; voters only.
+        /// The key with which a joiner proves that it has the token. Only voters have it.
         secret: Secret,
-        /// Seconds since 1970; tokens that expired before are forgotten.
+        /// The time in seconds since 1970. Tokens that have expired by then are removed.
         now: u64,
     },
-    /// Makes a token useless.
+    /// Revokes a token.
     RevokeToken {
-        /// Which.
+        /// The token.
         token: TokenId,
     },
-    /// Asks for a name. Answered by [`Answer::Granted`], [`Answer::Held`], [`Answer::TypeMismatch`] or
-    /// [`Answer::Changed`].
+    /// Claims a name. Answered by [`Answer::Granted`], [`Answer::Held`], [`Answer::TypeMismatch`] or [`Answer::Changed`].
     Claim(Claim),
-    /// The actor of that grant runs.
+    /// The actor of this grant is running.
     Started {
         /// The name.
         name: Arc<str>,
         /// The grant.
         epoch: u64,
     },
-    /// The start of that grant failed: the name is free, or dormant if an actor of it has run before.
+    /// The actor of this grant failed to start. The name is freed, or becomes dormant if one of its actors has run before.
     StartFailed {
         /// The name.
         name: Arc<str>,
@@ -108,21 +107,21 @@ pub enum Command {
         name: Arc<str>,
         /// The grant.
         epoch: u64,
-        /// Whether the next message starts it again; else the name is free.
+        /// Whether the next message starts it again. Otherwise the name is freed.
         dormant: bool,
     },
-    /// A lease ran out: the host's names are unplaced, and its generation is one higher.
+    /// A lease has expired. The host's names become unplaced, and its generation increases by one.
     ///
-    /// Only a leader that watched the lease run out proposes it, itself and at once ([`Command::leader_only`]).
+    /// Only the leader that observed the expiry proposes it, and it does so immediately ([`Command::leader_only`]).
     LeaseLost {
-        /// Whose.
+        /// The member.
         node: NodeId,
-        /// The generation that ran out.
+        /// The generation that has expired.
         generation: u64,
     },
     /// Declares an incarnation of an agent dead. Its addresses are permanently invalid.
     HostDead {
-        /// Whose.
+        /// The member.
         node: NodeId,
         /// The incarnation.
         boot: Boot,
@@ -134,16 +133,16 @@ pub enum Command {
         /// The grant.
         epoch: u64,
     },
-    /// From here on the log has commands of that level: every host understands them, and none is let in that does not.
+    /// Allows commands of this level in the log. Every host understands them, and hosts that do not are no longer admitted.
     ///
     /// Only a leader proposes it, before the first such command.
     RaiseLevel {
         /// The level.
         level: u16,
-        /// Who votes: these are fed the log whatever their standing.
+        /// The voters, which receive the log regardless of their standing.
         voters: Vec<NodeId>,
     },
-    /// Frees a name that no host holds: a dormant one, or one that fits no host.
+    /// Frees a name that no host holds, because it is dormant or no host meets its requirement.
     Forget {
         /// The name.
         name: Arc<str>,
@@ -152,20 +151,20 @@ pub enum Command {
     },
     /// Sets the hosts that store the states of durable actors. An empty list requests a state store, and the leader chooses the hosts.
     KeepStates {
-        /// The [`StateCopies::number`] that this follows; else it changes nothing.
+        /// The expected [`StateCopies::number`]. The command has no effect if the number differs.
         number: u64,
-        /// One, three or five.
+        /// One, three or five hosts.
         on: Vec<NodeId>,
     },
     /// A new replica has copied all states. It is denied if the host is not, or is no longer, a pending replica, because its copy is then
     /// insufficient.
     StatesFilled {
-        /// Which host.
+        /// The replica's host.
         node: NodeId,
         /// As in `KeepStates`.
         number: u64,
     },
-    /// The actor of that grant has ended, and that host may claim the name next. Until then messages wait where it was.
+    /// The actor of this grant has ended, and the given host may claim the name next. Until then, messages wait on the previous host.
     HandOver {
         /// The name.
         name: Arc<str>,
@@ -177,18 +176,18 @@ pub enum Command {
     /// Records the database that stores the states, and its progress. `None` means the voters' disks. The command has no effect if the
     /// states are already stored elsewhere, unless an operator `adopts` the store.
     KeepStatesIn {
-        /// Which.
+        /// The database.
         database: Option<StateDatabase>,
-        /// Whatever was kept elsewhere is left behind.
+        /// Whether to switch even if that abandons the states in another store.
         adopts: bool,
     },
     /// Changes a deployment.
     Deploy {
-        /// Which.
+        /// The deployment.
         name: String,
-        /// The rollout that it begins, or is about.
+        /// The number of the rollout that the step begins or belongs to.
         attempt: u64,
-        /// How.
+        /// The change.
         step: DeployStep,
     },
     /// Changes the replicas of the state store.
@@ -214,7 +213,7 @@ pub enum Command {
         /// The epoch of its last grant.
         epoch: u64,
     },
-    /// Keeps a line for people in the directory, in place of the one before.
+    /// Stores a note in the directory, and replaces the previous one.
     #[cfg(feature = "next-level")]
     Note {
         /// The line.
@@ -223,7 +222,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The feature level that introduced the command: a leader logs it only where every host has that level.
+    /// Returns the feature level that introduced the command. A leader logs the command only if every host has that level.
     #[must_use]
     pub const fn level(&self) -> u16 {
         match self {
@@ -256,8 +255,8 @@ impl Command {
         }
     }
 
-    /// Whether the command rests on what the leader has seen since its election. Such a command is never forwarded and
-    /// never proposed again by a later leader: that one may have confirmed the very lease that this one saw run out.
+    /// Returns whether the command depends on the leader's observations since its election. Such a command is never forwarded or proposed
+    /// again by a later leader, because that leader may have renewed the lease that this one saw expire.
     #[must_use]
     pub const fn leader_only(&self) -> bool {
         matches!(self, Self::LeaseLost { .. } | Self::HostDead { .. })
@@ -281,52 +280,53 @@ impl Command {
 /// A claim of a global name for an actor that is about to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The same for every repetition of this claim: it is granted once.
+    /// The same in every retry of this claim, so that it is granted only once.
     pub request: RequestId,
     /// The whole global name.
     pub name: Arc<str>,
-    /// What to start. Of a known name with `epoch_seen` 0 another declaration is answered [`Answer::Changed`], so that the
-    /// claimant decides by the record. One that follows a dormant record takes its place; an unplaced name keeps its own.
+    /// The actor to start. If the name is known with another declaration and `epoch_seen` is 0, the answer is [`Answer::Changed`], so that
+    /// the claimant can decide using the record. A claim that follows a dormant record replaces its declaration. An unplaced name keeps its
+    /// own.
     pub declaration: Arc<Declaration>,
     /// The place that the actor will have.
     pub holder: Direct,
-    /// The lease generation under which the holder's agent works.
+    /// The lease generation of the holder's agent.
     pub generation: u64,
-    /// 0 to take a name that nobody holds; else the epoch that this claim follows: the claimant's own earlier grant
-    /// (its worker was lost, its actor restarts), or that of an unplaced or dormant record.
+    /// 0 to claim a free name. Otherwise the epoch that this claim follows, which is that of an unplaced or dormant record, or of the
+    /// claimant's own earlier grant (if its worker was lost or its actor restarts).
     pub epoch_seen: u64,
 }
 
-/// Makes repetitions of a request recognisable.
+/// Identifies a request across its retries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// Who asks.
+    /// The requesting agent.
     pub node: NodeId,
     /// The requester's incarnation.
     pub boot: Boot,
-    /// A number never used twice in it.
+    /// A number that is unique within that incarnation.
     pub number: u64,
 }
 
-/// What came of a command.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It was carried out, or had been before.
+    /// The command was applied, now or earlier.
     Done,
     /// The joiner is a member.
     Admitted(Box<Member>),
-    /// The boot is known; renew the lease under this generation.
+    /// The incarnation is recorded. The agent renews its lease under this generation.
     Booted {
         /// The member's lease generation.
         generation: u64,
     },
-    /// The name is the claimant's.
+    /// The claimant holds the name.
     Granted {
         /// The fencing token, larger than every earlier one of the convention.
         epoch: u64,
     },
-    /// Another holds the name.
+    /// Another actor holds the name.
     Held(Box<NameRecord>),
     /// The name belongs to an actor of another type.
     TypeMismatch {
@@ -339,38 +339,38 @@ pub enum Answer {
     },
     /// The name's record differs from the one that the command assumed. The proposer must decide again, using this record.
     Changed {
-        /// The name now; nothing if it is free.
+        /// The current record, or `None` if the name is free.
         record: Option<Box<NameRecord>>,
     },
-    /// It was not carried out.
+    /// The command was rejected.
     Denied(Denied),
 }
 
-/// What the convention is.
+/// The identity of a convention (cluster).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Convention {
-    /// Minted at its founding.
+    /// Generated when the cluster is founded.
     pub id: ConventionId,
-    /// The authority's certificate, DER.
+    /// The certificate of the certificate authority, in DER.
     pub ca_cert: Vec<u8>,
 }
 
-/// Who wants to join.
+/// A host or client that wants to join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joiner {
-    /// Made from the key.
+    /// Its id, which is derived from its key.
     pub node: NodeId,
     /// The blake3 hash of its public key.
     pub key_hash: [u8; 32],
     /// The host's name.
     pub name: String,
-    /// What other agents dial.
+    /// The address that other agents dial.
     pub address: String,
     /// The incarnation of its agent.
     pub boot: Boot,
-    /// The part that it wants to take, which its token has to allow.
+    /// The requested role, which its token has to allow.
     pub role: Role,
-    /// Votes, hosts no actors.
+    /// Whether it votes but hosts no actors.
     pub witness: bool,
     /// The feature level of its agent.
     pub level: u16,
@@ -379,45 +379,45 @@ pub struct Joiner {
 /// A host (or outside client) of the convention, as the directory knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Made from the key.
+    /// Its id, which is derived from its key.
     pub node: NodeId,
     /// The host's name; unique among those that are [`Standing::In`].
     pub name: String,
-    /// Its part.
+    /// Its role.
     pub role: Role,
-    /// Votes, hosts no actors.
+    /// Whether it votes but hosts no actors.
     pub witness: bool,
     /// The blake3 hash of its public key.
     pub key_hash: [u8; 32],
-    /// What other agents dial.
+    /// The address that other agents dial.
     pub address: String,
-    /// Its newest boot.
+    /// The latest incarnation of its agent.
     pub boot: Boot,
-    /// Whether that boot was found dead.
+    /// Whether that incarnation was declared dead.
     pub dead: bool,
-    /// Under which it renews; one higher whenever its names were taken from it.
+    /// The generation under which it renews its lease. It increases each time the member loses its names.
     pub generation: u64,
-    /// Whether it belongs.
+    /// Whether it is still a member.
     pub standing: Standing,
-    /// The feature level of its agent in that boot.
+    /// The feature level of that incarnation.
     pub level: u16,
 }
 
 impl Member {
-    /// Whether actors may run there: a host that belongs and whose boot is not known to be dead.
+    /// Returns whether actors may run on it. That needs a current member that is a host, and is neither a witness nor declared dead.
     #[must_use]
     pub const fn hosts_actors(&self) -> bool {
         matches!(self.standing, Standing::In) && !self.dead && !self.witness && self.role.is_host()
     }
 }
 
-/// Whether a member belongs.
+/// The membership status of a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Standing {
-    /// It does.
+    /// It is a member.
     #[default]
     In,
-    /// It left; it may come back with a token.
+    /// It has left, and may rejoin with a token.
     Left,
     /// It was evicted.
     Evicted,
@@ -426,17 +426,17 @@ pub enum Standing {
 /// The role that a token grants to its holder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
-    /// May become a voter, thus leader.
+    /// It may become a voter, and therefore the leader.
     #[default]
     Voter,
-    /// Follows the directory.
+    /// It keeps a local view of the directory.
     Member,
-    /// Sends and asks; hosts nothing.
+    /// It sends messages, but hosts no actors.
     Client,
 }
 
 impl Role {
-    /// The word in tokens and on the command line.
+    /// Returns the role's name in tokens and on the command line.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -452,7 +452,7 @@ impl Role {
         matches!(self, Self::Voter | Self::Member)
     }
 
-    /// Whether a token for `self` lets its holder take the part `wanted`.
+    /// Returns whether a token for `self` lets its holder take the role `wanted`.
     #[must_use]
     pub const fn allows(self, wanted: Self) -> bool {
         matches!(
@@ -478,7 +478,7 @@ impl FromStr for Role {
     }
 }
 
-/// A token's public name, the fourth part of its text; in hexadecimal.
+/// A token's public id. It is the fourth part of the token's text, in hexadecimal.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenId(pub u64);
 
@@ -504,7 +504,7 @@ impl FromStr for TokenId {
 /// A join token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its public name.
+    /// Its public id.
     pub id: TokenId,
     /// The role that its holder may take.
     pub role: Role,
@@ -516,7 +516,7 @@ pub struct Token {
     pub uses: Option<u32>,
 }
 
-/// Bytes that only voters have; shown as stars.
+/// Bytes that only voters have. `Debug` prints asterisks instead.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub Vec<u8>);
 
@@ -526,12 +526,12 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// One step of the directory, as followers get it: without secrets.
+/// One update of the directory as followers receive it, without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta {
-    /// The directory's version after it; a follower applies it to the version before.
+    /// The directory's version after the update. A follower applies it to the preceding version.
     pub version: u64,
-    /// What changed, in order.
+    /// The changes, in order.
     pub changes: Vec<Change>,
 }
 
@@ -543,15 +543,15 @@ pub enum Change {
     Founded(Convention),
     /// A member is new or has changed.
     Member(Box<Member>),
-    /// A member that left long ago is forgotten.
+    /// The record of a member that left long ago is removed.
     MemberGone(NodeId),
     /// A name was declared, or its record has changed.
     Name(Arc<NameRecord>),
-    /// A known name has moved on in its life.
+    /// The state of a known name has changed.
     NameMoved {
         /// The name.
         name: Arc<str>,
-        /// Where it stands now.
+        /// Its new state.
         state: NameState,
         /// The holder's place.
         holder: Option<Direct>,
@@ -560,7 +560,7 @@ pub enum Change {
     },
     /// A name is free.
     NameGone(Arc<str>),
-    /// Every name starting or live on that node is unplaced.
+    /// Every name that is starting or live on this node becomes unplaced.
     Unplaced(NodeId),
     /// A token is new or has changed.
     Token(Token),
@@ -568,9 +568,9 @@ pub enum Change {
     TokenGone(TokenId),
     /// Commands of that feature level may follow.
     LevelRaised(u16),
-    /// Other hosts keep the states of durable actors, or are about to.
+    /// The hosts that store the states of durable actors have changed, or are about to.
     StatesMoved(StateCopies),
-    /// Another database keeps them, none, or it has come further.
+    /// The database that stores the states was replaced or removed, or its mark has advanced.
     StateDatabase(Option<StateDatabase>),
     /// The deployment of that name was created, changed or removed.
     Deployment(String, Option<Arc<DeploymentRecord>>),
@@ -582,7 +582,7 @@ pub enum Change {
     History(String, Option<Arc<DeploymentHistory>>),
     /// The first actor was archived. From now on, a name without a record may still have an actor.
     ArchiveOpened,
-    /// The line for people is another one.
+    /// The note has changed.
     #[cfg(feature = "next-level")]
     Noted(String),
 }
@@ -597,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_are_read_back_and_never_raise_their_bearer() {
+    fn roles_round_trip_and_never_allow_a_higher_role() {
         for role in [Role::Voter, Role::Member, Role::Client] {
             assert_eq!(role.word().parse(), Ok(role));
             assert!(role.allows(role));
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_id_is_read_back() {
+    fn token_ids_round_trip() {
         let id = TokenId(0xfeed);
         assert_eq!(id.to_string(), "000000000000feed");
         assert_eq!(id.to_string().parse(), Ok(id));

@@ -30,10 +30,10 @@ pub const TARGETS: &[Target] = &[
     ("value", value),
 ];
 
-/// What decodes encodes to something that decodes to the same.
+/// Checks that a decoded value survives another round of encoding and decoding.
 ///
 /// # Panics
-/// It does not.
+/// Panics if the value changes.
 pub fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) {
     let Ok(value) = decode::<T>(bytes) else { return };
     let written = encode(&value);
@@ -68,7 +68,7 @@ fn frame(bytes: &[u8]) {
     with_one_more(&frame, &known);
 }
 
-/// Agents add a reason to what they give back, whatever the frame carries already.
+/// Agents add a reason to a frame that they return, whichever extensions it already has.
 fn with_one_more(frame: &Frame, known: &[Extension<'_>]) {
     let text = "x".repeat(EXTENSION_TEXT_BYTES_MAX);
     let extensions: Vec<_> = [Extension::Message(&text)].into_iter().chain(known.iter().cloned()).collect();
@@ -80,7 +80,7 @@ fn with_one_more(frame: &Frame, known: &[Extension<'_>]) {
     assert!(first, "the leading extensions are preserved");
 }
 
-/// The first byte is the size of the pieces in which the others come.
+/// The first byte is the size of the pieces in which the remaining bytes arrive.
 fn splitter(bytes: &[u8]) {
     let Some((&size, bytes)) = bytes.split_first() else { return };
     let (mut splitter, mut taken) = (Splitter::default(), 0);

@@ -11,7 +11,7 @@ pub const fn fnv1a(text: &str) -> u64 {
     fnv1a_from(OFFSET, text.as_bytes())
 }
 
-/// Goes on hashing from an earlier state, so that parts can be chained.
+/// Continues hashing from an earlier state, so that parts can be chained.
 #[must_use]
 pub const fn fnv1a_from(state: u64, bytes: &[u8]) -> u64 {
     let mut hash = state;

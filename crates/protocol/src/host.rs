@@ -7,22 +7,22 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A host that is there, or is cut off.
+/// A host that is up or unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostInfo {
     /// Its agent.
     pub node: NodeId,
-    /// That agent's start.
+    /// The incarnation of that agent.
     pub boot: Boot,
     /// Its name.
     pub name: String,
-    /// It was silent of late.
+    /// Whether it has recently failed to respond.
     pub suspect: bool,
-    /// It takes no new actors.
+    /// Whether it accepts no new actors.
     pub draining: bool,
-    /// What it can do, by key.
+    /// Its capabilities, by key.
     pub capabilities: Vec<(String, Value)>,
-    /// It is cut off: taken for down, its start not given up.
+    /// Whether it is considered down, but has not been declared dead yet.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
     pub unreachable: bool,
 }

@@ -29,23 +29,23 @@ macro_rules! hex_id {
 }
 
 hex_id! {
-    /// An agent's identity: the first eight bytes of the blake3 hash of its public key. Zero is nobody.
+    /// An agent's identity: the first eight bytes of the blake3 hash of its public key. Zero means no agent.
     ///
     /// The directory admits no second key under a node id that it knows.
     NodeId
 }
 hex_id! {
-    /// One start of an agent process; larger than every earlier one of the same data directory. Zero is none.
+    /// One incarnation (run) of an agent. It is larger than every earlier one of the same data directory. Zero means none.
     Boot
 }
 hex_id! {
-    /// A convention's identity, minted once by `--bootstrap`.
+    /// The id of a convention (cluster), which `--bootstrap` generates.
     ConventionId
 }
 
-/// An actor's number on its agent, unique within a boot. Zero is none.
+/// An actor's number on its agent, which is unique within an incarnation. Zero means none.
 ///
-/// Serials are leased in blocks of [`Serial::BLOCK`]; the block says to which worker a frame goes.
+/// Serials are leased in blocks of [`Serial::BLOCK`]. The block determines the worker to which a frame is routed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Serial(pub u64);
 
@@ -62,7 +62,7 @@ impl Serial {
         self.0 / Self::BLOCK
     }
 
-    /// Whether it is a troupe's.
+    /// Returns whether it belongs to a troupe.
     #[must_use]
     pub const fn is_troupe(self) -> bool {
         self.block() == Self::TROUPES
@@ -81,7 +81,7 @@ impl fmt::Display for Serial {
     }
 }
 
-/// A worker process of one agent; never used twice within a boot.
+/// A worker process of one agent. An id is never reused within an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WorkerId(pub u32);
 

@@ -13,15 +13,15 @@
 use crate::control::DecodeError;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The level of the first build that had one; what did not say any is of it.
+/// The level of the first build that had one. It is assumed for a peer that reports no level.
 pub const FIRST_LEVEL: u16 = 1;
 
-/// What this build understands; see [`Command::level`](crate::directory::Command::level).
+/// The level of this build. See [`Command::level`](crate::directory::Command::level).
 ///
-/// With the Cargo feature `next-level` it is a build of the level after this one, for tests of both side by side.
+/// The Cargo feature `next-level` raises it by one, for tests that run two levels side by side.
 pub const FEATURE_LEVEL: u16 = LEVEL + if cfg!(feature = "next-level") { 1 } else { 0 };
 const LEVEL: u16 = PULSES_LEVEL;
-/// Since then the directory says which hosts keep the states of durable actors.
+/// The level since which the directory records the hosts that store the states of durable actors.
 pub const STATES_LEVEL: u16 = 2;
 /// The level that added [`crate::replica`].
 pub const REPLICAS_LEVEL: u16 = 3;
@@ -45,7 +45,7 @@ pub const BUNDLES_LEVEL: u16 = 10;
 /// The level since which voters confirm a leader without waiting for their disks, and hosts report their problems.
 pub const PULSES_LEVEL: u16 = 11;
 
-/// What a joining host says beside its name and address: the `details` of its request.
+/// The `details` of a join request, which a host sends in addition to its name and address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinDetails {
     /// The feature level of its agent.
@@ -53,38 +53,38 @@ pub struct JoinDetails {
 }
 
 impl JoinDetails {
-    /// As they travel.
+    /// Serializes the details.
     #[must_use]
     pub fn write(&self) -> Vec<u8> {
         crate::control::encode(self)
     }
 
-    /// Reads them; those of a host that says nothing are of the first level.
+    /// Parses the details. A host that sends none has the first level.
     #[must_use]
     pub fn read(details: &[u8]) -> Self {
         decode_known(details).unwrap_or(Self { level: FIRST_LEVEL })
     }
 }
 
-/// Reads a message of an agent whose level may be later: what it has added at the end is skipped.
+/// Parses a message of an agent that may have a later level. Fields that it has appended are skipped.
 ///
 /// # Errors
-/// The bytes are no such message.
+/// Fails if the bytes are not a `T`.
 pub fn decode_known<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> {
     postcard::from_bytes(body).map_err(|error| DecodeError { bytes: body.len(), why: error.to_string() })
 }
 
-/// Reads a field that was added at the end of a message: an older agent does not say it, so it has its default.
+/// Reads a field that was appended to a message. An older agent does not send it, in which case it has its default.
 ///
-/// Written is such a field with `skip_serializing_if =` [`is_default`], so that it costs nothing until it is used.
+/// Serialize such a field with `skip_serializing_if =` [`is_default`], so that it costs nothing until it is used.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn added<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
     Ok(T::deserialize(deserializer).unwrap_or_default())
 }
 
-/// Whether a field that was added may be left out.
+/// Returns whether an appended field may be omitted.
 pub fn is_default<T: Default + PartialEq>(field: &T) -> bool {
     *field == T::default()
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_grew_is_read_by_both() {
+    fn an_extended_message_is_readable_by_old_and_new_agents() {
         let older = Older::Said { name: "n".into(), number: 300 };
         assert_eq!(decode::<Newer>(&encode(&older)), Ok(newer("")));
         assert_eq!(decode_known(&encode(&newer("later"))), Ok(older));
@@ -122,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_used_is_not_written() {
+    fn an_unused_added_field_is_not_serialized() {
         assert_eq!(encode(&newer("")), encode(&Older::Said { name: "n".into(), number: 300 }));
-        assert!(decode_known::<Older>(&[0, 1]).is_err(), "what is cut off is no message");
+        assert!(decode_known::<Older>(&[0, 1]).is_err(), "a truncated message is refused");
     }
 
     #[test]
-    fn who_joins_without_a_level_has_the_first() {
+    fn a_joiner_without_a_level_has_the_first_level() {
         assert_eq!(JoinDetails::read(&[]).level, FIRST_LEVEL);
         for level in [1, 2, u16::MAX] {
             assert_eq!(JoinDetails::read(&JoinDetails { level }.write()), JoinDetails { level });

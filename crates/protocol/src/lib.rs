@@ -93,6 +93,6 @@ pub use time::Time;
 
 /// The version of everything in this crate that crosses a process boundary.
 ///
-/// Two processes speak to each other only if theirs are equal; the `Hello` exchange says so in words.
-/// With the Cargo feature `next-protocol` it is the next one, for tests of what two such builds say to each other.
+/// Two processes communicate only if their versions are equal. Otherwise the `Hello` exchange fails with an explanation.
+/// The Cargo feature `next-protocol` raises it by one, for tests of that failure.
 pub const PROTOCOL_VERSION: u8 = if cfg!(feature = "next-protocol") { 2 } else { 1 };

@@ -10,17 +10,17 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// One request. What an agent answers is JSON, too.
+/// One request. [`api::request`](crate::api::request) has the type of each reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "lowercase")]
 pub enum OperatorCommand {
     /// A summary of the cluster.
     Status,
-    /// Its hosts.
+    /// The hosts of the cluster.
     Hosts,
-    /// Its global names.
+    /// The global names of the cluster.
     Names,
-    /// Its actors.
+    /// The running actors of the cluster.
     Actors,
     /// The troupes of this host.
     Troupes,
@@ -36,7 +36,7 @@ pub enum OperatorCommand {
     Types,
     /// The data connections of this host.
     Links,
-    /// Close one of them; it is opened again for the next message.
+    /// Close a data connection. It is reopened for the next message.
     #[serde(rename = "links close")]
     CloseLink {
         /// The other host.
@@ -57,7 +57,7 @@ pub enum OperatorCommand {
     /// Stop a worker.
     #[serde(rename = "workers stop")]
     StopWorker {
-        /// Which one, as [`Workers`](Self::Workers) shows it.
+        /// The worker's id, as [`Workers`](Self::Workers) shows it.
         id: String,
         /// Proceed even if actors lose changes that cannot be saved.
         #[serde(default)]
@@ -66,7 +66,7 @@ pub enum OperatorCommand {
     /// Restart a worker.
     #[serde(rename = "workers restart")]
     RestartWorker {
-        /// Which one.
+        /// The worker's id.
         id: String,
         /// Proceed even if actors lose changes that cannot be saved.
         #[serde(default)]
@@ -76,7 +76,7 @@ pub enum OperatorCommand {
     Stop {
         /// Its address, or its global name.
         target: String,
-        /// Free the name, which nobody may hold.
+        /// Free the name instead. No actor may hold it.
         #[serde(default)]
         forget: bool,
         /// Proceed even if actors lose changes that cannot be saved.
@@ -127,14 +127,14 @@ pub enum OperatorCommand {
     Intervene {
         /// The global name of its actor.
         name: String,
-        /// What to do.
+        /// The action.
         intervention: Intervention,
     },
     /// A [`Page`](crate::api::Page) of a list.
     List {
-        /// Which list.
+        /// The list.
         list: ListKind,
-        /// Which part of it.
+        /// The part of the list.
         #[serde(default)]
         query: ListQuery,
     },
@@ -158,7 +158,7 @@ pub enum OperatorCommand {
     /// The dead letters of all hosts that this agent has recorded. It records them for ten minutes after each such request.
     #[serde(rename = "dead-letters")]
     DeadLetters,
-    /// Make a join token.
+    /// Create a join token.
     #[serde(rename = "token create")]
     CreateToken {
         /// The role that it grants. The default is `voter`.
@@ -174,23 +174,23 @@ pub enum OperatorCommand {
     /// Revoke a token.
     #[serde(rename = "token revoke")]
     RevokeToken {
-        /// Which one.
+        /// The token's id.
         id: String,
     },
-    /// Change what this host can do, until its agent's next start.
+    /// Change this host's capabilities until its agent restarts.
     #[serde(rename = "capability set", alias = "capability unset")]
     ChangeCapabilities {
-        /// Each as `K=V`.
+        /// The capabilities to set, each as `K=V`.
         #[serde(default)]
         set: Vec<String>,
-        /// Keys.
+        /// The keys to remove.
         #[serde(default)]
         unset: Vec<String>,
     },
-    /// What this host can do.
+    /// This host's capabilities.
     #[serde(rename = "capability list")]
     Capabilities,
-    /// Change what the agent logs.
+    /// Change the agent's log filter.
     #[serde(rename = "log-level")]
     LogLevel {
         /// The log filter. `None` restores the original one.
@@ -198,7 +198,7 @@ pub enum OperatorCommand {
     },
     /// Move a host's actors to other hosts. The agent replies immediately with the progress.
     Drain {
-        /// Which one.
+        /// The host.
         host: String,
         /// The time after which the remaining actors are ended. The default is one minute.
         timeout_ms: Option<u32>,
@@ -212,16 +212,16 @@ pub enum OperatorCommand {
         #[serde(default)]
         discard_unsaved: bool,
     },
-    /// Have a drained host take actors again.
+    /// Let a drained host accept actors again.
     Undrain {
-        /// Which one.
+        /// The host.
         host: String,
     },
-    /// Move a global name. Answered once it lives there.
+    /// Move a global name. The agent replies once the actor runs on the new host.
     Move {
         /// The name.
         target: String,
-        /// Where to.
+        /// The destination host.
         host: String,
         /// Proceed even if actors lose changes that cannot be saved.
         #[serde(default)]
@@ -236,12 +236,12 @@ pub enum OperatorCommand {
     },
     /// The next bytes of an executable that is to be deployed.
     Upload {
-        /// As the answer to its first bytes said.
+        /// The id from the reply to the first part, or `None` for the first part itself.
         upload: Option<u32>,
-        /// In hexadecimal.
+        /// The bytes in hexadecimal.
         bytes: String,
     },
-    /// Begin a rollout. Answered at once; [`Deployments`](Self::Deployments) reports its progress.
+    /// Begin a rollout. The agent replies immediately, and [`Deployments`](Self::Deployments) reports its progress.
     Deploy(Box<crate::deployment::DeployRequest>),
     /// Begin a rollout of an earlier version.
     #[serde(rename = "rollback to")]
@@ -262,11 +262,11 @@ pub enum OperatorCommand {
         /// A type, or a global name that begins with one.
         name: String,
     },
-    /// All deployments, and how far each host is with them.
+    /// All deployments, with the progress of each host.
     Deployments,
     /// Stop a deployment's workers, and forget it.
     Undeploy {
-        /// Which.
+        /// The deployment.
         name: String,
         /// Proceed even if actors lose changes that cannot be saved.
         #[serde(default)]
@@ -274,7 +274,7 @@ pub enum OperatorCommand {
     },
     /// Remove a host permanently, after its state replica has moved.
     Evict {
-        /// Which one.
+        /// The host.
         host: String,
         /// Do not wait for the replica, even if states become unavailable.
         #[serde(default)]
@@ -283,7 +283,7 @@ pub enum OperatorCommand {
         #[serde(default)]
         discard_unsaved: bool,
     },
-    /// Take this host out of its convention, after its state replica has moved.
+    /// Remove this host from its cluster, after its state replica has moved.
     Leave {
         /// Do not wait for the replica, even if states become unavailable.
         #[serde(default)]
@@ -294,9 +294,9 @@ pub enum OperatorCommand {
     },
     /// Write the directory, the states and the builds to a file.
     Backup {
-        /// Where to.
+        /// The file to write.
         file: PathBuf,
-        /// Over a file that is there.
+        /// Overwrite an existing file.
         #[serde(default)]
         force: bool,
         /// Leave the states out.
@@ -308,14 +308,14 @@ pub enum OperatorCommand {
     /// One page of the persisted states, ordered by name.
     #[serde(rename = "state list")]
     States {
-        /// The name before the first; none for the first of all.
+        /// The name after which the page begins, or `None` for the first page.
         #[serde(default)]
         after: Option<String>,
-        /// The states themselves, too, in hexadecimal.
+        /// Include the states themselves, in hexadecimal.
         #[serde(default)]
         whole: bool,
     },
-    /// The state of one of them, in hexadecimal.
+    /// One persisted state, in hexadecimal.
     #[serde(rename = "state show")]
     ShowState {
         /// Its global name.
@@ -334,10 +334,10 @@ pub enum OperatorCommand {
         #[serde(default)]
         host: Option<String>,
     },
-    /// Keep a line in the directory, or show it.
+    /// Store a note in the directory, or show it.
     #[cfg(feature = "next-level")]
     Note {
-        /// The line.
+        /// The note.
         text: Option<String>,
     },
 }
@@ -350,9 +350,9 @@ pub struct ImportedState {
     /// The actor's type.
     #[serde(rename = "type")]
     pub type_name: String,
-    /// In hexadecimal.
+    /// The state in hexadecimal.
     pub state: String,
-    /// What the name starts, in hexadecimal, as an export has it.
+    /// The name's declaration in hexadecimal, as it appears in an export.
     #[serde(default)]
     pub declaration: Option<String>,
     /// Kill a running actor, so that it restarts with this state.
@@ -366,7 +366,7 @@ mod tests {
 
     #[test]
     fn operator_commands_are_the_json_that_programs_send() {
-        let said = [
+        let cases = [
             (r#"{"command":"hosts"}"#, OperatorCommand::Hosts),
             (r#"{"command":"leave"}"#, OperatorCommand::Leave { force: false, discard_unsaved: false }),
             (r#"{"command":"state adopt"}"#, OperatorCommand::AdoptStore { host: None }),
@@ -381,7 +381,7 @@ mod tests {
             ),
             (r#"{"command":"token create"}"#, OperatorCommand::CreateToken { role: None, ttl_ms: None, uses: None }),
         ];
-        for (json, command) in said {
+        for (json, command) in cases {
             assert_eq!(serde_json::from_str::<OperatorCommand>(json).unwrap(), command);
             let again = serde_json::to_string(&command).unwrap();
             assert_eq!(serde_json::from_str::<OperatorCommand>(&again).unwrap(), command);

@@ -17,7 +17,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A child's end.
+/// The exit of a child.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChildEnd {
     /// The parent.
@@ -39,24 +39,24 @@ pub enum Intent {
     Create,
 }
 
-/// What one agent asks of another.
+/// A request from one agent to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PeerRequest {
     /// Place and start an actor on the asked host. Answered by [`PeerReply::Placed`] as soon as it is placed.
     Place {
-        /// Which.
+        /// The actor to create.
         spec: Box<Spec>,
         /// How much the request may do. An anonymous actor is always created.
         intent: Intent,
     },
-    /// Claim and start names that lost their host, from the leader. Answered by [`PeerReply::Adopted`].
+    /// The leader's request to claim and start names that have lost their host. Answered by [`PeerReply::Adopted`].
     Adopt(Vec<Adoption>),
     /// Stop or kill an actor that lives on the asked host.
     End {
-        /// Which.
+        /// The actor.
         target: Address,
-        /// At once.
+        /// Whether to end it immediately.
         kill: bool,
     },
     /// The asked host's actors. Answered by [`PeerReply::Actors`].
@@ -65,7 +65,7 @@ pub enum PeerRequest {
     Workers,
     /// The actor types that the asked host's workers run. Answered by [`PeerReply::Types`].
     Types,
-    /// Actors ended whose parents live on the asked host. Answered by [`PeerReply::Done`] once they are taken.
+    /// Actors whose parents live on the asked host have ended. Answered by [`PeerReply::Done`] once the exits are accepted.
     ChildrenEnded {
         /// The incarnation of the sending agent.
         boot: Boot,
@@ -73,34 +73,34 @@ pub enum PeerRequest {
         of: Boot,
         /// The position of the first entry among all exits that this incarnation of the sender reports to the receiver.
         first: u64,
-        /// Which, and why.
+        /// The exits.
         ends: Vec<ChildEnd>,
     },
-    /// Propose commands; only the leader takes them. Answered by [`PeerReply::Answers`].
+    /// Propose commands. Only the leader accepts this. Answered by [`PeerReply::Answers`].
     Propose(Vec<Command>),
     /// A name as the leader knows it, confirmed by a quorum. Answered by [`PeerReply::Name`].
     ReadName(Arc<str>),
-    /// Renew a lease; only the leader takes it. Answered by [`PeerReply::Renewed`].
+    /// Renew a lease. Only the leader accepts this. Answered by [`PeerReply::Renewed`].
     Renew(Renewal),
-    /// Digest of capability maps. Answered by [`PeerReply::Facts`]; both are written by `odeon-cluster`.
+    /// A digest of the capability maps. Answered by [`PeerReply::Facts`]. `odeon-cluster` serializes both.
     Facts(Vec<u8>),
     /// Stop a worker process, or restart it.
     Worker {
-        /// Which.
+        /// The worker.
         worker: WorkerId,
         /// Whether it is started again.
         restart: bool,
     },
-    /// The members of a troupe that the asked host keeps. Answered by [`PeerReply::Troupe`].
+    /// The members of a troupe that the asked host manages. Answered by [`PeerReply::Troupe`].
     Troupe {
-        /// Which.
+        /// The troupe.
         troupe: Direct,
         /// Whether every member known to the asking host is busy.
         grow: bool,
-        /// The members that the asking host used since it asked last.
+        /// The members that the asking host has used since its last request.
         used: Vec<Direct>,
     },
-    /// Worker processes of the asking host are gone: what was sent to their actors may have run.
+    /// Worker processes of the asking host are gone. Messages to their actors may have run.
     Lost {
         /// The incarnation of the sending agent.
         boot: Boot,
@@ -109,25 +109,25 @@ pub enum PeerRequest {
     },
     /// Dead letters of the sending host, for the subscribers on the receiving host.
     DeadLetters(Vec<DeadLetter>),
-    /// To a host that keeps states of durable actors. Answered by [`PeerReply::States`].
+    /// Requests to a replica of the state store. Answered by [`PeerReply::States`].
     States {
-        /// The [`StateCopies::number`](crate::state::StateCopies::number) by which it is asked.
+        /// The [`StateCopies::number`](crate::state::StateCopies::number) that the sender knows.
         number: u64,
-        /// What is asked.
+        /// The requests.
         requests: Vec<StateRequest>,
     },
-    /// The same: some of what it keeps, in the order of names. Answered by [`PeerReply::StatePage`].
+    /// A page of a replica's states, ordered by name. Answered by [`PeerReply::StatePage`].
     StatePage {
-        /// As above; 0 for a list, to which it does not matter.
+        /// As in [`Self::States`], or 0 for a list, which does not depend on it.
         number: u64,
-        /// The name before the first; none for the first of all.
+        /// The name after which the page begins, or `None` for the first page.
         after: Option<Arc<str>>,
-        /// Without the states themselves.
+        /// Whether to leave out the states themselves.
         is_list: bool,
     },
-    /// What a fingerprint stands for. Answered by [`PeerReply::Shape`].
+    /// The shape that has this fingerprint. Answered by [`PeerReply::Shape`].
     Shape(u64),
-    /// What an operator wants of the asked host's actors. Answered by [`PeerReply::Report`].
+    /// An operator's command for the asked host. Answered by [`PeerReply::Report`].
     Order(HostOrder),
     /// Some bytes of an executable, from that offset. Answered by [`PeerReply::Build`].
     Build(BuildId, u64),
@@ -143,15 +143,15 @@ pub enum PeerRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PeerReply {
-    /// It was done.
+    /// The request succeeded.
     Done,
-    /// It was not, and why.
+    /// The request was refused.
     Refused(Refusal),
-    /// The asked agent is not the leader; this one is, as far as it knows.
+    /// The asked agent is not the leader. It names the leader if it knows one.
     NotLeader(Option<NodeId>),
     /// Where the actor was placed.
     Placed {
-        /// How it is reached.
+        /// Its address and host.
         placed: Placed,
         /// Its place now; [`Direct::NONE`] for a troupe.
         place: Direct,
@@ -169,13 +169,13 @@ pub enum PeerReply {
     Workers(Vec<WorkerInfo>),
     /// Actor types.
     Types(Vec<TypeInfo>),
-    /// One answer a command, in order.
+    /// One answer for each command, in order.
     Answers(Vec<Answer>),
-    /// The name, if anybody holds it.
+    /// The name's record, if it has one.
     Name(Option<Box<NameRecord>>),
-    /// Whether the lease holds.
+    /// Whether the lease was renewed.
     Renewed(Renewed),
-    /// What the asking agent did not know yet.
+    /// The facts that the asking agent did not know yet.
     Facts(Vec<u8>),
     /// A troupe.
     Troupe {
@@ -192,7 +192,7 @@ pub enum PeerReply {
     Shape(Option<Vec<u8>>),
     /// JSON for an operator.
     Report(String),
-    /// Some bytes of an executable; nothing if the host does not have it.
+    /// A part of an executable, or `None` if the host does not have it.
     Build(Option<StateBytes>),
     /// A replica's answer.
     Replica(ReplicaReply),
@@ -210,7 +210,7 @@ pub enum HostOrder {
     },
     /// Only report what a drain would do, or its progress.
     DrainReport,
-    /// Take actors again.
+    /// Accept actors again.
     Undrain,
     /// Move a name that the host holds.
     Move {
@@ -246,20 +246,20 @@ pub struct Adoption {
     pub name: Arc<str>,
     /// The epoch that the claim has to follow.
     pub epoch: u64,
-    /// What to start.
+    /// The actor to start.
     pub declaration: Arc<Declaration>,
 }
 
 /// A request to renew a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
-    /// Whose.
+    /// The member.
     pub node: NodeId,
     /// The incarnation of its agent.
     pub boot: Boot,
-    /// The generation that it works under.
+    /// Its lease generation.
     pub generation: u64,
-    /// Comes back with the answer, so that the agent knows when it sent this one.
+    /// Echoed in the reply, so that the agent can tell when it sent this renewal.
     pub number: u64,
 }
 
@@ -267,9 +267,9 @@ pub struct Renewal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Renewed {
-    /// The lease holds, counted from when that renewal was sent.
+    /// The lease is renewed. Its duration counts from the time when the renewal was sent.
     Held {
-        /// From the renewal.
+        /// Copied from the renewal.
         number: u64,
     },
     /// The lease generation expired. The agent must pause every named actor, then renew under the new generation.
@@ -283,16 +283,16 @@ pub enum Renewed {
     NotMember,
 }
 
-/// One worker process, as lists show it.
+/// One entry in a list of worker processes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerInfo {
-    /// Which.
+    /// Its id.
     pub worker: WorkerId,
     /// The executable's name.
     pub name: String,
     /// Its process id.
     pub pid: u32,
-    /// Actors alive in it.
+    /// The number of its running actors.
     pub actors: u64,
     /// The types that it runs.
     pub types: Vec<String>,

@@ -2,28 +2,28 @@
 //!
 //! Like the hooks in [`crate::simulated`], they need the feature `simulation` and debug assertions.
 
-/// A fault, named for what is done wrong.
+/// An injected bug, named after the wrong behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A message is reported settled when it arrives.
     SettleOnReceipt,
-    /// What a lane received before is taken again after a reconnect.
+    /// After a reconnection, a lane accepts frames that it has already received.
     DedupeOff,
-    /// A host sends on what is for an actor that has moved away.
+    /// A host forwards the messages for an actor that has moved away.
     ForwardInsteadOfBounce,
-    /// What waited for an older start of an agent is sent to the newer one.
+    /// Messages that waited for an older incarnation of an agent are sent to the newer one.
     ResendToNewerBoot,
-    /// What is outstanding is written off as soon as a loss is heard of, with no fence.
+    /// Outstanding messages are reported as lost as soon as a loss is known, without a barrier.
     NoFence,
-    /// After a long cut answers are given up with the messages.
+    /// After a long partition, replies are dropped together with the messages.
     AnswersGivenUp,
-    /// A leader answers renewals without asking a majority whether it still leads.
+    /// A leader renews leases without confirming with a quorum that it still leads.
     RenewWithoutQuorum,
-    /// A new leader takes hosts that have not renewed with it for silent.
+    /// A new leader immediately treats hosts that have not renewed with it as unresponsive.
     LeadWithoutWaiting,
-    /// Leases are counted on a clock that stands still while the machine is suspended.
+    /// Leases are measured with a clock that stops while the machine is suspended.
     ClockStandsInSuspend,
-    /// Named actors do not rest when their lease has run out.
+    /// Named actors do not pause when their lease has expired.
     GateOff,
     /// A named actor is started before its claim is answered.
     ClaimAfterStart,
@@ -31,15 +31,15 @@ pub enum Fault {
     EpochNotRaised,
     /// Loading a state does not fence earlier instances.
     LoadShutsOutNobody,
-    /// A save is answered by the first copy that has it.
+    /// A save is acknowledged as soon as one replica has it.
     SavedByOne,
-    /// A copy counts before it is filled.
+    /// A replica counts toward quorums before it is filled.
     CopyCountsUnfilled,
-    /// An actor that is saved `always` answers at once.
+    /// An actor with `durable = "always"` replies without waiting for the save.
     AnswerBeforeSave,
     /// An actor moves or stops without a last save.
     NoLastSave,
-    /// A fence ends before answers that wait for a save.
+    /// A barrier completes before the replies that wait for a save.
     FenceBeforeSave,
     /// A host leaves without waiting for its replica to move.
     LeaveWithoutHandover,
@@ -69,7 +69,7 @@ pub enum Fault {
     LeadershipWaitsForDisk,
 }
 
-/// Those of the path of a message.
+/// The faults in the path of a message.
 pub const OF_MESSAGES: [Fault; 6] = [
     Fault::SettleOnReceipt,
     Fault::DedupeOff,
@@ -79,7 +79,7 @@ pub const OF_MESSAGES: [Fault; 6] = [
     Fault::AnswersGivenUp,
 ];
 
-/// Those of leases, leaders and names.
+/// The faults in leases, leaders and names.
 pub const OF_LEASES: [Fault; 6] = [
     Fault::RenewWithoutQuorum,
     Fault::LeadWithoutWaiting,
@@ -89,23 +89,23 @@ pub const OF_LEASES: [Fault; 6] = [
     Fault::EpochNotRaised,
 ];
 
-/// Those of durable actors.
+/// The faults in durable actors.
 pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLastSave];
 
-/// Those of deactivated actors.
+/// The faults in deactivated actors.
 pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySave];
 
-/// Those of deliveries.
+/// The faults in deliveries.
 pub const OF_WORKFLOWS: [Fault; 2] = [Fault::DeliverBeforeSave, Fault::ReleaseBeforeSave];
 
-/// Those that stall deliveries.
+/// The faults that stall deliveries.
 pub const OF_PROGRESS: [Fault; 3] =
     [Fault::FullOutboxRefusesAll, Fault::DeletionsWaitForEachOther, Fault::EveryReceiptLingers];
 
-/// Those of saved states.
+/// The faults in the state store.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];
 
-/// Those that only an operator's actions reveal.
+/// The faults that only an operator's actions reveal.
 pub const OF_OPERATIONS: [Fault; 4] =
     [Fault::LeaveWithoutHandover, Fault::JoiningReplicaErases, Fault::NoCatchUp, Fault::OldDiskIsTrusted];
 
@@ -130,13 +130,13 @@ mod chosen {
         if cfg!(debug_assertions) { limit.div_ceil(DIVISOR.get()) } else { limit }
     }
 
-    /// Builds a fault into everything that runs on this thread, instead of the one before.
+    /// Injects a fault into everything that runs on this thread, and removes the previous one.
     pub fn plant(fault: Option<Fault>) {
         crate::simulated::assert_enabled();
         PLANTED.set(fault);
     }
 
-    /// Whether that fault is built in.
+    /// Returns whether this fault is injected.
     #[must_use]
     pub fn is(fault: Fault) -> bool {
         cfg!(debug_assertions) && PLANTED.get() == Some(fault)
@@ -153,7 +153,7 @@ pub const fn scaled(limit: usize) -> usize {
     limit
 }
 
-/// Whether that fault is built in.
+/// Returns whether this fault is injected.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub const fn is(_: Fault) -> bool {

@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wire_numbers_are_read_back() {
+    fn wire_numbers_round_trip() {
         for reason in Reason::ALL {
             assert_eq!(Reason::from_wire(reason as u16), Some(reason));
             assert_eq!(Reason::from_word(reason.word()), Some(reason));

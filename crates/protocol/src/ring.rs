@@ -6,13 +6,13 @@ use std::mem;
 const _: () =
     assert!(FLOW_WINDOW < Ring::BITS, "a ring needs a bit for each sequence number in a window, and one for a barrier");
 
-/// Words of a ring that has never been used widely: most flows have a few messages on the way, and there may be a million.
+/// The size of a ring until it grows. Most flows have only a few messages in flight, and there may be a million flows.
 const NARROW_WORDS: usize = 4;
 const WIDE_WORDS: usize = (Ring::BITS / 64) as usize;
 
-/// A set of numbers that lie within [`Ring::BITS`] of each other.
+/// A set of numbers that are within [`Ring::BITS`] of each other.
 ///
-/// It begins with room for numbers that lie within 256 of each other and grows when [`Ring::make_room`] is told of others.
+/// It initially has room for a range of 256 numbers, and [`Ring::make_room`] grows it when necessary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring(Words);
 
@@ -35,12 +35,12 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// How far numbers may lie apart.
+    /// The widest range of numbers that a ring can hold.
     pub const BITS: u32 = 4096;
-    /// How far they may until it grows, and in builds that know one window only.
+    /// The range before a ring grows, and in builds that support only one window size.
     pub const NARROW_BITS: u32 = 64 * NARROW_WORDS as u32;
 
-    /// How far numbers may lie apart now: of two that do so far, one stands for the other.
+    /// Returns the current range. Two numbers that are this far apart share a bit.
     #[must_use]
     #[inline]
     pub const fn bits(&self) -> u32 {
@@ -64,7 +64,7 @@ impl Ring {
         ((bit / 64) as usize, 1 << (bit % 64))
     }
 
-    /// Whether the number is in it, or one that lies a multiple of [`Ring::bits`] apart.
+    /// Returns whether the ring contains the number, or one that differs by a multiple of [`Ring::bits`].
     #[must_use]
     #[inline]
     pub const fn has(&self, number: u32) -> bool {
@@ -72,7 +72,7 @@ impl Ring {
         self.words()[word] & bit != 0
     }
 
-    /// Puts a number in. It lies within [`Ring::bits`] of the others: see [`Ring::make_room`].
+    /// Inserts a number, which must be within [`Ring::bits`] of the others. See [`Ring::make_room`].
     #[inline]
     pub fn set(&mut self, number: u32) {
         let (word, bit) = Self::at(number, self.bits());
@@ -85,7 +85,7 @@ impl Ring {
         }
     }
 
-    /// Takes a number out.
+    /// Removes a number.
     #[inline]
     pub fn clear(&mut self, number: u32) {
         let (word, bit) = Self::at(number, self.bits());
@@ -98,7 +98,7 @@ impl Ring {
         }
     }
 
-    /// Whether nothing is in it.
+    /// Returns whether the ring is empty.
     #[must_use]
     #[inline]
     pub fn is_empty(&self) -> bool {
@@ -108,7 +108,7 @@ impl Ring {
         }
     }
 
-    /// How many numbers are in it.
+    /// Returns how many numbers the ring contains.
     #[must_use]
     #[inline]
     pub const fn count(&self) -> u32 {
@@ -118,7 +118,7 @@ impl Ring {
         }
     }
 
-    /// Grows if `number` might lie too far from one that is in it; `latest` is the newest that may be.
+    /// Grows if `number` might be too far from a number in the ring. `latest` is the newest number that the ring may contain.
     #[inline]
     pub fn make_room(&mut self, latest: u32, number: u32) {
         if matches!(self.0, Words::Wide(_)) {
@@ -126,7 +126,7 @@ impl Ring {
         }
         let ahead = number.wrapping_sub(latest);
         let is_far = if ahead < u32::MAX / 2 {
-            // What has the bits of the newer ones lies that far behind them.
+            // A bit that a newer number needs can only be set by a number that is a whole range behind it.
             (1..=ahead.min(Self::NARROW_BITS)).any(|step| self.has(latest.wrapping_add(step)))
         } else {
             latest.wrapping_sub(number) >= Self::NARROW_BITS
@@ -136,7 +136,7 @@ impl Ring {
         }
     }
 
-    /// Grows if numbers may lie `span` apart; `latest` is the newest that may be in it.
+    /// Grows if numbers may be `span` apart. `latest` is the newest number that the ring may contain.
     #[inline]
     pub fn make_room_for(&mut self, span: u32, latest: u32) {
         if span > Self::NARROW_BITS && matches!(self.0, Words::Narrow(_)) {
@@ -153,7 +153,7 @@ impl Ring {
         }
     }
 
-    /// Its numbers as ranges of a first one and a count, the oldest first; `latest` is the newest that may be in it.
+    /// Returns the numbers as pairs of a start and a count, oldest first. `latest` is the newest number that the ring may contain.
     #[must_use]
     pub fn ranges(&self, latest: u32) -> Vec<(u32, u32)> {
         let mut ranges: Vec<(u32, u32)> = Vec::with_capacity(1);
@@ -187,7 +187,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn numbers_are_told_as_ranges_also_over_the_end() {
+    fn numbers_are_listed_as_ranges_across_the_wraparound() {
         let mut ring = Ring::default();
         for number in [u32::MAX - 1, u32::MAX, 0, 2] {
             ring.set(number);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_numbers_need_no_memory_of_their_own() {
+    fn a_narrow_ring_does_not_allocate() {
         let mut ring = Ring::default();
         for number in 0..10_000 {
             ring.make_room(number, number + 1);

@@ -7,12 +7,12 @@
 use crate::Time;
 use std::time::Duration;
 
-/// What the clocks of a simulated machine show.
+/// The readings of a simulated machine's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Clocks {
     /// `CLOCK_BOOTTIME`.
     pub boot: Time,
-    /// `CLOCK_MONOTONIC`: it stands still while the machine is suspended.
+    /// `CLOCK_MONOTONIC`, which stops while the machine is suspended.
     pub monotonic: Time,
     /// The time of day, since the beginning of 1970.
     pub wall: Duration,
@@ -49,13 +49,13 @@ mod chosen {
         static RANDOM: RefCell<Option<Next>> = const { RefCell::new(None) };
     }
 
-    /// From now on this thread's clocks are read so; the machine's with nothing.
+    /// Sets the function that reads this thread's clocks. `None` restores the real clocks.
     pub fn set_clocks(read: Option<Read>) {
         assert_enabled();
         CLOCKS.set(read);
     }
 
-    /// From now on this thread's random numbers are these; the machine's with nothing.
+    /// Sets the source of this thread's random numbers. `None` restores the real source.
     pub fn set_random(next: Option<Next>) {
         assert_enabled();
         RANDOM.set(next);
@@ -65,14 +65,14 @@ mod chosen {
         if cfg!(debug_assertions) { CLOCKS.with_borrow(|read| read.as_ref().map(|read| read())) } else { None }
     }
 
-    /// What `CLOCK_BOOTTIME` shows, if it is simulated.
+    /// Returns `CLOCK_BOOTTIME`, if it is simulated.
     #[must_use]
     pub fn boot_time() -> Option<Time> {
         let stands = planted::is(Fault::ClockStandsInSuspend);
         clocks().map(|clocks| if stands { clocks.monotonic } else { clocks.boot })
     }
 
-    /// What `CLOCK_MONOTONIC` shows, if it is simulated.
+    /// Returns `CLOCK_MONOTONIC`, if it is simulated.
     #[must_use]
     pub fn monotonic_time() -> Option<Time> {
         clocks().map(|clocks| clocks.monotonic)
@@ -84,7 +84,7 @@ mod chosen {
         clocks().map(|clocks| clocks.wall)
     }
 
-    /// A random number, if they are simulated.
+    /// Returns a random number, if randomness is simulated.
     #[must_use]
     pub fn random() -> Option<u64> {
         if cfg!(debug_assertions) { RANDOM.with_borrow_mut(|next| next.as_mut().map(|next| next())) } else { None }
@@ -94,14 +94,14 @@ mod chosen {
 #[cfg(feature = "simulation")]
 pub use chosen::{boot_time, monotonic_time, random, set_clocks, set_random, wall_time};
 
-/// What `CLOCK_BOOTTIME` shows, if it is simulated.
+/// Returns `CLOCK_BOOTTIME`, if it is simulated.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub const fn boot_time() -> Option<Time> {
     None
 }
 
-/// What `CLOCK_MONOTONIC` shows, if it is simulated.
+/// Returns `CLOCK_MONOTONIC`, if it is simulated.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub const fn monotonic_time() -> Option<Time> {
@@ -115,7 +115,7 @@ pub const fn wall_time() -> Option<Duration> {
     None
 }
 
-/// A random number, if they are simulated.
+/// Returns a random number, if randomness is simulated.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub const fn random() -> Option<u64> {

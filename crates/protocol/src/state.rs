@@ -57,7 +57,7 @@ pub fn hex(bytes: &[u8]) -> String {
     String::from_utf8(text).unwrap_or_default()
 }
 
-/// The bytes of such a text; nothing if it is none.
+/// Parses hexadecimal text. Returns `None` if it is malformed.
 #[must_use]
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
@@ -69,27 +69,27 @@ pub fn unhex(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Which save of a name it is. The larger one is the later one: epochs grow with each instance of the name, numbers within one.
+/// Identifies a save of a name. A larger id is later: the epoch increases with each instance, and the number with each of its saves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SaveId {
-    /// The instance that saved.
+    /// The epoch of the instance that saved.
     pub epoch: u64,
-    /// Its save, from 1; 0 for one that was taken over from an earlier instance.
+    /// The number of the save, from 1. It is 0 for a state that was taken over from an earlier instance.
     pub number: u64,
 }
 
-/// A state to be kept.
+/// A state to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateSave {
     /// The whole global name.
     pub name: Arc<str>,
-    /// Which save of it.
+    /// The id of this save.
     pub id: SaveId,
     /// The actor's type.
     pub type_name: Arc<str>,
     /// Seconds since 1970 at which it was written.
     pub at: u64,
-    /// The state; nothing where it is to be forgotten.
+    /// The state, or `None` to delete it.
     pub state: Option<StateBytes>,
 }
 
@@ -100,7 +100,7 @@ impl StateSave {
         crate::workflow::due_of(&self.state.as_ref()?.0)
     }
 
-    /// Its bytes on the way and in memory, about.
+    /// Returns its approximate size on the wire and in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         const OTHERS: usize = 64;
@@ -108,33 +108,33 @@ impl StateSave {
     }
 }
 
-/// Which hosts keep the states of durable actors, each a copy of all; part of the directory.
+/// The hosts that store the states of durable actors, as recorded in the directory. Each has a replica of all states.
 ///
-/// While copies move to other hosts, a majority of both the old and the new ones has to agree to everything.
+/// While replicas move to other hosts, every operation needs a majority of both the old and the new set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateCopies {
-    /// One higher at each change, and in each request to a copy; 0 while nobody has wanted a state to be kept.
+    /// Increases with each change, and is part of each request to a replica. It is 0 until the first state is stored.
     pub number: u64,
-    /// The hosts of which a majority knows each state.
+    /// The current replica set. A majority of it has each state.
     pub now: Vec<NodeId>,
-    /// Those that are to be that next; none while nothing moves.
+    /// The next replica set. It is empty unless replicas are moving.
     pub next: Vec<NodeId>,
-    /// Those of `next` that have all that a majority of `now` has.
+    /// The hosts of `next` that have every state that a majority of `now` has.
     pub filled: Vec<NodeId>,
 }
 
-/// What is asked of a copy about one name.
+/// A request to a replica about one name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StateRequest {
-    /// The last state, for an instance that starts. Saves of earlier ones are refused from then on.
+    /// Reads the latest state for an instance that starts. Saves of earlier instances are refused from then on.
     Load {
         /// The whole global name.
         name: Arc<str>,
-        /// The instance.
+        /// The epoch of the instance.
         epoch: u64,
     },
-    /// Keep this one.
+    /// Persists a state.
     Save(StateSave),
     /// Reads the latest state for inspection, without fencing any instance.
     Read {
@@ -144,7 +144,7 @@ pub enum StateRequest {
 }
 
 impl StateRequest {
-    /// The name that it is about.
+    /// Returns the name that the request is about.
     #[must_use]
     pub fn name(&self) -> &str {
         let (Self::Load { name, .. } | Self::Save(StateSave { name, .. }) | Self::Read { name }) = self;
@@ -152,45 +152,45 @@ impl StateRequest {
     }
 }
 
-/// What a copy answers to a [`StateRequest`].
+/// A replica's reply to a [`StateRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StateReply {
-    /// It is on disk, or a later one is.
+    /// This save or a later one is on disk.
     Saved,
     /// The last save, if there was one.
     Loaded(Option<StateSave>),
-    /// A later instance has asked before.
+    /// A later instance has already made a request.
     Fenced {
         /// Its epoch.
         by: u64,
     },
-    /// The disk does not take it, and why.
+    /// The disk has failed with this error.
     Failed(String),
 }
 
-/// What a copy answers to several requests at once.
+/// A replica's reply to a batch of requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StateAnswers {
     /// One for each request.
     Replies {
-        /// Whether the copy has all that it should: else it does not count among those of [`StateCopies::now`].
+        /// Whether the replica is complete. Otherwise it does not count toward a majority of [`StateCopies::now`].
         is_whole: bool,
         /// In the requests' order.
         replies: Vec<StateReply>,
     },
-    /// The copy goes by another [`StateCopies::number`], and has done nothing.
+    /// The replica uses another [`StateCopies::number`], and has ignored the requests.
     Elsewhere {
-        /// Its own.
+        /// The replica's number.
         number: u64,
     },
 }
 
-/// What a copy has of one name.
+/// A replica's record of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateRecord {
-    /// Saves of earlier instances are refused.
+    /// Saves with a lower epoch are refused.
     pub promised: u64,
     /// The last save.
     pub save: Option<StateSave>,
@@ -198,14 +198,14 @@ pub struct StateRecord {
     pub bytes: u64,
 }
 
-/// The database that keeps a convention's states in place of its hosts; part of the directory.
+/// The database that stores a cluster's states instead of its hosts, as recorded in the directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateDatabase {
     /// Chosen at random when the tables are created, and again when the database is adopted.
     pub id: u64,
-    /// Raised in the database, then here, while states are saved: a database with a lower one was set back.
+    /// Raised first in the database and then here, while states are saved. A database with a lower mark was restored to an older point.
     pub mark: u64,
-    /// For people: server and database, no password.
+    /// The server and the database, without the password, for display.
     pub label: String,
 }
 
@@ -214,18 +214,18 @@ pub struct StateDatabase {
 pub struct UnsavedStates {
     /// Their type.
     pub type_name: String,
-    /// How many.
+    /// Their number.
     pub count: u64,
     /// The bytes of their states.
     pub bytes: u64,
-    /// For how long the first of them has not been saved.
+    /// For how long the first of them has been unsaved.
     pub seconds: u64,
-    /// Why that one is not.
+    /// Why its save has failed.
     pub why: String,
 }
 
 impl UnsavedStates {
-    /// Adds up those of each type.
+    /// Merges the entries of each type.
     pub fn by_type(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut sums = std::collections::BTreeMap::<String, Self>::new();
         for one in all {
@@ -248,7 +248,7 @@ mod tests {
     use crate::control::{decode, encode};
 
     #[test]
-    fn a_state_travels_as_its_bytes() {
+    fn a_state_is_serialized_as_its_bytes() {
         let state = StateBytes::from(vec![7, 0, 255]);
         assert_eq!(encode(&state), [3, 7, 0, 255]);
         assert_eq!(decode::<StateBytes>(&[3, 7, 0, 255]), Ok(state));
@@ -256,13 +256,13 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_read_back_from_text() {
+    fn bytes_round_trip_through_hex() {
         assert_eq!((hex(&[0, 171]), unhex("00aB")), ("00ab".to_owned(), Some(vec![0, 171])));
         assert!(unhex("a").is_none() && unhex("zz").is_none());
     }
 
     #[test]
-    fn a_later_instance_counts_more_than_a_later_save() {
+    fn save_ids_are_ordered_by_epoch_first() {
         let id = |epoch, number| SaveId { epoch, number };
         assert!(id(1, 9) < id(2, 0) && id(2, 0) < id(2, 1));
     }

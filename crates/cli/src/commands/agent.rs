@@ -32,7 +32,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(32);
 const LOGGED: &str = "info,openraft=off,quinn=warn,rustls=off,tokio_postgres=warn";
 
 /// The longest time that systemd waits for a host that has not been admitted yet.
-const LET_IN: Duration = Duration::from_secs(5);
+const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// A signal within this time of the previous one counts as a duplicate.
 const SAME_SIGNAL: Duration = Duration::from_millis(100);
@@ -42,10 +42,10 @@ const SAME_SIGNAL: Duration = Duration::from_millis(100);
 pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     // Install the handlers first, because a signal can arrive as soon as the process is known to run.
     let mut stops = signals::StopSignals::new()?;
-    let mut habits = settings::habits(&args)?;
-    let recent_log = start_log(&habits);
+    let mut process = settings::process_settings(&args)?;
+    let recent_log = start_log(&process);
     log_panics();
-    let pythons = habits.python.all().await.map_err(|why| CommandFailure::usage(format!("agent: --python: {why}")))?;
+    let pythons = process.python.all().await.map_err(|why| CommandFailure::usage(format!("agent: --python: {why}")))?;
     tokio::spawn(orphans::reap());
     open_more_files();
     let mut input_ended = pin!(end_of_input(args.stop_on_eof)?);
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
                 () = stops.next() => return Ok(()),
                 () = &mut input_ended => return Ok(()),
                 // The token can take days to arrive, so do not hold up the machine's boot.
-                () = sleep(LET_IN), if !systemd.sent_ready() => systemd.serves("waiting to join the cluster"),
+                () = sleep(ADMISSION_WAIT), if !systemd.sent_ready() => systemd.serves("waiting to join the cluster"),
             }
         };
         let Some(agent) = started else {
@@ -86,18 +86,18 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
                     }
                 }
                 ended = agent.wait() => break ended,
-                () = stops.next() => return stop_gracefully(&agent, &mut stops, habits.leave_on_stop).await,
-                () = &mut input_ended => return stop_gracefully(&agent, &mut stops, habits.leave_on_stop).await,
+                () = stops.next() => return stop_gracefully(&agent, &mut stops, process.leave_on_stop).await,
+                () = &mut input_ended => return stop_gracefully(&agent, &mut stops, process.leave_on_stop).await,
                 () = hangups.next() => {
                     config = read_again(&agent, config, args.clone());
-                    if let Ok(new) = settings::habits(&args) {
-                        if new.log != habits.log {
+                    if let Ok(new) = settings::process_settings(&args) {
+                        if new.log != process.log {
                             odeon::log::filter(new.log.as_deref());
                         }
-                        habits = new;
+                        process = new;
                     }
                 }
-                level = agent.log_level() => odeon::log::filter(level.as_deref().or(habits.log.as_deref())),
+                level = agent.log_level() => odeon::log::filter(level.as_deref().or(process.log.as_deref())),
             }
         };
         match ended {
@@ -111,11 +111,11 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
 }
 
 /// Starts logging, and returns the copy of the recent lines.
-fn start_log(habits: &settings::Habits) -> RecentLog {
+fn start_log(process: &settings::ProcessSettings) -> RecentLog {
     let recent = RecentLog::default();
     let copy = recent.clone();
     let tap: odeon::log::Tap = Box::new(move |level, target, text| copy.push(level, target, text));
-    odeon::log::start_with_tap(habits.log.as_deref(), LOGGED, habits.log_format, Some(tap));
+    odeon::log::start_with_tap(process.log.as_deref(), LOGGED, process.log_format, Some(tap));
     recent
 }
 
@@ -149,7 +149,7 @@ fn read_again(agent: &Agent, config: AgentConfig, args: AgentArgs) -> AgentConfi
             return config;
         }
     };
-    let later = settings::need_a_start(&config, &new);
+    let later = settings::needing_restart(&config, &new);
     if !later.is_empty() {
         tracing::warn!("SIGHUP: restart the agent to apply the changes to {}", later.join(", "));
     }

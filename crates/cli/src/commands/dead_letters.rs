@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_is_one_line_after_what_is_missing() {
+    fn a_dead_letter_is_one_line_after_the_count_of_missed_ones() {
         let lines = lines(&letter(Codec::Json, b"{}"));
         assert!(lines[0].contains("2 more") && lines.len() == 2, "{lines:?}");
         assert!(lines[1].starts_with("h1  Add  ") && lines[1].ends_with("no such actor: two lines  {}"), "{lines:?}");

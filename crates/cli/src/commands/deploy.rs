@@ -85,10 +85,10 @@ async fn roll_out(
     };
     let mut rollout = with_options(deploy, how).begin().await.map_err(failure)?;
     let Deployed { name, version, hosts, changes, aborted, .. } = rollout.plan().clone();
-    let progress = |host: &str, does: &str| {
+    let progress = |host: &str, detail: &str| {
         // The figures that follow any other version belong to an earlier rollout.
-        let is_earlier = DeploymentHost::running_version(does).is_some_and(|running| running != version);
-        say(format!("  {host}: {}", does.split_once(" (").filter(|_| is_earlier).map_or(does, |(state, _)| state)));
+        let is_earlier = DeploymentHost::running_version(detail).is_some_and(|running| running != version);
+        say(format!("  {host}: {}", detail.split_once(" (").filter(|_| is_earlier).map_or(detail, |(state, _)| state)));
     };
     if changes.is_empty() {
         say(match aborted {

@@ -44,7 +44,7 @@ pub(crate) async fn drain(
     if !as_json {
         output::line(describe_plan(host, &plan));
     }
-    let (mut report, mut progressed, mut said) = (ask(false).await?, Instant::now(), Instant::now());
+    let (mut report, mut progressed, mut reported) = (ask(false).await?, Instant::now(), Instant::now());
     while report.moving + report.nameless > 0 {
         let left = format!("{} and {}", many(report.moving, "global name"), many(report.nameless, "anonymous actor"));
         if !report.draining {
@@ -57,9 +57,9 @@ pub(crate) async fn drain(
             );
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
         }
-        if said.elapsed() >= PROGRESS_INTERVAL {
+        if reported.elapsed() >= PROGRESS_INTERVAL {
             output::note(format!("waiting for {left}"));
-            said = Instant::now();
+            reported = Instant::now();
         }
         sleep(POLL_INTERVAL).await;
         let before = std::mem::replace(&mut report, ask(true).await?).moving;

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_typed_or_lie_in_a_file() {
+    fn fields_come_from_the_argument_or_from_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("body.json");
         std::fs::write(&file, "\u{feff}{\"by\": 1}\r\n").unwrap();

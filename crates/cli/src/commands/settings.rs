@@ -181,7 +181,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.join = named.map(|text| with_port(text, DEFAULT_PORT)).collect();
     let tokens = [
         (args.token, args.token_file),
-        (from_environment("ODEON_TOKEN").map(in_words), from_environment("ODEON_TOKEN_FILE")),
+        (from_environment("ODEON_TOKEN").map(lossy_string), from_environment("ODEON_TOKEN_FILE")),
         (file.token, file.token_file),
     ];
     let given = tokens.into_iter().find(|(token, file)| token.is_some() || file.is_some());
@@ -190,7 +190,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.http_token_file = args.http_token_file.or(file.http_token_file).map(at_home);
     let token_out = pairs("--token-out", "ROLE=FILE", &or_else(args.token_out, file.token_out.0))?;
     config.token_out = token_out.into_iter().map(|(role, path)| (role, at_home(path.into()))).collect();
-    let variable = from_environment("ODEON_CAPABILITY").map(in_parts).unwrap_or_default();
+    let variable = from_environment("ODEON_CAPABILITY").map(split_at_commas).unwrap_or_default();
     config.capabilities = capabilities(&[file.capability.texts, or_else(args.capability, variable)].concat())?;
     let worker_listen = or_else(args.worker_listen, file.worker_listen.0);
     config.worker_listen = pairs("--worker-listen", "NAME=ADDR", &worker_listen)?.into_iter().collect();
@@ -220,7 +220,7 @@ fn read_tracing(config: &mut AgentConfig, endpoint: Option<String>, share: Optio
 }
 
 /// Returns the changed settings that take effect only after a restart.
-pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
+pub(crate) fn needing_restart(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
     let same = [
         ("name", now.name == new.name),
         ("listen", now.listen == new.listen),
@@ -250,7 +250,7 @@ pub(crate) fn need_a_start(now: &AgentConfig, new: &AgentConfig) -> Vec<&'static
 
 /// The settings that the `agent` command applies itself, outside of [`AgentConfig`].
 #[derive(Debug)]
-pub(crate) struct Habits {
+pub(crate) struct ProcessSettings {
     /// The log filter.
     pub(crate) log: Option<String>,
     pub(crate) log_format: odeon::log::Format,
@@ -258,11 +258,11 @@ pub(crate) struct Habits {
     pub(crate) python: python::Search,
 }
 
-/// Reads the [`Habits`] from the flags and the configuration file.
+/// Reads the [`ProcessSettings`] from the flags and the configuration file.
 ///
 /// # Errors
 /// Returns a usage error if the file cannot be read or parsed, or if the log format is unknown.
-pub(crate) fn habits(args: &AgentArgs) -> Result<Habits, CommandFailure> {
+pub(crate) fn process_settings(args: &AgentArgs) -> Result<ProcessSettings, CommandFailure> {
     let file = args.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
     let log_format = match args.log_format.clone().or(file.log_format).as_deref() {
         None | Some("text") => odeon::log::Format::Text,
@@ -273,17 +273,17 @@ pub(crate) fn habits(args: &AgentArgs) -> Result<Habits, CommandFailure> {
     };
     let leave_on_stop = args.leave_on_stop.or(file.leave_on_stop).unwrap_or(false);
     let python = python::Search::new(or_else(args.python.clone(), file.python.0));
-    Ok(Habits { log: args.log.clone().or(file.log), log_format, leave_on_stop, python })
+    Ok(ProcessSettings { log: args.log.clone().or(file.log), log_format, leave_on_stop, python })
 }
 
 /// Converts lossily. A token that is not valid UTF-8 is then rejected as an invalid token.
-fn in_words(text: OsString) -> String {
+fn lossy_string(text: OsString) -> String {
     text.to_string_lossy().into_owned()
 }
 
 /// Splits an environment variable at commas. In a flag, a comma is part of the value.
-fn in_parts(text: OsString) -> Vec<String> {
-    in_words(text).split(',').map(str::to_owned).collect()
+fn split_at_commas(text: OsString) -> Vec<String> {
+    lossy_string(text).split(',').map(str::to_owned).collect()
 }
 
 fn or_else<T>(first: Vec<T>, second: Vec<T>) -> Vec<T> {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_go_over_the_file() {
+    fn flags_override_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("odeon.toml");
         std::fs::write(&path, "name = 'file'\nhttp = 'off'\n[capability]\ngpu = 2\nzone = 'eu-1'\n").unwrap();
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_below_a_section_is_no_capability() {
+    fn a_setting_below_a_section_is_not_taken_for_a_capability() {
         for (text, key) in [
             ("name = 'x'\n[capability]\ngpu = 2\nlisten = '127.0.0.1:1'\n", "listen"),
             ("name = 'x'\n[capability]\ngpu = 2\ntoken-file = '/t'\n", "token-file"),
@@ -428,14 +428,14 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_quotes_is_a_text() {
+    fn a_quoted_value_is_a_string() {
         let config = of_file("\u{feff}[capability]\ncuda = \"12.10\"\nbuild = '007'\nx = 'true'\ngpu = 2\n").unwrap();
         let shown: Vec<_> = config.capabilities.iter().map(|(key, value)| format!("{key}={value}")).collect();
         assert_eq!(shown, ["build=\"007\"", "cuda=\"12.10\"", "gpu=2", "x=\"true\""]);
     }
 
     #[test]
-    fn addresses_are_taken_as_people_write_them() {
+    fn addresses_are_accepted_in_their_usual_forms() {
         let config = parsed(&["--join", "10.0.0.1, b:7, ::1,[fe80::1], ,c"]).unwrap();
         assert_eq!(config.join, ["10.0.0.1:7400", "b:7", "[::1]:7400", "[fe80::1]:7400", "c:7400"]);
         let config = parsed(&["--listen", "127.0.0.1", "--http=::1", "--worker-listen", "a=x:1, b=x:2"]).unwrap();
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_may_say_no_to_the_file() {
+    fn a_flag_can_turn_off_a_switch_of_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("odeon.toml");
         std::fs::write(&path, "bootstrap = true\nwitness = true\n").unwrap();
@@ -475,11 +475,11 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_start_takes_is_named() {
+    fn settings_that_need_a_restart_are_named() {
         let now = parsed(&["--capability", "gpu=1", "--worker", "probe"]).unwrap();
         let new = parsed(&["--capability", "gpu=2", "--worker", "poll", "--http", "off"]).unwrap();
-        assert_eq!(need_a_start(&now, &new), ["http", "worker"]);
-        assert!(need_a_start(&now, &now).is_empty());
+        assert_eq!(needing_restart(&now, &new), ["http", "worker"]);
+        assert!(needing_restart(&now, &now).is_empty());
     }
 
     #[test]

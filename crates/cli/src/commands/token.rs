@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expired_token_shows_as_one() {
+    fn an_expired_token_is_shown_as_expired() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100_000);
         let expiries = [103_600_u64, 99_990, u64::MAX].map(|seconds| expiry(seconds, now));
         assert_eq!(expiries, ["in 60 min", "expired 10 s ago", "never"]);

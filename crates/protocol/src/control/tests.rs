@@ -219,7 +219,7 @@ fn from_agent() -> Vec<FromAgent> {
     ]
 }
 
-/// One line a message: what it is, and its bytes.
+/// Returns one line for each message, with its name and its bytes.
 fn lines<T: Serialize + std::fmt::Debug>(messages: &[T]) -> impl Iterator<Item = String> {
     messages.iter().map(|message| {
         let debug = format!("{message:?}");
@@ -243,7 +243,7 @@ fn golden_vectors() {
 }
 
 #[test]
-fn every_message_is_read_back() {
+fn every_message_round_trips() {
     for message in to_agent() {
         assert_eq!(decode::<ToAgent>(&encode(&message)), Ok(message));
     }

@@ -23,13 +23,13 @@ pub enum Denied {
         "the token {0} is unknown, was revoked, or expired and was removed. Create a new one with `odeon token create`"
     )]
     TokenUnknown(TokenId),
-    /// The token is too old.
+    /// The token has expired.
     #[error("the token {0} has expired. Create a new one with `odeon token create`")]
     TokenExpired(TokenId),
     /// The token has no uses left.
     #[error("the token {0} has no uses left. Create a new one with `odeon token create`")]
     TokenUsedUp(TokenId),
-    /// A token under that id exists.
+    /// A token with this id already exists.
     #[error("the token id {0} is already in use. Try again")]
     TokenTaken(TokenId),
     /// The token does not allow the requested role.
@@ -41,13 +41,13 @@ pub enum Denied {
         token: TokenId,
         /// Its role.
         has: Role,
-        /// The role that it takes.
+        /// The requested role.
         wanted: Role,
     },
-    /// Another key under a known node id.
+    /// The node id is known with another key.
     #[error("the node id {0} belongs to another key. Start the agent with a new data directory")]
     KeyDiffers(NodeId),
-    /// A second host of that name.
+    /// Another host already has this name.
     #[error(
         "a host named {name:?} (node {node}) is already a member. Start this agent with another --name, or evict the \
          existing host"
@@ -55,7 +55,7 @@ pub enum Denied {
     HostNameTaken {
         /// The name.
         name: String,
-        /// Who holds it.
+        /// The host that has it.
         node: NodeId,
     },
     /// The member was evicted.
@@ -66,15 +66,15 @@ pub enum Denied {
         /// Its node id.
         node: NodeId,
     },
-    /// No member, or no longer.
+    /// The node is not a member, or no longer one.
     #[error("node {0} is not a member of this cluster. Join the cluster with a token")]
     NotMember(NodeId),
-    /// The boot is not the member's newest, or is dead.
+    /// The incarnation is not the member's latest, or was declared dead.
     #[error("incarnation {boot} of node {node} has ended. The agent must rejoin as a new incarnation")]
     BootOver {
         /// The member.
         node: NodeId,
-        /// The boot that is over.
+        /// The outdated incarnation.
         boot: Boot,
     },
     /// The lease generation is not the member's newest.
@@ -82,40 +82,40 @@ pub enum Denied {
     LeaseOver {
         /// The member.
         node: NodeId,
-        /// The generation that is over.
+        /// The expired generation.
         generation: u64,
     },
     /// The member hosts no actors.
     #[error("the host {0:?} runs no actors, because it is a witness or a client")]
     NoActors(String),
-    /// The request was answered long ago, and the answer no longer holds.
+    /// The request was answered long ago, and that answer is no longer valid.
     #[error("the retried request arrived too late. Look up the name again")]
     TooLate,
-    /// No such member to leave or to be evicted.
+    /// The host that should leave or be evicted is not a member.
     #[error("no host has the node id {0}. Run `odeon hosts` to list the hosts")]
     NoSuchHost(NodeId),
     /// A string is not a valid name.
     #[error("{0}")]
     BadName(String),
-    /// Larger than a limit.
+    /// A size exceeds its limit.
     #[error("{what} has {size} bytes, which exceeds the limit of {max}. Make it smaller")]
     TooBig {
-        /// What is too big.
+        /// A description of the value.
         what: String,
         /// Its size.
         size: u64,
         /// The limit.
         max: u64,
     },
-    /// More than a limit.
+    /// A count exceeds its limit.
     #[error("the limit of {max} {what} has been reached. Remove some first")]
     TooMany {
-        /// What there are too many of.
+        /// A description of the counted items.
         what: String,
         /// The limit.
         max: u64,
     },
-    /// A host's agent does not understand what the log may hold.
+    /// A host's agent does not understand all commands that the log may contain.
     #[error(
         "the host {name:?} runs Odeon at feature level {has}, but this cluster uses features of level {needs}. Upgrade \
          that host to a release with level {needs} or later"
@@ -128,7 +128,7 @@ pub enum Denied {
         /// The directory's level.
         needs: u16,
     },
-    /// Some hosts do not understand the command: it was not logged.
+    /// The command was not logged, because some hosts do not understand it.
     #[error(
         "this operation requires feature level {needs} on every host, but {} not support it. Upgrade Odeon there and \
          restart the agents, and evict any hosts that are permanently lost",
@@ -137,9 +137,9 @@ pub enum Denied {
     HostsBehind {
         /// The command's level.
         needs: u16,
-        /// Some of those that are behind.
+        /// Some of the hosts with a lower level.
         hosts: Vec<Behind>,
-        /// How many others are.
+        /// The number of further such hosts.
         more: u64,
     },
     /// Removing the host would leave no voter.
@@ -159,7 +159,7 @@ pub enum Denied {
     RollingOut(String),
 }
 
-/// A host whose agent is of too low a feature level.
+/// A host whose agent has too low a feature level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Behind {
     /// Its name.
@@ -168,7 +168,7 @@ pub struct Behind {
     pub level: u16,
 }
 
-/// `h1 (level 1) and h2 (level 1) do`.
+/// Formats a list such as `h1 (level 1) and h2 (level 1) do`.
 fn list_behind(hosts: &[Behind], more: u64) -> String {
     let mut each: Vec<String> =
         hosts.iter().map(|behind| format!("{} (level {})", behind.host, behind.level)).collect();
@@ -182,7 +182,7 @@ fn list_behind(hosts: &[Behind], more: u64) -> String {
 }
 
 impl Denied {
-    /// The reason as it travels with messages.
+    /// Returns the reason code that is sent in messages.
     #[must_use]
     pub const fn reason(&self) -> Reason {
         match self {
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_say_what_to_do() {
+    fn refusals_include_advice() {
         let refusal = Refusal::from(Denied::HostNameTaken { name: "eu-1".to_owned(), node: NodeId(0xa) });
         assert_eq!(
             refusal.text,

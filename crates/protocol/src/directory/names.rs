@@ -8,25 +8,25 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
-/// What to start under a name.
+/// The actor to start under a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
     /// The type's name.
     pub type_name: Arc<str>,
     /// Its arguments.
     pub args: Vec<u8>,
-    /// How they are written.
+    /// The encoding of the arguments.
     pub codec: WireCodec,
-    /// What becomes of it, and where it may run.
+    /// Its policy.
     pub policy: Policy,
-    /// Only on this host, by name.
+    /// The name of the only host on which it may run.
     pub on: Option<String>,
-    /// Who is told of its end; [`Direct::NONE`] for nobody.
+    /// The parent, which is notified when the actor exits, or [`Direct::NONE`].
     pub parent: Direct,
 }
 
 impl Declaration {
-    /// Whether both would start the same actor; who is told of its end does not matter.
+    /// Returns whether both would start the same actor. The parent is ignored.
     #[must_use]
     pub fn same_actor(&self, other: &Self) -> bool {
         (&self.type_name, &self.args, self.codec, &self.policy, &self.on)
@@ -49,49 +49,49 @@ impl Declaration {
 pub struct NameRecord {
     /// The whole global name.
     pub name: Arc<str>,
-    /// What holds it.
+    /// The actor that holds it.
     pub declaration: Arc<Declaration>,
-    /// Where it stands.
+    /// Its state.
     pub state: NameState,
-    /// The holder's place; set exactly while starting and live.
+    /// The holder's location. It is set exactly while the name is starting or live.
     pub holder: Option<Direct>,
-    /// Where it is, was last, or is handed over to.
+    /// Its current or last host, or the host to which it is handed over.
     pub host: NodeId,
     /// The last grant.
     pub epoch: u64,
-    /// What is left of it if its start fails.
+    /// Determines what happens to the record if a start fails.
     pub proven: Proven,
 }
 
-/// Whether an actor may have run with what a name declares: then nobody but its user ends it, and a start that fails leaves the
-/// name dormant.
+/// Whether an actor may have run with a name's declaration. If so, only the user can free the name, and a failed start leaves it dormant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proven {
-    /// None has: a start that fails frees the name.
+    /// No actor has run, so a failed start frees the name.
     Never,
-    /// One has.
+    /// An actor has run with the current declaration.
     Now,
-    /// One has with this declaration, and was dormant when another one was created in its place. It is kept until that one runs.
+    /// An actor has run with this earlier declaration, and was dormant when another was created in its place. The declaration is kept until
+    /// the new actor runs.
     Before(Arc<Declaration>),
 }
 
-/// Where a name stands in its life.
+/// The lifecycle state of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NameState {
-    /// Granted; its actor is being started.
+    /// It is granted, and its actor is starting.
     Starting,
     /// Its actor runs.
     Live,
-    /// Stopped; the next message or creation starts it.
+    /// Its actor has stopped. The next message or creation starts it.
     Dormant,
-    /// Its host was lost; to be started elsewhere.
+    /// Its host was lost, so it has to be started elsewhere.
     Unplaced,
-    /// Its host stopped it in order, or cannot run it any more; to be started elsewhere. Nobody was lost.
+    /// Its host stopped it gracefully or can no longer run it, so it has to be started elsewhere. No host was lost.
     GivenUp,
 }
 
 impl NameState {
-    /// The word in lists.
+    /// Returns the state's name in lists.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -102,7 +102,7 @@ impl NameState {
         }
     }
 
-    /// Whether it is to be started on whatever host fits, without anybody asking for it.
+    /// Returns whether it has to be started on any suitable host, without waiting for a message.
     #[must_use]
     pub const fn is_unplaced(self) -> bool {
         matches!(self, Self::Unplaced | Self::GivenUp)

@@ -2,7 +2,7 @@
 
 use crate::{PROTOCOL_VERSION, limits::FRAME_BYTES_MAX};
 
-/// Why bytes are no frame. The peer's fault; its socket or stream is closed, nothing else.
+/// The reason why bytes are not a frame. The peer is at fault, so only its socket or stream is closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
@@ -12,12 +12,12 @@ pub enum FrameError {
         /// Its size.
         bytes: usize,
     },
-    /// The length field and the bytes differ.
+    /// The length field does not match the number of bytes.
     #[error("the frame declares a length of {says} bytes but has {is}")]
     Length {
-        /// What the length field says.
+        /// The value of the length field.
         says: usize,
-        /// What there is.
+        /// The actual length.
         is: usize,
     },
     /// Over [`FRAME_BYTES_MAX`].
@@ -26,7 +26,7 @@ pub enum FrameError {
         /// Its size.
         bytes: usize,
     },
-    /// Another protocol version, or no Odeon at all.
+    /// The peer uses another protocol version, or is not Odeon.
     #[error(
         "the peer uses protocol version {has}, but this process uses version {PROTOCOL_VERSION}. Run the same Odeon \
          version on both sides"
@@ -35,10 +35,10 @@ pub enum FrameError {
         /// The peer's version.
         has: u8,
     },
-    /// A number without a meaning.
+    /// A field has an unknown value.
     #[error("the frame's {field} has the unknown value {value}")]
     Unknown {
-        /// Which field.
+        /// The field.
         field: &'static str,
         /// Its value.
         value: u8,
@@ -46,7 +46,7 @@ pub enum FrameError {
     /// The extensions are malformed.
     #[error("the frame's extensions are malformed")]
     Extensions,
-    /// An extension that must be understood is not.
+    /// A critical extension is unknown.
     #[error("the frame requires extension {tag}, which this version of Odeon does not support")]
     Critical {
         /// Its tag.

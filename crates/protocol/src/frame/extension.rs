@@ -10,27 +10,27 @@ use bytes::{Buf, BytesMut};
 pub enum Extension<'a> {
     /// The global name of the receiver.
     To(&'a str),
-    /// The global name of the sender: what it shows as its own address.
+    /// The global name of the sender, which it uses as its own address.
     From(&'a str),
-    /// Where the answer goes instead of to `from` (a forwarded ask, or a `ReplyTo` that travels).
+    /// The receiver of the reply, instead of `from`. It is used for a forwarded ask, and for a `ReplyTo` that is sent to another process.
     ReplyTo {
         /// The asker.
         to: Direct,
         /// Its correlation.
         correlation: u64,
     },
-    /// Why a message came back or an ask failed.
+    /// Why a message was returned or an ask failed.
     Reason {
         /// The typed reason.
         reason: Reason,
-        /// In words, with what and where.
+        /// A human-readable description.
         text: &'a str,
     },
-    /// The message's name, where its type id is not known to the sender (JSON at the edges).
+    /// The message's name, if the sender does not know its type id. Clients that send JSON use it.
     Message(&'a str),
     /// The troupe through which the message came.
     Troupe(Direct),
-    /// The asks that wait for one another, outermost first: an ask to one of them is a cycle.
+    /// The asks that wait for one another, outermost first. Another ask to one of their actors would form a cycle.
     Chain(&'a [u8]),
     /// The receiver refuses a JSON body that has unknown fields.
     Strict,
@@ -46,7 +46,7 @@ const TAG_FROM: u8 = 2;
 const TAG_REPLY_TO: u8 = CRITICAL | 3;
 const TAG_REASON: u8 = 4;
 const TAG_MESSAGE: u8 = CRITICAL | 5;
-// 6 was to be of traces; nobody has sent it.
+// Tag 6 was reserved for traces, but has never been sent.
 const TAG_TROUPE: u8 = 7;
 const TAG_CHAIN: u8 = 8;
 const TAG_STRICT: u8 = 9;
@@ -87,7 +87,7 @@ impl<'a> Extension<'a> {
         }))
     }
 
-    /// Appends the extension to `out`. Texts are cut to [`EXTENSION_TEXT_BYTES_MAX`] at a character's border.
+    /// Appends the extension to `out`. Strings are truncated to [`EXTENSION_TEXT_BYTES_MAX`] at a character boundary.
     pub fn write(&self, out: &mut BytesMut) {
         let mut put = |tag: u8, parts: &[&[u8]]| {
             let [low, high] = (parts.iter().map(|part| part.len()).sum::<usize>() as u16).to_le_bytes();
@@ -127,7 +127,7 @@ fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(EXTENSION_TEXT_BYTES_MAX)]
 }
 
-/// Walks the extensions of a frame.
+/// An iterator over the extensions of a frame.
 #[derive(Clone, Debug)]
 pub struct Extensions<'a> {
     pub(super) rest: &'a [u8],
@@ -176,7 +176,7 @@ impl<'a> Extensions<'a> {
         })
     }
 
-    /// Why the message came back, if it did.
+    /// Returns why the message was returned, if it was.
     #[must_use]
     pub fn reason(self) -> Option<Reason> {
         self.flatten().find_map(|extension| match extension {
@@ -185,7 +185,7 @@ impl<'a> Extensions<'a> {
         })
     }
 
-    /// Who waits for the answer to an ask that was forwarded, and under which number.
+    /// Returns the original asker of a forwarded ask, and its correlation id.
     #[must_use]
     pub fn reply_to(self) -> Option<(Direct, u64)> {
         self.flatten().find_map(|extension| match extension {

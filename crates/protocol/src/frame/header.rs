@@ -14,24 +14,24 @@ use serde::{Deserialize, Serialize};
 pub const HEADER_BYTES: usize = 112;
 pub(super) const LENGTH_BYTES: usize = 4;
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Kind {
-    /// A message without an answer.
+    /// A message without a reply.
     Tell = 1,
     /// A message that is answered by `Reply` or `Failure` with the same correlation.
     Ask = 2,
     /// The answer to an ask; the body is the reply.
     Reply = 3,
-    /// The answer to an ask that failed; extension [`super::Extension::Reason`], the body is its text.
+    /// The error of a failed ask. It has a [`super::Extension::Reason`], and the body is the error's text.
     Failure = 4,
-    /// A message given back unhandled: body and type are the message's, `to` and `from` change
-    /// places, [`super::Extension::Reason`].
+    /// A message that is returned unhandled. It has the message's body and type, and a [`super::Extension::Reason`]. `to` and `from` are
+    /// swapped.
     Returned = 5,
-    /// So many messages of `flow` (in `correlation`), from number `sequence` on, are settled: their handlers have ended.
-    /// `from` is their receiver, `from_epoch` its epoch. With [`flags::MAY_HAVE_RUN`] they are lost instead: they went down
-    /// with that member of a troupe ([`super::Extension::Troupe`]).
+    /// Reports that `correlation` messages of `flow`, beginning with number `sequence`, are settled because their handlers have finished.
+    /// `from` is their receiver, and `from_epoch` its epoch. With [`flags::MAY_HAVE_RUN`], they were instead lost with that member of a
+    /// troupe ([`super::Extension::Troupe`]).
     Settled = 6,
     /// A lifecycle signal to an actor: the body is a [`crate::control::Signal`].
     Signal = 7,
@@ -68,14 +68,14 @@ impl Kind {
     }
 }
 
-/// Traffic that must not wait for other traffic.
+/// The traffic class of a frame, which keeps it from waiting behind other traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Class {
     /// Messages.
     #[default]
     Normal = 0,
-    /// Chunks of large frames, and what must not overtake any large frame.
+    /// Chunks of large frames, and frames that must not overtake any large frame.
     Bulk = 1,
     /// Settled reports, signals, control.
     Urgent = 2,
@@ -102,7 +102,7 @@ pub mod flags {
     pub const OPENS: u16 = 1;
     /// The message starts its actor if the actor is not running.
     pub const STARTS: u16 = 1 << 1;
-    /// A returned message or failure whose handler may have run; a settled report of messages that are lost.
+    /// On a returned message or a failure: the handler may have run. On a settled report: the messages are lost.
     pub const MAY_HAVE_RUN: u16 = 1 << 2;
     /// The message type allows a second run.
     pub const IDEMPOTENT: u16 = 1 << 3;
@@ -139,21 +139,21 @@ pub mod flags {
 /// The fixed part of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// What the frame is.
+    /// The kind of frame.
     pub kind: Kind,
-    /// What it may wait behind.
+    /// Its traffic class.
     pub class: Class,
-    /// How the body is written.
+    /// The encoding of the body.
     pub codec: Codec,
     /// Bits of [`flags`].
     pub flags: u16,
-    /// Milliseconds left; 0 for no limit.
+    /// The remaining time in milliseconds, or 0 for no limit.
     pub remaining_ms: u32,
-    /// The receiver; [`Direct::NONE`] where only [`super::Extension::To`] says it.
+    /// The receiver, or [`Direct::NONE`] if only [`super::Extension::To`] names it.
     pub to: Direct,
     /// The sender.
     pub from: Direct,
-    /// The epoch that the sender knows of the receiver; 0 for none.
+    /// The receiver's epoch as far as the sender knows it, or 0.
     pub to_epoch: u64,
     /// The sender's epoch; 0 for none.
     pub from_epoch: u64,
@@ -161,7 +161,7 @@ pub struct Header {
     pub flow: u32,
     /// The message's number in its flow, from 0.
     pub sequence: u32,
-    /// Binds an answer to its ask.
+    /// Matches a reply with its ask.
     pub correlation: u64,
     /// FNV-1a of the message's wire name.
     pub type_id: u64,
@@ -204,7 +204,7 @@ impl Header {
         is_lost.then(|| format!("odeon:{}, a member of a troupe, was lost with its process or host", self.from))
     }
 
-    /// How often agents have sent this frame on to another instance (0 to 15).
+    /// Returns how often agents have forwarded this frame to another instance (0 to 15).
     #[must_use]
     pub const fn bounced(&self) -> u16 {
         self.flags / flags::BOUNCED_LOW % 16
@@ -223,7 +223,7 @@ impl Header {
         let length = HEADER_BYTES - LENGTH_BYTES + extension_bytes + body_bytes;
         debug_assert!(length + LENGTH_BYTES <= FRAME_BYTES_MAX, "the frame exceeds its size limit");
         out.reserve(length + LENGTH_BYTES);
-        // Word by word, each with one store: a copy that reads across smaller stores just before waits for them all.
+        // Write whole words, because a copy that reads across several smaller recent stores has to wait for all of them.
         let halves = |low: u32, high: u32| u64::from(low) | u64::from(high) << 32;
         let small = u32::from_le_bytes([PROTOCOL_VERSION, self.kind as u8, self.class as u8, self.codec as u8]);
         let words = [
@@ -249,7 +249,8 @@ impl Header {
     /// Reads the header of a whole frame and the size of its extensions.
     ///
     /// # Errors
-    /// The frame is shorter than it says or than a header, of another protocol version, or holds unknown numbers.
+    /// Fails if the frame is shorter than its length field or than a header, has another protocol version, or has a field with an unknown
+    /// value.
     #[inline]
     pub fn read(frame: &[u8]) -> Result<(Self, usize), FrameError> {
         let Some(head) = frame.first_chunk::<HEADER_BYTES>() else {
@@ -318,7 +319,7 @@ pub(super) fn read_place(at: &mut &[u8]) -> Direct {
     Direct { node: NodeId(at.get_u64_le()), boot: Boot(at.get_u64_le()), serial: Serial(at.get_u64_le()) }
 }
 
-/// Says in a header that was written how many bytes follow it.
+/// Sets the length fields of a header that is already written.
 pub(super) fn set_lengths(header: &mut [u8], extension_bytes: usize, body_bytes: usize) {
     let length = HEADER_BYTES - LENGTH_BYTES + extension_bytes + body_bytes;
     header[..LENGTH_BYTES].copy_from_slice(&(length as u32).to_le_bytes());
@@ -344,7 +345,7 @@ pub fn to_of(frame: &[u8]) -> Option<Direct> {
     Some(read_place(&mut at))
 }
 
-/// Reads only what a whole frame is.
+/// Reads only the kind of a whole frame.
 #[must_use]
 pub fn kind_of(frame: &[u8]) -> Option<Kind> {
     Kind::from_wire(*frame.get(5)?)
@@ -362,11 +363,12 @@ pub fn is_bulk(frame: &[u8]) -> bool {
     frame.get(6) == Some(&(Class::Bulk as u8))
 }
 
-/// Lower bits of a flow's number that are the same for all flows of one sender to one receiver: they keep one order.
+/// The number of low bits of a flow's id that all flows from one sender to one receiver share. These flows are ordered together.
 pub const FLOW_ORDER_BITS: u32 = 26;
 
-/// A number that is the same for all frames that must keep their order: the messages of one flow, with the signal that
-/// follows them, or the answers to them; outside of flows what goes from one place to another. Others may have the same by chance.
+/// Returns a number that is the same for all frames that must stay in order. These are the messages of one flow with the signal that
+/// follows them, or the replies to them. Outside of flows, they are the frames from one location to another. Unrelated frames may have the
+/// same number by chance.
 #[must_use]
 pub fn order_of(frame: &[u8]) -> u64 {
     let word = |at: usize| frame.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes);

@@ -47,7 +47,7 @@ pub use splitter::{SLACK_BYTES, Splitter};
 use crate::{address::Direct, limits::EXTENSION_BYTES_MAX, reason::Reason};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// A whole frame: header read, extensions and body as the bytes they came in.
+/// A whole frame. Its header is parsed, and its extensions and body are still the received bytes.
 #[derive(Clone, Debug)]
 pub struct Frame {
     /// The fixed part.
@@ -57,17 +57,17 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Reads a whole frame, as [`Splitter`] cut it.
+    /// Parses a whole frame, such as one that [`Splitter`] returns.
     ///
     /// # Errors
-    /// As [`Header::read`].
+    /// Fails like [`Header::read`].
     #[inline]
     pub fn read(bytes: Bytes) -> Result<Self, FrameError> {
         let (header, extension_bytes) = Header::read(&bytes)?;
         Ok(Self { header, bytes, extension_bytes })
     }
 
-    /// Makes a frame.
+    /// Creates a frame.
     #[must_use]
     pub fn new(header: Header, extensions: &[Extension<'_>], body: &[u8]) -> Self {
         let mut bytes = BytesMut::with_capacity(HEADER_BYTES + body.len() + 32);
@@ -75,13 +75,13 @@ impl Frame {
         Self { header, bytes: bytes.freeze(), extension_bytes }
     }
 
-    /// The frame as it travels.
+    /// Returns the frame's wire form.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The frame as it travels, and nothing else of it.
+    /// Converts the frame into its wire form.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.bytes
@@ -93,13 +93,13 @@ impl Frame {
         self.bytes.slice(HEADER_BYTES + self.extension_bytes..)
     }
 
-    /// The body, where it lies.
+    /// Borrows the body.
     #[must_use]
     pub fn body_slice(&self) -> &[u8] {
         &self.bytes[HEADER_BYTES + self.extension_bytes..]
     }
 
-    /// The known extensions in order; ends at the first malformed one with its error.
+    /// Returns the known extensions in order. The first malformed one ends the iteration with an error.
     pub fn extensions(&self) -> Extensions<'_> {
         Extensions { rest: &self.bytes[HEADER_BYTES..HEADER_BYTES + self.extension_bytes] }
     }
@@ -110,7 +110,7 @@ impl Frame {
         self.extensions().to_name()
     }
 
-    /// The message's name, where the frame says it in place of a type id.
+    /// Returns the message's name, if the frame has it instead of a type id.
     #[must_use]
     pub fn message_name(&self) -> Option<&str> {
         self.extensions().flatten().find_map(|extension| match extension {
@@ -125,7 +125,7 @@ impl Frame {
         self.extensions().troupe()
     }
 
-    /// Who waits for the answer to an ask that was forwarded, and under which number.
+    /// Returns the original asker of a forwarded ask, and its correlation id.
     #[must_use]
     pub fn reply_to(&self) -> Option<(Direct, u64)> {
         self.extensions().reply_to()
@@ -140,7 +140,7 @@ impl Frame {
         })
     }
 
-    /// The reason of a `Returned` or `Failure` frame, with its words.
+    /// Returns the reason and the text of a `Returned` or `Failure` frame.
     #[must_use]
     pub fn reason(&self) -> Option<(Reason, &str)> {
         self.extensions().flatten().find_map(|extension| match extension {
@@ -160,7 +160,7 @@ impl Frame {
     }
 }
 
-/// The extensions of a whole frame, where it lies; none of what is no frame.
+/// Borrows the extensions of a whole frame. There are none if the bytes are not a frame.
 #[must_use]
 pub fn extensions_of(frame: &[u8]) -> Extensions<'_> {
     let bytes = frame.get(10..12).map_or(0, |bytes| usize::from(u16::from_le_bytes([bytes[0], bytes[1]])));
@@ -169,14 +169,14 @@ pub fn extensions_of(frame: &[u8]) -> Extensions<'_> {
 
 /// Appends a whole frame to `out`; returns the bytes of its extensions.
 ///
-/// Extensions that do not fit into [`EXTENSION_BYTES_MAX`] are left out; those that an honest process writes always fit.
+/// Extensions that exceed [`EXTENSION_BYTES_MAX`] are left out. Those of a well-behaved process always fit.
 pub fn write(out: &mut BytesMut, header: &Header, extensions: &[Extension<'_>], body: &[u8]) -> usize {
     let extension_bytes = begin(out, header, extensions, body.len());
     out.extend_from_slice(body);
     extension_bytes
 }
 
-/// As [`write()`], but for the body of so many bytes: it has to follow.
+/// Does the same as [`write()`] without the body. The caller has to append `body_bytes` bytes.
 pub fn begin(out: &mut BytesMut, header: &Header, extensions: &[Extension<'_>], body_bytes: usize) -> usize {
     let start = out.len();
     if extensions.is_empty() {

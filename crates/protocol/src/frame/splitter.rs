@@ -4,8 +4,8 @@ use super::{FrameError, HEADER_BYTES, header::LENGTH_BYTES};
 use crate::{PROTOCOL_VERSION, limits::FRAME_BYTES_MAX};
 use bytes::BytesMut;
 
-/// After so many bytes of a frame it is believed to come, and memory is reserved for all of it.
-const BELIEVED_BYTES: usize = 1 << 20;
+/// Memory for a whole frame is reserved only after this many of its bytes have arrived.
+const RESERVE_AFTER_BYTES: usize = 1 << 20;
 /// Extra capacity, so that the next read has room for the next frame's first bytes.
 pub const SLACK_BYTES: usize = 256 << 10;
 
@@ -13,7 +13,7 @@ pub const SLACK_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct Splitter {
     buffer: BytesMut,
-    /// Where memory for large frames comes from.
+    /// Allocates the memory for large frames.
     memory: fn(usize) -> BytesMut,
 }
 
@@ -24,21 +24,21 @@ impl Default for Splitter {
 }
 
 impl Splitter {
-    /// One that takes the memory for frames of more than 1 MiB from there; it has to have the capacity asked for.
+    /// Creates a splitter that calls `memory` for frames of more than 1 MiB. The result must have the requested capacity.
     #[must_use]
     pub fn with_memory(memory: fn(usize) -> BytesMut) -> Self {
         Self { buffer: BytesMut::new(), memory }
     }
 
-    /// Where the next bytes are read into.
+    /// Returns the buffer into which the next bytes are read.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// The next whole frame, or nothing until more bytes have come.
+    /// Returns the next whole frame, or `None` until more bytes have arrived.
     ///
     /// # Errors
-    /// The length is impossible or the version another: the stream cannot go on and its socket is to be closed.
+    /// Fails if the length is impossible or the protocol version differs. The stream cannot continue, so its socket must be closed.
     #[inline]
     pub fn next_frame(&mut self) -> Result<Option<BytesMut>, FrameError> {
         let Some(head) = self.buffer.get(..LENGTH_BYTES + 1) else { return Ok(None) };
@@ -54,10 +54,10 @@ impl Splitter {
         }
         if self.buffer.len() < length {
             let (missing, has) = (length - self.buffer.len(), self.buffer.len());
-            if has < BELIEVED_BYTES {
-                self.buffer.reserve(missing.min(BELIEVED_BYTES));
+            if has < RESERVE_AFTER_BYTES {
+                self.buffer.reserve(missing.min(RESERVE_AFTER_BYTES));
             } else if self.buffer.capacity() < length {
-                // In one step: growing by and by would copy it several times over.
+                // Grow in one step, because growing gradually would copy the bytes several times.
                 let begun = std::mem::replace(&mut self.buffer, (self.memory)(length + SLACK_BYTES));
                 self.buffer.extend_from_slice(&begun);
             }

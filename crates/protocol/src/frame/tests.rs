@@ -36,7 +36,7 @@ fn golden_vector() {
 }
 
 #[test]
-fn a_frame_is_read_back() {
+fn frames_round_trip() {
     let extensions = [
         Extension::To("poll.question/pizza"),
         Extension::From("poll.cast/cast"),

@@ -43,19 +43,19 @@ pub use tree::{FieldDefault, Plain, Shape, ShapeField, tag};
 use crate::{control::encode, limits::ARGS_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
-/// Before arguments that carry their shape. No number, length or variant of postcard begins so.
+/// The prefix of arguments that include their shape. No number, length or variant of postcard begins with these bytes.
 const SHAPED: &[u8] = b"\x80\x00odeon";
 
-/// What a fingerprint stands for.
+/// A shape with its fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedShape {
-    /// As frames have it.
+    /// The fingerprint, as it appears in frames.
     pub fingerprint: u64,
     /// The names and types of the fields.
     pub shape: Vec<u8>,
 }
 
-/// An actor's arguments with their shape; as they are if they are empty, or both would be over the limit.
+/// Prefixes an actor's arguments with their shape. They stay unchanged if they are empty, or if the result would exceed the limit.
 #[must_use]
 pub fn shaped_args(shape: &[u8], value: Vec<u8>) -> Vec<u8> {
     let shaped = [SHAPED, &encode(&shape), &value].concat();
@@ -69,7 +69,7 @@ pub fn split_args(args: &[u8]) -> (Option<&[u8]>, &[u8]) {
     shaped.map_or((None, args), |(shape, value)| (Some(shape), value))
 }
 
-/// Takes the shape off arguments, for a process or agent that knows of none.
+/// Removes the shape from arguments, for a process or agent that does not support shapes.
 pub fn strip_shape(args: &mut Vec<u8>) {
     let value = split_args(args).1.len();
     args.drain(..args.len() - value);

@@ -15,7 +15,7 @@ use std::{fmt::Display, marker::PhantomData, slice};
 /// The bytes that are left to be read.
 pub type Postcard<'de> = PostcardReader<'de, Slice<'de>>;
 
-/// Why a value does not fit, in words.
+/// The reason why a value is incompatible with its reader.
 pub type Unfit = Error;
 
 /// Wraps another error.
@@ -31,7 +31,7 @@ pub fn next<'de, T: Deserialize<'de>>(from: &mut Postcard<'de>) -> Result<T, Unf
     T::deserialize(from).map_err(unfit)
 }
 
-/// Of a list or a map. Items may take no bytes, so that the bytes' end would not bound it.
+/// Reads the length of a list or a map. It has its own limit, because items may take no bytes.
 pub(super) fn length(from: &mut Postcard<'_>) -> Result<usize, Unfit> {
     Some(next(from)?).filter(|length| *length <= BODY_BYTES_MAX).ok_or_else(|| unfit("a list is too long"))
 }
@@ -40,7 +40,7 @@ impl Conversion {
     /// Reads a value that takes all of these bytes.
     ///
     /// # Errors
-    /// The value does not fit the reader's type.
+    /// Fails if the value is incompatible with the reader's type.
     pub fn read<'de, T: Deserialize<'de>>(&'de self, bytes: &'de [u8]) -> Result<T, Unfit> {
         self.read_seed(PhantomData, bytes)
     }
@@ -48,7 +48,7 @@ impl Conversion {
     /// Does the same as [`Self::read`], for a type that is known only at run time.
     ///
     /// # Errors
-    /// The value does not fit the reader's type.
+    /// Fails if the value is incompatible with the reader's type.
     pub fn read_seed<'de, T: DeserializeSeed<'de>>(&'de self, seed: T, bytes: &'de [u8]) -> Result<T::Value, Unfit> {
         let mut from = Postcard::from_bytes(bytes);
         if let Self::Leading(leading) = self {
@@ -75,7 +75,7 @@ impl Conversion {
     }
 }
 
-/// Passes over the next value.
+/// Skips the next value.
 pub(super) fn skip(shape: &Shape, from: &mut Postcard<'_>) -> Result<(), Unfit> {
     let many = |count: u64, items: &[&Shape], from: &mut Postcard<'_>| {
         let count = if items.iter().all(|item| item.is_empty()) { 0 } else { count };
@@ -87,7 +87,7 @@ pub(super) fn skip(shape: &Shape, from: &mut Postcard<'_>) -> Result<(), Unfit> 
         Shape::Plain(Plain::F32) => next::<f32>(from).map(drop),
         Shape::Plain(Plain::F64) => next::<f64>(from).map(drop),
         Shape::Plain(Plain::Char | Plain::Text | Plain::Json) => next::<&[u8]>(from).map(drop),
-        // All other numbers say themselves how long they are.
+        // All other numbers are varints, which encode their own length.
         Shape::Plain(_) => next::<u128>(from).map(drop),
         Shape::Option(inner) => many(next::<bool>(from)?.into(), &[inner], from),
         Shape::List(item) => many(next(from)?, &[item], from),
@@ -131,7 +131,7 @@ struct ConvertedValue<'a, 'de> {
     from: &'a mut Postcard<'de>,
 }
 
-/// What an option holds.
+/// The content of an option.
 struct HeldValue<V>(V);
 
 impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for HeldValue<V> {
@@ -249,7 +249,7 @@ impl<'de> MapAccess<'de> for ConvertedEntries<'_, 'de> {
     }
 }
 
-/// Serde is told each field by its place, so that what it calls the field does not matter.
+/// Passes each field to serde by its index, so that the reader's name for the field does not matter.
 struct ConvertedFields<'a, 'de> {
     steps: &'de [FieldStep],
     /// It is empty except for the standard library's structs, which know their fields only by name.

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_read_back_and_damage_is_detected() {
+    fn fields_round_trip_and_damage_is_detected() {
         let plain = SavedField { name: "a".into(), aliases: Vec::new(), shape: vec![2], value: vec![7] };
         let renamed = SavedField { name: "b".into(), aliases: vec!["d".into(), "c".into()], ..plain.clone() };
         let mut bytes = Vec::new();

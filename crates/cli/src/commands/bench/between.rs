@@ -221,7 +221,7 @@ async fn wait_for_replicas(client: &AgentClient, count: usize) -> CommandOutcome
 }
 
 /// Returns the arguments that create an anonymous actor of this type.
-pub(super) fn nameless(type_name: &str) -> CreateArgs {
+pub(super) fn anonymous(type_name: &str) -> CreateArgs {
     CreateArgs {
         type_name: type_name.to_owned(),
         args: None,
@@ -236,7 +236,7 @@ pub(super) fn nameless(type_name: &str) -> CreateArgs {
 /// gossip.
 async fn driver(client: &AgentClient, layout: Layout) -> Result<String, CommandFailure> {
     let (type_name, trial) = layout.driver_and_trial();
-    let args = nameless(type_name);
+    let args = anonymous(type_name);
     let deadline = Instant::now() + KNOWN_WAIT;
     let mut driver = None;
     loop {

@@ -1,6 +1,6 @@
 //! Benchmarks asks over HTTP, as a web server or a script would send them to an agent.
 
-use super::between::nameless;
+use super::between::anonymous;
 use crate::{client::AgentClient, failure::CommandFailure};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
@@ -15,7 +15,7 @@ const CONNECTIONS: usize = 32;
 
 /// Asks an echo through the HTTP interface at `agent` for `length`.
 pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duration) -> Result<Value, CommandFailure> {
-    let echo = client.create(&nameless("bench.echo"), None).await?.address;
+    let echo = client.create(&anonymous("bench.echo"), None).await?.address;
     let path = format!("/v1/ask/{}/Ping", echo.replace(':', "%3A"));
     let from = Instant::now();
     let mut asking = JoinSet::new();

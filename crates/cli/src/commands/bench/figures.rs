@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_stands_between_the_extremes() {
+    fn the_median_is_between_the_extremes() {
         let figure = Figure::of("host.ask", "p50", "µs", vec![50.0, 40.0, 60.0]);
         assert_eq!(figure.json()["value"], 50.0);
         let again = Figure::from_json(&figure.json()).expect("what was written");
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn processes_are_runs_of_their_medians() {
+    fn the_median_of_each_process_counts_as_one_run() {
         let one = |value| Figure::of("local.idle", "memory", "B", vec![value]);
         let merged = Figure::merged(vec![one(3.0), one(1.0), one(2.0)]).expect("three");
         assert_eq!((merged.value(), merged.runs), (2.0, 3));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_run_is_read_and_stands_beside() {
+    fn an_earlier_run_is_parsed_and_compared() {
         let folder = tempfile::tempdir().expect("a folder");
         let (file, earlier) = (folder.path().join("before.json"), Figure::of("host.ask", "p50", "µs", vec![80.0]));
         std::fs::write(&file, format!("\u{feff}{}", Value::Array(vec![earlier.json()]))).expect("written");

@@ -107,7 +107,7 @@ const PATHS: [Path; 34] = [
 
 /// Measures the wanted paths, or all, and prints the figures.
 pub(crate) async fn run(args: BenchArgs, as_json: bool) -> CommandOutcome {
-    let paths = wanted(&args.paths)?;
+    let paths = selected_paths(&args.paths)?;
     let before = args.compare.as_deref().map(figures::read).transpose()?.unwrap_or_default();
     if args.here {
         return inside::here(&paths, args.seconds).await;
@@ -127,7 +127,7 @@ pub(crate) async fn run(args: BenchArgs, as_json: bool) -> CommandOutcome {
     ended
 }
 
-fn wanted(names: &[String]) -> Result<Vec<Path>, CommandFailure> {
+fn selected_paths(names: &[String]) -> Result<Vec<Path>, CommandFailure> {
     if let Some(unknown) = names.iter().find(|name| !PATHS.iter().any(|path| path.is_named(name))) {
         let known: Vec<_> = PATHS.iter().map(|path| path.name()).collect();
         return Err(CommandFailure::usage(format!(
@@ -167,10 +167,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_named_alone_or_by_its_group() {
+    fn benchmarks_are_selected_by_name_or_by_group() {
         let names = |wanted_names: &[&str]| {
             let wanted_names: Vec<_> = wanted_names.iter().map(|name| (*name).to_owned()).collect();
-            wanted(&wanted_names).map(|paths| paths.into_iter().map(Path::name).collect::<Vec<_>>())
+            selected_paths(&wanted_names).map(|paths| paths.into_iter().map(Path::name).collect::<Vec<_>>())
         };
         assert_eq!(names(&["hosts.ask"]).expect("known"), ["hosts.ask"]);
         assert!(names(&["host"]).expect("known").iter().all(|name| name.starts_with("host.")));

@@ -1,7 +1,7 @@
 //! Kills a host while responses are being posted. It then waits until every question of that host can be queried through every surviving
 //! host, and has a higher epoch and its tally.
 
-use super::{Demo, MEANWHILE, is_of, responses_to, stream::Stream};
+use super::{Demo, QUESTION_DURING_KILL, is_of, responses_to, stream::Stream};
 use crate::failure::{CommandFailure, CommandOutcome, ExitStatus};
 use odeon_protocol::api::{NameRow, request};
 use poll::client::{Analytics, Client};
@@ -24,7 +24,7 @@ pub(super) async fn kill_one(demo: &mut Demo) -> CommandOutcome {
     let index = index.ok_or_else(|| CommandFailure::failed(format!("demo: {victim} is not one of the hosts")))?;
     let mut host = demo.hosts.all.remove(index);
     let pid = host.pid().unwrap_or_default();
-    let responses = responses_to(MEANWHILE)?;
+    let responses = responses_to(QUESTION_DURING_KILL)?;
     demo.say(&format!("posting {} more responses to the other hosts", responses.len()));
     let stream = Stream::start(&demo.urls(), responses);
     stream.half().await;
@@ -32,7 +32,7 @@ pub(super) async fn kill_one(demo: &mut Demo) -> CommandOutcome {
     let killed = Instant::now();
     host.kill().await;
     let took = until_answered(demo, &questions, killed).await?;
-    until_missed(demo, &victim, killed).await?;
+    until_links_closed(demo, &victim, killed).await?;
     let streamed = stream.end().await?;
     demo.settle(&streamed).await;
     demo.say(&format!(
@@ -84,7 +84,7 @@ async fn until_answered(demo: &Demo, questions: &Questions, killed: Instant) -> 
     loop {
         let mut left = Vec::new();
         for (url, key) in pending {
-            let is_counting = is_of(MEANWHILE, &key);
+            let is_counting = is_of(QUESTION_DURING_KILL, &key);
             let is_right = |seen: &Analytics| {
                 let wanted = demo.expected.get(&key);
                 wanted.is_none_or(|wanted| wanted == seen || is_counting && seen.total >= wanted.total)
@@ -114,7 +114,7 @@ async fn until_answered(demo: &Demo, questions: &Questions, killed: Instant) -> 
 
 /// Waits until the survivors have closed their links to the killed host. Until then, a message to a troupe member on that host gets no
 /// reply, and its sender cannot know whether it was handled.
-async fn until_missed(demo: &Demo, victim: &str, killed: Instant) -> CommandOutcome {
+async fn until_links_closed(demo: &Demo, victim: &str, killed: Instant) -> CommandOutcome {
     for host in &demo.hosts.all {
         let client = host.client().await?;
         loop {

@@ -31,9 +31,9 @@ use tempfile::TempDir;
 /// The number of polls into which the survey is split.
 const POLLS: usize = 504;
 /// The question whose responses are posted again while a host is killed.
-const MEANWHILE: &str = "PID";
+const QUESTION_DURING_KILL: &str = "PID";
 /// The question whose responses are posted again after the failover.
-const AGAIN: &str = "vote";
+const QUESTION_AFTER_FAILOVER: &str = "vote";
 
 /// The state that the steps of the demo share.
 struct Demo {
@@ -79,7 +79,7 @@ async fn perform(args: &DemoArgs, root: &Path) -> Result<Demo, CommandFailure> {
     demo.report.mismatches = demo.compare().await;
     failover::kill_one(&mut demo).await?;
     demo.report.mismatches_after_kill = demo.compare().await;
-    demo.once_more().await?;
+    demo.post_again().await?;
     demo.report.mismatches_after_kill += demo.compare().await;
     demo.report.counted = demo.counted().await;
     Ok(demo)
@@ -172,11 +172,11 @@ impl Demo {
     }
 
     /// Posts the answers to one question again, and expects its polls doubled.
-    async fn once_more(&mut self) -> CommandOutcome {
-        let again = responses_to(AGAIN)?;
+    async fn post_again(&mut self) -> CommandOutcome {
+        let again = responses_to(QUESTION_AFTER_FAILOVER)?;
         self.say(&format!("posting {} more responses to the surviving hosts", again.len()));
         let posted = self.post(again).await?;
-        for poll in self.expected.values_mut().filter(|poll| is_of(AGAIN, &poll.question)) {
+        for poll in self.expected.values_mut().filter(|poll| is_of(QUESTION_AFTER_FAILOVER, &poll.question)) {
             double(poll);
         }
         self.report.sent_after_kill = posted.accepted;
@@ -188,7 +188,7 @@ impl Demo {
     /// outcome.
     async fn settle(&mut self, streamed: &Streamed) {
         let mut client = Client::new(&self.urls(), 0).patience(Duration::from_secs(10));
-        for poll in self.expected.values_mut().filter(|poll| is_of(MEANWHILE, &poll.question)) {
+        for poll in self.expected.values_mut().filter(|poll| is_of(QUESTION_DURING_KILL, &poll.question)) {
             let (least, most) = streamed.bounds(poll);
             let before = poll.total;
             let seen = client.analytics(&poll.question).await.ok().flatten().unwrap_or_default();

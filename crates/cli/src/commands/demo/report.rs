@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_match_is_a_failure() {
+    fn any_mismatch_is_a_failure() {
         let fine = DemoReport { sent: 3, counted: 3, ..DemoReport::default() };
         assert!(fine.failure().is_none());
         assert!(DemoReport { counted: 2, sent: 3, ..DemoReport::default() }.failure().is_some());

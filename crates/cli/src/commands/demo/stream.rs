@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_answered_is_there_and_nothing_that_was_not_sent() {
+    fn tallies_include_all_accepted_and_only_sent_responses() {
         let response = |answer: &str| Response {
             question: "q".into(),
             answer: answer.into(),

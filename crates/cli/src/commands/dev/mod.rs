@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_capability_is_of_all_hosts_or_of_one() {
+    fn a_capability_applies_to_all_hosts_or_to_one() {
         assert_eq!(capability("gpu=2", 3).unwrap(), (None, "gpu=2".to_owned()));
         assert_eq!(capability("h2:archive=true", 3).unwrap(), (Some(2), "archive=true".to_owned()));
         assert_eq!(capability("url=http://x", 3).unwrap(), (None, "url=http://x".to_owned()));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_stays_one_word_whatever_it_holds() {
+    fn a_path_with_spaces_and_quotes_stays_one_word() {
         let path = "/srv/My \"best\" project's\\x/w";
         let command = odeon_node::WorkerCommand::parse(&format!("{} --fast", one_word(path))).unwrap();
         assert_eq!((command.path.to_str(), &command.args[..]), (Some(path), &["--fast".to_owned()][..]));

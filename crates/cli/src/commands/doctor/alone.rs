@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_an_agent_it_is_said_how_to_start_one() {
+    async fn a_missing_agent_comes_with_advice_on_starting_one() {
         let dir = tempfile::tempdir().unwrap();
         let failure = CommandFailure::new(ExitStatus::NoAgent, "no agent listens here");
         let findings = look(&failure, &dir.path().join("agent.sock")).await;

@@ -58,7 +58,7 @@ fn host(host: &HostReport, is_led: bool) -> Option<Finding> {
         let fork = of_fork(name);
         return Some(Finding::look("fork", format!("{}. {}", fork.cause, fork.remedy)));
     }
-    let why = host.silence.as_ref().map(|silence| format!(" ({})", told(silence))).unwrap_or_default();
+    let why = host.silence.as_ref().map(|silence| format!(" ({})", describe_silence(silence))).unwrap_or_default();
     let advice = match state.as_str() {
         "draining" => "It accepts no new actors until you run `odeon undrain` or restart its agent".to_owned(),
         "joining" => "It has not been heard from yet. Wait, or check its agent's log".to_owned(),
@@ -74,7 +74,7 @@ fn host(host: &HostReport, is_led: bool) -> Option<Finding> {
 }
 
 /// Describes why a host does not respond, for example `no reply within 5s; 3 failed dials in the last 12 s`.
-fn told(silence: &Silence) -> String {
+fn describe_silence(silence: &Silence) -> String {
     match silence.dials {
         0 => silence.why.clone(),
         dials => {
@@ -145,7 +145,7 @@ fn answering(answer: &[&HostReport], asked: usize, not_asked: usize) -> String {
 }
 
 fn seen(host: &HostReport) -> String {
-    let why = host.silence.as_ref().map_or_else(String::new, told);
+    let why = host.silence.as_ref().map_or_else(String::new, describe_silence);
     format!("{} at {} does not respond ({why})", host.name, host.address)
 }
 

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_that_starts_again_and_again_is_a_finding() {
+    fn a_crash_looping_worker_is_reported() {
         let fine = WorkerRow { state: "running".into(), restarts: 1, ..WorkerRow::default() };
         let bad = WorkerRow { restarts: 3, why: Some("it ended before it said hello".into()), ..WorkerRow::default() };
         assert!(workers(&[]).is_empty());

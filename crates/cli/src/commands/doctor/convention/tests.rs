@@ -65,7 +65,7 @@ fn text_of(facts: &DoctorFacts, what: &str) -> String {
 }
 
 #[test]
-fn a_healthy_host_has_nothing_to_look_at() {
+fn a_healthy_host_has_no_problems() {
     check(&facts(), &[]);
     assert_eq!(text_of(&facts(), "udp"), "2 of 2 other hosts responded: h2, h3");
     assert_eq!(text_of(&facts(), "advertised address"), "h1:7400 is reachable (dialled from a new port by h2, h3)");
@@ -74,7 +74,7 @@ fn a_healthy_host_has_nothing_to_look_at() {
 }
 
 #[test]
-fn a_host_alone_has_nothing_to_look_at() {
+fn a_single_host_has_no_problems() {
     let alone = DoctorFacts { hosts: Vec::new(), dialled_back: Vec::new(), ..facts() };
     check(&alone, &[]);
     assert_eq!(text_of(&alone, "advertised address"), "h1:7400 was not tested (no other host is available to dial it)");
@@ -105,13 +105,13 @@ fn other_states_have_their_advice() {
 }
 
 #[test]
-fn a_host_that_is_up_and_silent_here_is_behind_a_wall() {
+fn a_host_that_is_up_but_unreachable_suggests_a_firewall() {
     let facts = DoctorFacts { hosts: vec![well("h2"), silent("h3", "up")], ..facts() };
     check(&facts, &[("udp", &["h3 at h3:7400", "reported as up", "UDP is blocked between the two", "--advertise"])]);
 }
 
 #[test]
-fn if_nobody_answers_the_wall_is_here() {
+fn no_reply_from_any_host_suggests_a_local_firewall() {
     let facts = DoctorFacts { hosts: vec![silent("h2", "up"), silent("h3", "suspect")], ..facts() };
     check(
         &facts,
@@ -136,7 +136,7 @@ fn hosts_that_were_not_asked_are_counted() {
 }
 
 #[test]
-fn an_advertised_address_that_leads_nowhere() {
+fn an_unreachable_advertised_address_is_reported() {
     let fails = |by| dialled(by, Some("no reply within 2s"));
     let parts = ["h2 dialled h1:7400: no reply within 2s", "Allow incoming UDP to 0.0.0.0:7400", "--advertise"];
     let some = DoctorFacts { dialled_back: vec![fails("h2"), dialled("h3", None)], ..facts() };
@@ -156,7 +156,7 @@ fn a_dial_that_was_not_made_proves_nothing() {
 }
 
 #[test]
-fn clocks_that_differ_are_told_with_their_side() {
+fn clock_skew_is_reported_with_its_direction() {
     let with = |ahead_us, round_trip_us| {
         let clock = Some(ClockReport { ahead_us, round_trip_us });
         DoctorFacts { hosts: vec![well("h2"), HostReport { clock, ..well("h3") }], ..facts() }
@@ -172,21 +172,21 @@ fn clocks_that_differ_are_told_with_their_side() {
 }
 
 #[test]
-fn versions_that_differ_are_told() {
+fn differing_versions_are_reported() {
     let newer = HostReport { version: Some("0.2.0".into()), feature_level: Some(2), ..well("h3") };
     let parts = ["Odeon 0.1.0 (feature level 1) on h1, h2;", "Odeon 0.2.0 (feature level 2) on h3.", "upgrade"];
     check(&DoctorFacts { hosts: vec![well("h2"), newer], ..facts() }, &[("versions", &parts)]);
 }
 
 #[test]
-fn a_host_that_does_not_know_the_question_runs_something_older() {
+fn a_host_that_does_not_know_the_request_runs_an_older_release() {
     let older = HostReport { version: None, feature_level: None, clock: None, ..well("h3") };
     let parts = ["Odeon 0.1.0 (feature level 1) on h1, h2;", "unknown on h3 (an older release", "upgrade"];
     check(&DoctorFacts { hosts: vec![well("h2"), older], ..facts() }, &[("versions", &parts)]);
 }
 
 #[test]
-fn states_on_one_disk_are_worth_a_look() {
+fn states_on_a_single_disk_are_reported() {
     let kept_on =
         |hosts: &[&str]| DoctorFacts { state_hosts: hosts.iter().map(ToString::to_string).collect(), ..facts() };
     check(&kept_on(&["h1", "h2", "h3"]), &[]);
