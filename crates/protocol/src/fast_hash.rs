@@ -1,57 +1,35 @@
-//! A fast hash for tables whose keys are chosen by an agent or its processes, such as serials, blocks, places, flows and correlation ids.
+//! Fast hashes for tables whose keys are chosen by an agent or its processes, such as serials, blocks, places, flows and correlation ids.
 //!
-//! It multiplies and rotates, like the hash of rustc's own tables. Do not use it for untrusted keys.
+//! Do not use them for untrusted keys. Their values may change with `rustc-hash`, so they must not be stored or sent.
 
-use std::hash::{BuildHasherDefault, Hasher};
+use std::{
+    fmt,
+    hash::{BuildHasherDefault, Hasher},
+};
+
+pub use rustc_hash::FxHasher as FastHasher;
 
 /// For `HashMap<K, V, FastHash>`.
 pub type FastHash = BuildHasherDefault<FastHasher>;
 
-const FACTOR: u64 = 0xf135_7aea_2e62_a9c5;
-
-/// One hash in the making.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct FastHasher(u64);
-
-impl Hasher for FastHasher {
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.write_u64(u64::from_le_bytes(word));
-        }
-    }
-
-    #[inline]
-    fn write_u32(&mut self, word: u32) {
-        self.write_u64(u64::from(word));
-    }
-
-    #[inline]
-    fn write_u64(&mut self, word: u64) {
-        self.0 = (self.0.rotate_left(5) ^ word).wrapping_mul(FACTOR);
-    }
-
-    #[inline]
-    fn finish(&self) -> u64 {
-        // The tables take the top bits and the bottom ones.
-        self.0 ^ self.0.rotate_left(26)
-    }
-}
-
-/// For tables whose keys end in a number that counts up, such as serials and correlations: neighbours come and go together, so they lie
-/// together. A large table then costs a miss of the cache for every few keys instead of each.
+/// For tables whose keys end in a counter, such as serials and correlation ids. Consecutive keys are used at about the same time, so this
+/// hash puts them into adjacent buckets. A large table then has one cache miss for several keys instead of one for each.
 pub type CountingHash = BuildHasherDefault<CountingHasher>;
 
-/// Numbers that lie together. Fewer than a table looks through at once, so that it still finds room beside them.
+/// How many consecutive keys are adjacent. It is less than a table probes at once, so that the table still finds free buckets beside them.
 const NEIGHBOURS: u64 = 8;
 
 /// See [`CountingHash`].
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct CountingHasher {
     before: FastHasher,
     last: u64,
+}
+
+impl fmt::Debug for CountingHasher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CountingHasher").finish_non_exhaustive()
+    }
 }
 
 impl Hasher for CountingHasher {
@@ -67,9 +45,9 @@ impl Hasher for CountingHasher {
 
     #[inline]
     fn finish(&self) -> u64 {
-        let (mut together, within) = (self.before, self.last % NEIGHBOURS);
+        let (mut together, within) = (self.before.clone(), self.last % NEIGHBOURS);
         together.write_u64(self.last / NEIGHBOURS);
-        // The bottom bits say where a key lies, the top ones tell it from those beside it.
+        // The low bits select the bucket, and the high bits distinguish a key from its neighbours.
         (together.finish() / NEIGHBOURS * NEIGHBOURS + within) ^ within.rotate_right(NEIGHBOURS.ilog2())
     }
 }
@@ -80,7 +58,7 @@ mod tests {
     use std::{collections::BTreeSet, hash::BuildHasher};
 
     #[test]
-    fn neighbours_lie_together_and_numbers_of_any_step_spread_over_a_table() {
+    fn consecutive_keys_are_adjacent_and_any_stride_spreads_over_a_table() {
         const BUCKETS: u64 = 1 << 12;
         let hash = |number: u64| CountingHash::default().hash_one(number);
         let first = 1 << 40;
