@@ -44,7 +44,7 @@ const ARROWS: [(&str, &[&str]); 20] = [
     ("poll", &["odeon"]),
     ("probe", &["odeon"]),
     ("shop", &["odeon"]),
-    ("odeon-cli", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll", "probe"]),
+    ("odeon-cli", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll"]),
     (
         "odeon-testkit",
         &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-node", "odeon", "poll", "probe", "odeon-cli"],
