@@ -1,7 +1,7 @@
 //! The errors of convention (cluster) operations.
 
 use crate::identity::DataDirError;
-use odeon_protocol::{NodeId, Reason, control::Refusal, directory::Denied};
+use odeon_protocol::{NodeId, Reason, control::Refusal, directory::Denied, failure_detail::QUORUM_UNREACHABLE};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// The message for a host whose log predates a recovery.
@@ -103,7 +103,7 @@ pub enum ConventionStartError {
 #[non_exhaustive]
 pub enum ProposeError {
     /// No quorum of the voters is reachable, or no leader was found in time.
-    #[error("cannot reach a quorum of voters. Run `odeon doctor` to find out why")]
+    #[error("{QUORUM_UNREACHABLE}")]
     NoQuorum,
     /// The name directory refused the command.
     #[error(transparent)]

@@ -19,7 +19,7 @@ use crate::{
 };
 use odeon_cluster::{capability, lease::TIMING};
 use odeon_convention::{ConventionHandle, ConventionStartError, SimulatedMachine};
-use odeon_protocol::{Reason, control::Refusal, operator::OperatorCommand};
+use odeon_protocol::{Reason, api::LeaveReply, control::Refusal, operator::OperatorCommand};
 use odeon_router::{RouterHandle, RouterThread};
 use odeon_store::{StateKeeper, StoreError};
 use odeon_sys::task::boxed;
@@ -407,7 +407,7 @@ async fn finish(
     states.stop().await;
     if let Some(reply) = how.leaves {
         let pinned = convention.directory(|directory| directory.pinned_to(convention.name()));
-        reply(leave(&convention).await.map(|()| json!({ "left": convention.name(), "pinned": pinned })));
+        reply(leave(&convention).await.map(|()| json!(LeaveReply { left: convention.name().to_owned(), pinned })));
     }
     convention.stop().await;
     // It may be gone already.

@@ -69,3 +69,11 @@ pub(crate) struct PlannedStop {
     #[serde(default)]
     pub(crate) is_final: bool,
 }
+
+/// The report of a host that has moved an actor away, or no longer has it.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MoveReport {
+    /// Whether the actor has restarted without its state.
+    pub(crate) anew: bool,
+}

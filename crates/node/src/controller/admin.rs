@@ -13,13 +13,13 @@ use crate::{
 use odeon_protocol::{
     Address, Reason, WorkerId,
     access::Access,
-    api::{Event, StopReply},
+    api::{DeleteReply, Event, ForgetReply, LogLevelReply, RunReply, StopReply, WorkerReply},
     control::{FromAgent, Refusal},
     limits::MOVE_WAIT,
     operator::OperatorCommand,
     peer::HostOrder,
 };
-use odeon_store::{KnownName, StateKeeper};
+use odeon_store::KnownName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -78,11 +78,18 @@ impl Controller {
         let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author(self)), ..event });
         // These commands send many requests.
         let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
-        let record = move |result: Result<Value, Refusal>| {
+        let has_changed: fn(&Value) -> bool = match command {
             // A name that is held or unknown was not forgotten or deleted.
-            let is_done =
-                |answer: &Value| answer["free"] != false && answer["unknown"] != true && answer["deleted"] != false;
-            if result.as_ref().is_ok_and(is_done) {
+            OperatorCommand::Stop { forget: true, .. } => |reply| {
+                // An anonymous actor has no name to forget, and is stopped instead.
+                StopReply::deserialize(reply).is_ok_and(|reply| !reply.stopping.is_empty())
+                    || ForgetReply::deserialize(reply).is_ok_and(|reply| reply.changed())
+            },
+            OperatorCommand::Delete { .. } => |reply| DeleteReply::deserialize(reply).is_ok_and(|reply| reply.deleted),
+            _ => |_| true,
+        };
+        let record = move |result: Result<Value, Refusal>| {
+            if result.as_ref().is_ok_and(has_changed) {
                 if is_repeated { log.record_once(event) } else { log.record(event) }
             }
             reply(result);
@@ -139,12 +146,16 @@ impl Controller {
             OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
             OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
             OperatorCommand::Links => reply(Ok(json!(service.link_list()))),
-            OperatorCommand::CloseLink { host } => reply(service.close_link(&host)),
+            OperatorCommand::CloseLink { host } => reply(service.close_link(&host).map(|done| json!(done))),
             OperatorCommand::Health => reply(Ok(json!(self.health()))),
             OperatorCommand::Doctor => self.doctor(reply),
-            OperatorCommand::Run { path, args } => reply(self.run_worker(path, args)),
-            OperatorCommand::StopWorker { id, .. } => reply(self.tell_worker(&id, UnitOrder::Stop)),
-            OperatorCommand::RestartWorker { id, .. } => reply(self.tell_worker(&id, UnitOrder::Restart)),
+            OperatorCommand::Run { path, args } => reply(self.run_worker(path, args).map(|done| json!(done))),
+            OperatorCommand::StopWorker { id, .. } => {
+                reply(self.tell_worker(&id, UnitOrder::Stop).map(|done| json!(done)))
+            }
+            OperatorCommand::RestartWorker { id, .. } => {
+                reply(self.tell_worker(&id, UnitOrder::Restart).map(|done| json!(done)))
+            }
             OperatorCommand::Stop { target, forget, .. } => {
                 self.stop_actor(&target, if forget { Ending::Forget } else { Ending::Stop }, reply)
             }
@@ -158,7 +169,7 @@ impl Controller {
             OperatorCommand::Capabilities => reply(Ok(self.capability_list())),
             OperatorCommand::LogLevel { level } => {
                 self.parts.log_level.send_replace(level.clone());
-                reply(Ok(json!({ "level": level })));
+                reply(Ok(json!(LogLevelReply { level })));
             }
             OperatorCommand::Evict { host, force, discard_unsaved } => {
                 self.answer(reply, service.evict(host, Removal { force, discard_unsaved }))
@@ -211,20 +222,11 @@ impl Controller {
     ) {
         self.begin(async move { command.await.map(|result| json!(result)) }, |_, result| reply(result));
     }
-
-    /// Runs a command of the state store in the background, and answers with its result.
-    pub(super) fn with_states<F: Future<Output = Result<Value, Refusal>> + Send + 'static>(
-        &self,
-        reply: AdminReply,
-        command: impl FnOnce(StateKeeper) -> F,
-    ) {
-        self.answer(reply, command(self.parts.states.clone()));
-    }
 }
 
 /// Workers and actors.
 impl Controller {
-    fn run_worker(&mut self, path: PathBuf, args: Vec<String>) -> Result<Value, Refusal> {
+    fn run_worker(&mut self, path: PathBuf, args: Vec<String>) -> Result<RunReply, Refusal> {
         if self.parts.config.witness {
             return Err(Refusal::new(Reason::NoHost, "this host is a witness and runs no workers"));
         }
@@ -245,10 +247,10 @@ impl Controller {
         }
         let unit = self.processes.start_unit(&self.parts.kit, WorkerCommand { path: path.clone(), args }, false);
         self.report_registered();
-        Ok(json!({ "id": WorkerId(unit).to_string(), "path": path }))
+        Ok(RunReply { id: WorkerId(unit).to_string(), path })
     }
 
-    fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<Value, Refusal> {
+    fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<WorkerReply, Refusal> {
         let unknown =
             || Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
         let unit = self.processes.unit_with_id(id).ok_or_else(unknown)?;
@@ -264,7 +266,7 @@ impl Controller {
             );
             return Err(Refusal::new(Reason::Unsupported, text));
         }
-        if self.order_siblings(unit, order) { Ok(json!({ "id": id })) } else { Err(unknown()) }
+        if self.order_siblings(unit, order) { Ok(WorkerReply { id: id.to_owned() }) } else { Err(unknown()) }
     }
 
     fn stop_actor(&mut self, target: &str, ending: Ending, reply: AdminReply) {
@@ -288,9 +290,10 @@ impl Controller {
                 false => states.look_up(&name).await,
             }
         };
+        let states = self.parts.states.clone();
         self.begin(read, move |controller, record| match record {
-            Ok(Some(KnownName::Recorded(record))) if forget => controller.with_states(reply, |states| async move {
-                Ok(json!({ "free": record.holder.is_none() && states.forget(&record).await? }))
+            Ok(Some(KnownName::Recorded(record))) if forget => controller.answer(reply, async move {
+                Ok(ForgetReply { free: record.holder.is_none() && states.forget(&record).await?, unknown: None })
             }),
             Ok(Some(known)) => {
                 let unplaced = matches!(&known, KnownName::Recorded(record) if record.state.is_unplaced());
@@ -301,7 +304,7 @@ impl Controller {
                 reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced })));
             }
             Ok(None) if forget => {
-                controller.with_states(reply, |states| async move { states.delete_unrecorded(&asked).await });
+                controller.answer(reply, async move { states.delete_unrecorded(&asked).await });
             }
             Ok(None) => {
                 reply(Err(Refusal::new(Reason::NoSuchActor, format!("{target}: no actor holds this global name"))))

@@ -8,6 +8,7 @@ use super::{Controller, lists::fact};
 use odeon_cluster::capability::{self, CapabilityError, Map};
 use odeon_protocol::{
     Reason,
+    api::CapabilityRow,
     control::{Refusal, Value},
     limits::CAPABILITIES_MAX,
 };
@@ -135,7 +136,9 @@ impl Controller {
     /// `odeon capability list`
     pub(super) fn capability_list(&self) -> serde_json::Value {
         let found = self.parts.interpreters.capabilities();
-        let entry = |(key, value): (&String, &Value)| json!({ "key": key, "value": fact(value), "from": self.own.source(key, &found) });
+        let entry = |(key, value): (&String, &Value)| {
+            json!(CapabilityRow { key: key.clone(), value: fact(value), from: self.own.source(key, &found).to_owned() })
+        };
         self.can.iter().map(entry).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
 use super::{Controller, admin::AdminReply, placer::Wish};
-use crate::{observe::losses, stops};
+use crate::{host_query::MoveReport, observe::losses, stops};
 use odeon_cluster::evacuation::{MoveKind, MovePlan};
 use odeon_convention::{CALL_WAIT, ONE_MOVE};
 use odeon_protocol::{
@@ -124,13 +124,13 @@ impl Controller {
         if self.names.is_busy(&name) && since.elapsed() < CALL_WAIT {
             return self.later(POLL_INTERVAL, move |controller| controller.move_held(name, to, since, reply));
         }
-        let Some(serial) = self.names.held(&name) else { return reply(Ok(json!({ "anew": false }))) };
+        let Some(serial) = self.names.held(&name) else { return reply(Ok(json!(MoveReport::default()))) };
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(Refusal::new(why.reason, format!("{name} was not moved: {why}"))));
         }
         let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.processes.workers));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
-        self.answer_when_moved(serial, json!({ "anew": anew }), reply);
+        self.answer_when_moved(serial, json!(MoveReport { anew }), reply);
     }
 
     /// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.

@@ -1,6 +1,6 @@
 //! The interface through which the rest of the agent reaches the controller.
 
-use super::{Controller, ControllerEvent, Placement, go_on, undo_creation};
+use super::{Controller, ControllerEvent, Placement, enqueue, undo_creation};
 use crate::workers::WorkerEvent;
 use odeon_cluster::capability;
 use odeon_protocol::{
@@ -66,6 +66,6 @@ impl ControllerHandle {
 
     /// Runs `work` on the controller's loop.
     pub(crate) fn run(&self, work: impl FnOnce(&mut Controller) + Send + 'static) {
-        go_on(&self.events, |controller, ()| work(controller), ());
+        enqueue(&self.events, |controller, ()| work(controller), ());
     }
 }

@@ -219,7 +219,7 @@ impl ActorRecord {
 }
 
 /// Queues a continuation, which the controller calls with `outcome`.
-fn go_on<T: Send + 'static>(
+fn enqueue<T: Send + 'static>(
     events: &Queue<ControllerEvent>,
     then: impl FnOnce(&mut Controller, T) + Send + 'static,
     outcome: T,
@@ -232,7 +232,7 @@ fn undo_creation(events: &Queue<ControllerEvent>, placement: &Placement) {
     let Placed { address, created, .. } = &placement.placed;
     if *created && address.name().is_none() {
         let address = address.clone();
-        go_on(events, move |controller, ()| controller.end(&address, false), ());
+        enqueue(events, move |controller, ()| controller.end(&address, false), ());
     }
 }
 
@@ -245,7 +245,7 @@ impl Controller {
         let deployments = deployments::Deployments::start(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
-        parts.workflows.start(parts.stop.clone(), move || go_on(&queue, |controller, ()| controller.on_clock(), ()));
+        parts.workflows.start(parts.stop.clone(), move || enqueue(&queue, |controller, ()| controller.on_clock(), ()));
         let samples = crate::observe::resources::sample(
             parts.config.data.clone(),
             parts.metrics.clone(),
@@ -470,13 +470,13 @@ impl Controller {
         then: impl FnOnce(&mut Self, T) + Send + 'static,
     ) {
         let events = self.events.clone();
-        tokio::spawn(boxed(async move { go_on(&events, then, work.await) }));
+        tokio::spawn(boxed(async move { enqueue(&events, then, work.await) }));
     }
 
     /// Proposes a command to the name directory, and calls `then` with the result.
     fn propose(&self, command: Command, then: impl FnOnce(&mut Self, Result<Answer, ProposeError>) + Send + 'static) {
         let events = self.events.clone();
-        self.parts.convention.hand_in(command, move |outcome| go_on(&events, then, outcome));
+        self.parts.convention.hand_in(command, move |outcome| enqueue(&events, then, outcome));
     }
 
     /// Calls `then` after a delay.

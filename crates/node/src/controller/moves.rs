@@ -1,6 +1,6 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, go_on, placer::Wish, processes::WorkerProcess};
+use super::{ActorRecord, Controller, StopCause, enqueue, placer::Wish, processes::WorkerProcess};
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
@@ -185,7 +185,7 @@ impl Controller {
     /// Asks a host to adopt a name, together with those that follow in this turn of the loop.
     pub(super) fn offer(&mut self, to: NodeId, adoption: Adoption) {
         if self.move_traffic.offers.is_empty() {
-            go_on(&self.events, |controller, ()| controller.send_offers(), ());
+            enqueue(&self.events, |controller, ()| controller.send_offers(), ());
         }
         self.move_traffic.offers.entry(to).or_default().push(adoption);
     }

@@ -1,7 +1,7 @@
 //! Saves and loads the states of this host's durable actors, and imports states. Only the holder of a name may access its
 //! state.
 
-use super::{Controller, admin::AdminReply, go_on};
+use super::{Controller, admin::AdminReply, enqueue};
 use odeon_cluster::{
     directory::Declaration,
     names::by_key,
@@ -9,13 +9,13 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Direct, Reason, WorkerId,
+    api::ImportReply,
     control::{FromAgent, Refusal, Spec, decode},
     operator::ImportedState,
     state::unhex,
 };
 use odeon_router::WorkerSave;
 use odeon_store::Import;
-use serde_json::json;
 use std::{sync::Arc, time::Duration};
 
 const REVIEW_POLL: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ impl Controller {
             metrics.store.states_loaded.add(u64::from(state.is_some()));
             let Some((events, name)) = awaits_review else { return loaded(Ok(state)) };
             let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
-            go_on(&events, move |controller, ()| controller.after_review(process, (name, epoch), then), ());
+            enqueue(&events, move |controller, ()| controller.after_review(process, (name, epoch), then), ());
         };
         self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply));
     }
@@ -100,10 +100,7 @@ impl Controller {
         let warning = self.parts.schemas.records().warning_for(&type_name, &state).map(|why| format!("{name}: {why}"));
         let import =
             Import { name: name.into(), type_name: type_name.into(), state: state.into(), declaration, replace };
-        self.with_states(reply, |states| async move {
-            let mut done = states.import(import).await?;
-            done["warning"] = json!(warning);
-            Ok(done)
-        });
+        let states = self.parts.states.clone();
+        self.answer(reply, async move { Ok(ImportReply { warning, ..states.import(import).await? }) });
     }
 }

@@ -12,6 +12,7 @@ use odeon_cluster::{
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Reason,
+    api::{DeployReply, UndeployReply, UploadReply},
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
     level::{BUNDLES_LEVEL, ROLLOUTS_LEVEL},
@@ -19,7 +20,6 @@ use odeon_protocol::{
     state::unhex,
 };
 use odeon_sys::clock::unix_now;
-use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -51,15 +51,15 @@ impl Operator {
         })
     }
 
-    pub(crate) async fn upload(self, upload: Option<u32>, bytes: String) -> Result<Value, Refusal> {
+    pub(crate) async fn upload(self, upload: Option<u32>, bytes: String) -> Result<UploadReply, Refusal> {
         self.check_role()?;
         let bytes =
             unhex(&bytes).ok_or_else(|| Refusal::new(Reason::Protocol, "the upload is not a hexadecimal string"))?;
         let upload = self.builds.append(upload, bytes.into()).await?;
-        Ok(json!({ "upload": upload }))
+        Ok(UploadReply { upload })
     }
 
-    pub(crate) async fn undeploy(self, name: String) -> Result<Value, Refusal> {
+    pub(crate) async fn undeploy(self, name: String) -> Result<UndeployReply, Refusal> {
         self.check_role()?;
         if !self.convention.directory(|directory| directory.deployments().contains_key(&name)) {
             return Err(Refusal::new(
@@ -69,7 +69,7 @@ impl Operator {
         }
         let command = Command::Deploy { name: name.clone(), attempt: 0, step: DeployStep::Remove };
         self.commit(command, |directory| !directory.deployments().contains_key(&name)).await?;
-        Ok(json!({ "removed": name }))
+        Ok(UndeployReply { removed: name })
     }
 
     /// Stores the uploaded build, and adds its interpreter to the requirement. Returns any warning for the plan too.
@@ -94,7 +94,7 @@ impl Operator {
     }
 
     /// Deploys the uploaded build. Without one it rolls back, to `version` if that is given.
-    pub(crate) async fn deploy(self, mut options: DeployRequest, version: Option<u64>) -> Result<Value, Refusal> {
+    pub(crate) async fn deploy(self, mut options: DeployRequest, version: Option<u64>) -> Result<DeployReply, Refusal> {
         self.check_role()?;
         let (target, warning) = self.target(&mut options, version).await?;
         let user =
@@ -242,18 +242,18 @@ impl Operator {
         Ok(())
     }
 
-    fn reply(&self, name: &str, attempt: Option<u64>, announcement: &Announcement, aborted: bool) -> Value {
+    fn reply(&self, name: &str, attempt: Option<u64>, announcement: &Announcement, aborted: bool) -> DeployReply {
         let Announcement { version, hosts, changes, anew, warnings } = announcement;
-        json!({
-            "name": name,
-            "attempt": attempt,
-            "version": version.number,
-            "build": version.build.to_string(),
-            "hosts": hosts.iter().map(|host| self.convention.host_name(*host)).collect::<Vec<_>>(),
-            "changes": changes,
-            "anew": anew,
-            "plan": warnings,
-            "aborted": aborted,
-        })
+        DeployReply {
+            name: name.to_owned(),
+            attempt,
+            version: version.number,
+            build: version.build.to_string(),
+            hosts: hosts.iter().map(|host| self.convention.host_name(*host)).collect(),
+            changes: changes.clone(),
+            anew: anew.iter().map(|(type_name, count)| (type_name.to_string(), *count)).collect(),
+            plan: warnings.clone(),
+            aborted,
+        }
     }
 }

@@ -16,6 +16,7 @@ use odeon_protocol::{
     WorkerId,
     control::{FromAgent, ToAgent, TypeInfo},
     deployment::RolloutStage,
+    failure_detail::TYPE_OWNED,
     limits::STOP_GRACE,
     rollout::{PlanItem, RolloutStep, Severity},
     state::StateSave,
@@ -168,7 +169,7 @@ impl Review {
         hosts.retain(|host| host.liveness == Liveness::Up && !takes_part(host.node));
         for TypeInfo { name, .. } in self.new.types.iter().filter(|info| !record.types.contains_key(&info.name)) {
             if let Some(owner) = directory.owner_of(name).filter(|owner| *owner != self.name) {
-                return Err(format!("the type {name} belongs to the deployment {owner}"));
+                return Err(format!("the type {name} {TYPE_OWNED}{owner}"));
             }
             if let Some(host) = hosts.iter().find(|host| host.types.contains(&**name)) {
                 return Err(format!(

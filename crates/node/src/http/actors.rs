@@ -10,6 +10,7 @@ use axum::{
 };
 use odeon_protocol::{
     Address, Direct, Failure, Reason,
+    api::{CreatedActor, DeleteReply},
     control::{Policy, Spec, WireCodec},
     frame::Extension,
     limits::{ARGS_BYTES_MAX, ASK_WAIT, HTTP_CREATION_BYTES_MAX, TELL_WAIT},
@@ -62,8 +63,12 @@ pub(super) async fn create(State(shared): State<Arc<HttpState>>, body: Bytes) ->
     };
     let placement = shared.create(spec).await?;
     let placed = placement.placed;
-    let answer =
-        json!({ "address": placed.address.to_string(), "name": name, "host": placed.host, "created": placed.created });
+    let answer = json!(CreatedActor {
+        address: placed.address.to_string(),
+        name: name.map(|name| name.to_string()),
+        host: placed.host.clone(),
+        created: placed.created
+    });
     Ok((StatusCode::CREATED, Json(answer)).into_response())
 }
 
@@ -234,7 +239,11 @@ pub(super) async fn stop(
         (false, true) => OperatorCommand::Delete { name: target, force: false },
         (false, false) => OperatorCommand::Stop { target, forget: false, discard_unsaved: false },
     };
-    if shared.admin(command).await?["deleted"] == false {
+    let is_missing = match command {
+        OperatorCommand::Delete { .. } => !shared.get::<DeleteReply>(command).await?.deleted,
+        _ => shared.admin(command).await.map(|_| false)?,
+    };
+    if is_missing {
         return Err(HttpError::new(
             StatusCode::NOT_FOUND,
             "no_such_actor",

@@ -5,7 +5,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use odeon_protocol::{Failure, Reason, control::Refusal, is_worth_retrying, rollout::KEY_REJECTED};
+use odeon_protocol::{Failure, FailureDetail, Reason, control::Refusal, is_worth_retrying};
 use serde_json::{Value, json};
 
 /// An error response.
@@ -30,7 +30,7 @@ impl HttpError {
 impl From<Failure> for HttpError {
     fn from(failed: Failure) -> Self {
         let (status, kind) = match status_of(failed.reason) {
-            (_, kind) if failed.reason == Reason::StartFailed && failed.text.contains(KEY_REJECTED) => {
+            (_, kind) if failed.detail() == Some(FailureDetail::KeyRejected) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, kind)
             }
             other => other,

@@ -231,19 +231,9 @@ fn address(target: &str) -> Result<Address, HttpError> {
     })
 }
 
-/// Parses a duration such as `250ms`, `5s`, `1m`, `1h` or `1d`.
+/// Parses a duration such as `250ms` or `1.5s`.
 fn duration(text: &str) -> Option<Duration> {
-    let split = text.find(|character: char| !character.is_ascii_digit() && character != '.')?;
-    let (number, unit) = text.split_at(split);
-    let unit = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "d" => 86_400.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit).ok()
+    odeon_protocol::duration::parse(text).ok()
 }
 
 /// Feeds the bytes to the parser of each part of a request. See [`crate::fuzz`].

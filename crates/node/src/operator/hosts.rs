@@ -11,11 +11,11 @@ use crate::{
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     NodeId, Reason,
-    api::{EventKind, LinkRow},
+    api::{CloseLinkReply, EventKind, EvictReply, LinkRow},
     control::Refusal,
     peer::HostOrder,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The flags of a command that removes a host.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl OperatorService {
         self.convention.order(self.convention.host_named(&host)?, order).await
     }
 
-    pub(crate) async fn evict(self, host: String, removal: Removal) -> Result<Value, Refusal> {
+    pub(crate) async fn evict(self, host: String, removal: Removal) -> Result<EvictReply, Refusal> {
         let (convention, states) = (&self.convention, &self.states);
         let node = convention.host_named(&host)?;
         let progress = self.operations.begin(removal.label(&format!("evict {host}")))?;
@@ -60,7 +60,7 @@ impl OperatorService {
             let text = format!("{host} was evicted, but no other host has taken its vote. Run `odeon doctor`");
             return Err(Refusal::new(Reason::NoQuorum, text));
         }
-        Ok(json!({ "evicted": host, "pinned": convention.directory(|directory| directory.pinned_to(&host)) }))
+        Ok(EvictReply { pinned: convention.directory(|directory| directory.pinned_to(&host)), evicted: host })
     }
 
     async fn check_and_evict(&self, node: NodeId, host: &str, removal: Removal) -> Result<(), Refusal> {
@@ -105,9 +105,9 @@ impl OperatorService {
         rows.collect()
     }
 
-    pub(crate) fn close_link(&self, host: &str) -> Result<Value, Refusal> {
+    pub(crate) fn close_link(&self, host: &str) -> Result<CloseLinkReply, Refusal> {
         if self.convention.close_link(self.convention.host_named(host)?) {
-            return Ok(json!({ "closed": host }));
+            return Ok(CloseLinkReply { closed: host.to_owned() });
         }
         Err(Refusal::new(Reason::Unreachable, format!("{host}: no data connection is open. See `odeon links`")))
     }

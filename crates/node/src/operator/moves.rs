@@ -1,6 +1,7 @@
 //! Commands that move actors. The hosts that run the actors carry out the moves.
 
 use super::OperatorService;
+use crate::host_query::MoveReport;
 use odeon_cluster::{HostView, Liveness, names::by_key};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
@@ -12,6 +13,7 @@ use odeon_protocol::{
 };
 use odeon_store::KnownName;
 use odeon_sys::task::boxed;
+use serde::Deserialize;
 
 impl OperatorService {
     /// Moves a named actor to a host, and returns when it has started there.
@@ -46,8 +48,8 @@ impl OperatorService {
                     return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
                 }
                 (Some(holder), _) => {
-                    anew |= convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?["anew"]
-                        == true;
+                    let report = convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?;
+                    anew |= MoveReport::deserialize(report).unwrap_or_default().anew;
                 }
                 (None, _) => {
                     let adoption =

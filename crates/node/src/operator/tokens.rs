@@ -4,11 +4,10 @@ use super::OperatorService;
 use odeon_convention::ProposeError;
 use odeon_protocol::{
     Reason,
-    api::{NewToken, TokenRow},
+    api::{NewToken, RevokeTokenReply, TokenRow},
     control::Refusal,
     directory::{Denied, Role, TokenId},
 };
-use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The default lifetime of a token.
@@ -73,13 +72,13 @@ impl OperatorService {
         entries.collect()
     }
 
-    pub(crate) async fn revoke_token(self, id: String) -> Result<Value, Refusal> {
+    pub(crate) async fn revoke_token(self, id: String) -> Result<RevokeTokenReply, Refusal> {
         let unknown = |id: &str| {
             Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such token. See `odeon token list`"))
         };
         let id = id.parse::<TokenId>().map_err(|_| unknown(&id))?;
         match self.convention.revoke_token(id).await {
-            Ok(()) => Ok(json!({ "revoked": id.to_string() })),
+            Ok(()) => Ok(RevokeTokenReply { revoked: id.to_string() }),
             Err(ProposeError::Denied(Denied::TokenUnknown(_))) => Err(unknown(&id.to_string())),
             Err(error) => Err(error.into()),
         }

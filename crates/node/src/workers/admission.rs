@@ -1,7 +1,10 @@
 //! The reasons for which the controller refuses a process.
 
 use super::listeners::ListenerError;
-use odeon_protocol::limits::{CLIENTS_MAX, REMOTE_CLIENTS_MAX, TYPES_MAX, WORKERS_MAX};
+use odeon_protocol::{
+    failure_detail::TYPE_OWNED,
+    limits::{CLIENTS_MAX, REMOTE_CLIENTS_MAX, TYPES_MAX, WORKERS_MAX},
+};
 
 /// Why a process is refused. The process receives the message, in which "it" is the process.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +34,7 @@ pub(crate) enum AdmissionError {
     DuplicateType(String),
     #[error("it was built with a version of Odeon that does not support deployments. Rebuild it")]
     TooOldToDeploy,
-    #[error("its type {type_name} belongs to the deployment {owner}. Use `odeon deploy {owner}`")]
+    #[error("its type {type_name} {TYPE_OWNED}{owner}. Use `odeon deploy {owner}`")]
     TypeIsDeployed { type_name: String, owner: String },
     #[error(transparent)]
     Listener(#[from] ListenerError),

@@ -10,10 +10,10 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, Direct, Reason,
+    api::DeleteReply,
     control::{Refusal, ToAgent},
     limits::DELETE_WAIT,
 };
-use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const END_WAIT: Duration = Duration::from_secs(2);
 
 impl Workflows {
-    pub(crate) async fn delete(self, target: String, force: bool) -> Result<Value, Refusal> {
+    pub(crate) async fn delete(self, target: String, force: bool) -> Result<DeleteReply, Refusal> {
         let name = match target.parse() {
             Ok(Address::Named { name, .. }) => name,
             Ok(_) => {
@@ -39,7 +39,7 @@ impl Workflows {
             let record = self.states.record_without_idle_holder(&name).await?;
             let state = self.states.read(name.clone()).await?.and_then(|save| save.state);
             if record.is_none() && state.is_none() {
-                return Ok(json!({ "deleted": has_existed }));
+                return Ok(DeleteReply { deleted: has_existed });
             }
             has_existed = true;
             let workflow = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
@@ -50,10 +50,10 @@ impl Workflows {
                     self.ask_to_delete(&name, record.as_ref(), &request, false).await?
                 }
                 Some(record) => self.states.forget(record).await?,
-                None => self.states.delete_unrecorded(&name).await?["free"] == true,
+                None => self.states.delete_unrecorded(&name).await?.free,
             };
             if is_deleted {
-                return Ok(json!({ "deleted": true }));
+                return Ok(DeleteReply { deleted: true });
             }
             sleep(POLL_INTERVAL).await;
         }

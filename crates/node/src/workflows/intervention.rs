@@ -4,18 +4,18 @@ use super::Workflows;
 use odeon_protocol::{
     Reason,
     address::check_name,
+    api::InterveneReply,
     control::Refusal,
     limits::DELETE_WAIT,
     workflow::{Intervention, WorkflowRequest},
 };
-use serde_json::{Value, json};
 
 impl Workflows {
-    pub(crate) async fn intervene(self, name: String, intervention: Intervention) -> Result<Value, Refusal> {
+    pub(crate) async fn intervene(self, name: String, intervention: Intervention) -> Result<InterveneReply, Refusal> {
         check_name(&name).map_err(|error| Refusal::new(Reason::NoSuchActor, error.to_string()))?;
         let request = WorkflowRequest::Intervene(intervention);
         let Err(failure) = self.ask(&name.as_str().into(), false, &request, DELETE_WAIT).await else {
-            return Ok(json!({ "done": true }));
+            return Ok(InterveneReply { done: true });
         };
         Err(match failure.reason {
             Reason::Decode => Refusal::new(

@@ -13,8 +13,8 @@ use crate::{
 };
 use bytes::BytesMut;
 use odeon_protocol::{
-    Address, DeadLetter, Direct, ExitCause, Reason, Serial,
-    api::Page,
+    Address, DeadLetter, Direct, ExitCause, FailureDetail, Reason, Serial,
+    api::{DeleteReply, ForgetReply, Page},
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
@@ -161,14 +161,13 @@ impl Names for LinkBackend {
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let target = Address::named(name, false).to_string();
         let answer = self.operate(&OperatorCommand::Stop { target, forget: true, discard_unsaved: false });
-        let is_free =
-            |said: String| serde_json::from_str(&said).is_ok_and(|said: serde_json::Value| said["free"] == true);
+        let is_free = |reply: String| serde_json::from_str(&reply).is_ok_and(|reply: ForgetReply| reply.free);
         Box::pin(async move { answer.await.map(is_free) })
     }
 
     fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let answer = self.operate(&OperatorCommand::Delete { name: name.to_string(), force: false });
-        Box::pin(async move { Ok(parse::<serde_json::Value>(answer.await)?["deleted"] == true) })
+        Box::pin(async move { Ok(parse::<DeleteReply>(answer.await)?.deleted) })
     }
 
     fn deleted(&self, cell: &Arc<dyn AnyCell>) {
@@ -375,7 +374,7 @@ impl Link {
 /// Parses the answer to an operator command that an older agent may not know.
 fn parse<T: DeserializeOwned>(answer: Result<String, Refusal>) -> Result<T, Refusal> {
     match answer {
-        Err(why) if why.reason == Reason::Protocol && why.text.contains("unknown variant") => {
+        Err(why) if why.detail() == Some(FailureDetail::UnknownRequest) => {
             let text = "this host's agent is older than this program. Upgrade Odeon on it".to_owned();
             Err(Refusal { reason: Reason::Unsupported, text })
         }

@@ -7,7 +7,7 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
-    api::{Deployment, DeploymentHost},
+    api::{DeployReply, Deployment, DeploymentHost, UploadReply},
     deployment::DeployRequest,
     limits::{BUILD_BYTES_MAX, LARGE_FRAME_BYTES},
     operator::OperatorCommand,
@@ -73,7 +73,7 @@ impl System {
             let mut chunk = Vec::with_capacity(UPLOAD_CHUNK_BYTES);
             file.by_ref().take(UPLOAD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map_err(wrong)?;
             let taken = self.operate(OperatorCommand::Upload { upload, bytes: hex(&chunk) }).await?;
-            upload = Some(u32::deserialize(&taken["upload"]).map_err(Error::other)?);
+            upload = Some(UploadReply::deserialize(&taken).map_err(Error::other)?.upload);
             if chunk.len() < UPLOAD_CHUNK_BYTES {
                 return Ok(upload);
             }
@@ -199,7 +199,7 @@ impl Deploy {
         let plan = Deployed::deserialize(&begun).map_err(Error::other)?;
         Ok(Rollout {
             system,
-            attempt: begun["attempt"].as_u64(),
+            attempt: DeployReply::deserialize(&begun).map_err(Error::other)?.attempt,
             is_rollback,
             has_switched: false,
             plan,

@@ -14,7 +14,7 @@ use odeon_convention::ProposeError;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     address::check_name,
-    api::{StoredState, StoredStates},
+    api::{AdoptReply, EndImportReply, ForgetReply, ImportReply, ShownState, StoredState, StoredStates},
     control::{Refusal, encode},
     level::DUE_INDEX_LEVEL,
     peer::PeerRequest,
@@ -22,7 +22,6 @@ use odeon_protocol::{
     workflow::check_state_size,
 };
 use odeon_sys::clock::{unix_now, wall};
-use serde_json::{Value, json};
 use std::{
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
@@ -115,9 +114,9 @@ impl StateKeeper {
     }
 
     /// Returns the stored state of an actor, for `odeon state show`.
-    pub async fn show(&self, name: &str) -> Result<Value, Refusal> {
+    pub async fn show(&self, name: &str) -> Result<ShownState, Refusal> {
         if let Some(state) = self.read(name.into()).await?.and_then(|save| save.state) {
-            return Ok(json!({ "state": hex(&state.0) }));
+            return Ok(ShownState { state: hex(&state.0) });
         }
         Err(Refusal::new(
             Reason::NoSuchActor,
@@ -157,16 +156,16 @@ impl StateKeeper {
     }
 
     /// Deletes the state of a name that had no record just now. It is archived, or has lost its record in a recovery.
-    pub async fn delete_unrecorded(&self, name: &Arc<str>) -> Result<Value, Refusal> {
+    pub async fn delete_unrecorded(&self, name: &Arc<str>) -> Result<ForgetReply, Refusal> {
         let epoch = match self.read(name.clone()).await {
             Ok(Some(StateSave { id, state: Some(_), .. })) => id.epoch,
-            Ok(_) => return Ok(json!({ "free": true, "unknown": true })),
+            Ok(_) => return Ok(ForgetReply { free: true, unknown: Some(true) }),
             // A state that cannot be read must still be deleted.
             Err(_) => self.convention.directory(Directory::epoch),
         };
         // Without a record now, every instance up to that epoch has ended. A later instance fences the deletion.
         if self.convention.linear_read_name(name).await?.is_some() {
-            return Ok(json!({ "free": false }));
+            return Ok(ForgetReply { free: false, unknown: None });
         }
         match self.delete(name, epoch).await {
             Err(why) if why.reason == Reason::Fenced => {
@@ -174,13 +173,13 @@ impl StateKeeper {
                 let reserved = self.reserve_epoch(name, None).await?;
                 let Some(epoch) = reserved else { return Err(why) };
                 if self.convention.linear_read_name(name).await?.is_some() {
-                    return Ok(json!({ "free": false }));
+                    return Ok(ForgetReply { free: false, unknown: None });
                 }
                 self.delete(name, epoch).await?;
             }
             deleted => deleted?,
         }
-        Ok(json!({ "free": true, "unknown": false }))
+        Ok(ForgetReply { free: true, unknown: Some(false) })
     }
 
     /// Deletes the state of a name that has no holder, and frees the name. Returns `false` if its actor has started meanwhile.
@@ -215,7 +214,7 @@ impl StateKeeper {
     }
 
     /// Stores a state for the next instance of a name.
-    pub async fn import(&self, import: Import) -> Result<Value, Refusal> {
+    pub async fn import(&self, import: Import) -> Result<ImportReply, Refusal> {
         let Import { name, type_name, state, declaration, replace } = import;
         check_name(&name).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?;
         if state.0.is_empty() {
@@ -253,10 +252,10 @@ impl StateKeeper {
             // An earlier instance cannot save any more, but it would still answer from its memory.
             match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
                 Some(holder) => self.kill(&name, holder).await?,
-                None => return Ok(json!({ "imported": name, "named": record.is_some() })),
+                None => return Ok(ImportReply { imported: name.to_string(), named: record.is_some(), warning: None }),
             }
             if self.convention.linear_read_name(&name).await?.is_some_and(|record| record.epoch > epoch) {
-                return Ok(json!({ "imported": name, "named": true }));
+                return Ok(ImportReply { imported: name.to_string(), named: true, warning: None });
             }
         }
         Err(Refusal::new(
@@ -283,17 +282,17 @@ impl StateKeeper {
     }
 
     /// Lets durable actors start, if the cluster was waiting for an import.
-    pub async fn end_import(&self) -> Result<Value, Refusal> {
+    pub async fn end_import(&self) -> Result<EndImportReply, Refusal> {
         let was_waiting = self.awaits_import();
         if was_waiting {
             self.convention.propose(Command::Replicas(ReplicaCommand::EndImport)).await?;
             self.until_available().await?;
         }
-        Ok(json!({ "was_waiting": was_waiting }))
+        Ok(EndImportReply { was_waiting })
     }
 
     /// Accepts one host's replica as the whole store, unless the store is intact.
-    pub async fn adopt(&self, node: NodeId) -> Result<Value, Refusal> {
+    pub async fn adopt(&self, node: NodeId) -> Result<AdoptReply, Refusal> {
         let host = self.convention.host_name(node);
         let refuse = |why: String| Err(Refusal::new(Reason::NoHost, why));
         if !self.has_replicas() {
@@ -304,8 +303,8 @@ impl StateKeeper {
             if !view.has(node) {
                 return refuse(format!("{host} has no replica, and the store has lost nothing. See `odeon status`"));
             }
-            let was_waiting = self.end_import().await?["was_waiting"] == true;
-            return Ok(json!({ "adopted": host, "changed": was_waiting }));
+            let was_waiting = self.end_import().await?.was_waiting;
+            return Ok(AdoptReply { adopted: host, changed: Some(was_waiting), states: None });
         }
         let Some(report) = observe::report_of(&self.convention, node).await else {
             return refuse(format!("{host} is unreachable, so its replica cannot be adopted. Start its agent first"));
@@ -325,7 +324,7 @@ impl StateKeeper {
         }
         self.convention.propose(Command::Replicas(ReplicaCommand::Adopt { node, number: view.copies.number })).await?;
         self.until_available().await?;
-        Ok(json!({ "adopted": host, "changed": true, "states": report.states }))
+        Ok(AdoptReply { adopted: host, changed: Some(true), states: Some(report.states) })
     }
 
     async fn until_available(&self) -> Result<(), Refusal> {

@@ -7,7 +7,7 @@ mod units;
 pub(super) use gate::GATE_REQUEST;
 pub(super) use units::Service;
 
-use super::{ActorRecord, Controller, Parts, go_on};
+use super::{ActorRecord, Controller, Parts, enqueue};
 use crate::{
     builds::Fetches,
     controller::event::ControllerEvent,
@@ -26,12 +26,12 @@ use odeon_cluster::{
     rollout::{DeployDuty, Failure, HostRollout, RolloutEvent, start::BuildGate},
 };
 use odeon_protocol::{
-    ExitCause, Serial, WorkerId,
+    ExitCause, FailureDetail, Reason, Serial, WorkerId,
     api::DeploymentHost,
     deployment::{DeployStep, WorkerVersion},
     directory::Proven,
     limits::DEPLOYMENTS_MAX,
-    rollout::{FailureMark, KEY_REJECTED},
+    rollout::FailureMark,
 };
 use odeon_sys::{clock::now, queue::Queue, task::boxed};
 use parking_lot::Mutex;
@@ -67,7 +67,7 @@ impl Deployments {
     /// The first reconciliation waits for a fresh view of the directory, because an old one would start an old version.
     pub(super) fn start(parts: &Parts, events: &Arc<Queue<ControllerEvent>>) -> Self {
         let events = events.clone();
-        let notify = move || go_on(&events, |controller, ()| controller.reconcile_deployments(), ());
+        let notify = move || enqueue(&events, |controller, ()| controller.reconcile_deployments(), ());
         let fetches =
             Fetches::new(parts.builds.clone(), parts.convention.clone(), parts.interpreters.clone(), notify.clone());
         let (convention, stop, sweeping) = (parts.convention.clone(), parts.stop.clone(), fetches.clone());
@@ -129,7 +129,11 @@ pub(super) fn failure_of(
     let has_run =
         || record.name.as_ref().and_then(|name| directory.name(name)).is_some_and(|name| name.proven != Proven::Never);
     match cause {
-        ExitCause::NeverStarted(why) if why.contains(KEY_REJECTED) && !has_run() => None,
+        ExitCause::NeverStarted(why)
+            if FailureDetail::of(Reason::StartFailed, why) == Some(FailureDetail::KeyRejected) && !has_run() =>
+        {
+            None
+        }
         ExitCause::Panicked(_) | ExitCause::NeverStarted(_) => {
             Some(Failure::new(&record.label(serial), &record.type_name, &cause.to_string()))
         }

@@ -4,7 +4,7 @@
 //! of all members, and replaces the members that were lost.
 
 use super::IDLE_MEMBERS_WAIT;
-use crate::controller::{Controller, admin::AdminReply, go_on};
+use crate::controller::{Controller, admin::AdminReply, enqueue};
 use odeon_cluster::Liveness;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
@@ -57,7 +57,7 @@ impl Controller {
         self.once_grown(
             troupe.serial,
             Instant::now() + IDLE_MEMBERS_WAIT,
-            Box::new(move || go_on(&events, answer, ())),
+            Box::new(move || enqueue(&events, answer, ())),
         );
     }
 

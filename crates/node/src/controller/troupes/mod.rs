@@ -118,7 +118,7 @@ impl Controller {
                         }
                     };
                     let until = Instant::now() + IDLE_MEMBERS_WAIT;
-                    controller.once_grown(serial, until, Box::new(move || super::go_on(&events, started, ())));
+                    controller.once_grown(serial, until, Box::new(move || super::enqueue(&events, started, ())));
                 }
                 Err(why) => {
                     controller.troupes.kept.remove(serial);
@@ -168,7 +168,7 @@ impl Controller {
             let added = controller.member_added(serial, result);
             then(controller, added);
         };
-        let reply: CreationReply = Box::new(move |result| super::go_on(&events, added, result));
+        let reply: CreationReply = Box::new(move |result| super::enqueue(&events, added, result));
         let reply = self.notice_away(&spec, reply);
         self.place_member(spec, BTreeSet::new(), reply);
     }
