@@ -101,7 +101,7 @@ const EXAMPLES: &[&str] = &[
     "backup odeon.backup",
     "restore odeon.backup --name h1 --data /var/lib/odeon",
     "recover --data /var/lib/odeon",
-    "log-level info,odeon_node::convention=debug",
+    "log-level info,odeon_convention=debug",
     "links close h2",
     "bench host.ask --seconds 5",
     "completions bash # write this to /etc/bash_completion.d/odeon",
