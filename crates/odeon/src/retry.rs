@@ -15,7 +15,7 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{
-    Reason,
+    Backoff, Reason,
     frame::Codec,
     limits::{ASK_WAIT, IDEMPOTENCY_KEPT_MIN},
     workflow::{KeyedMessage, SentMessage, WorkflowReply, WorkflowRequest, explain_refusal},
@@ -138,14 +138,21 @@ struct Attempts {
     deadline: u64,
     has_key: bool,
     is_idempotent: bool,
-    delay: Duration,
+    backoff: Backoff,
     may_have_run: bool,
 }
 
 impl Attempts {
     fn new(timeout: Duration, has_key: bool, is_idempotent: bool, now: u64) -> Self {
         let deadline = now.saturating_add(clock::nanos(timeout));
-        Self { last_start: deadline, deadline, has_key, is_idempotent, delay: DELAY, may_have_run: false }
+        Self {
+            last_start: deadline,
+            deadline,
+            has_key,
+            is_idempotent,
+            backoff: Backoff::new(DELAY, DELAY_MAX),
+            may_have_run: false,
+        }
     }
 
     const fn remaining(&self, now: u64) -> Duration {
@@ -160,8 +167,7 @@ impl Attempts {
             let safe_for = if self.has_key { clock::nanos(IDEMPOTENCY_KEPT_MIN / 2) } else { 0 };
             self.last_start = self.last_start.min(began + safe_for);
         }
-        let delay = self.delay;
-        self.delay = (delay * 2).min(DELAY_MAX);
+        let delay = self.backoff.next_delay();
         let is_temporary = error.is_temporary() && !matches!(error, Error::Deadline { .. });
         (is_temporary && now + clock::nanos(delay) < self.last_start).then_some(delay)
     }

@@ -39,6 +39,7 @@ pub mod activity;
 pub mod address;
 pub mod advice;
 pub mod api;
+mod backoff;
 pub mod bundle;
 pub mod capability;
 pub mod control;
@@ -82,6 +83,7 @@ pub mod warnings;
 pub mod workflow;
 
 pub use address::{Address, Direct, ParseAddressError};
+pub use backoff::Backoff;
 pub use counts::Counts;
 pub use dead_letter::DeadLetter;
 pub use failure::{Failure, is_worth_retrying};

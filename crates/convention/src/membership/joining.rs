@@ -6,7 +6,7 @@ use crate::{
     files::text_of,
     identity::{Belonging, DataDir, KnownPeer, WAITS},
 };
-use odeon_protocol::{directory::Role, level::JoinDetails};
+use odeon_protocol::{Backoff, directory::Role, level::JoinDetails};
 use odeon_transport::{
     join::{Credentials, JoinAsk, JoinError, JoinToken, Joined, join},
     tls::{Certificate, NodeKey},
@@ -166,7 +166,7 @@ async fn try_addresses<'a>(
     ask: impl Fn() -> JoinAsk<'a>,
     waits: &mut JoinWaits,
 ) -> Result<Joined, JoinError> {
-    let mut pause = PAUSE_FIRST;
+    let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
     loop {
         let (mut elsewhere, mut may_pass) = (None, false);
         for join_address in join_addresses {
@@ -197,8 +197,7 @@ async fn try_addresses<'a>(
         if let Some(elsewhere) = elsewhere.filter(|_| !may_pass) {
             return Err(elsewhere);
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        sleep(backoff.next_delay()).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! The backoff before a worker that has exited is restarted.
 
+use odeon_protocol::Backoff;
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(200);
@@ -9,23 +10,21 @@ const HEALTHY: Duration = Duration::from_secs(2);
 
 /// Doubles from [`FIRST`] to [`LONGEST`].
 #[derive(Debug)]
-pub(super) struct Backoff(Duration);
+pub(super) struct RestartDelay(Backoff);
 
-impl Default for Backoff {
+impl Default for RestartDelay {
     fn default() -> Self {
-        Self(FIRST)
+        Self(Backoff::new(FIRST, LONGEST))
     }
 }
 
-impl Backoff {
+impl RestartDelay {
     /// Returns the delay after a run of this length.
     pub(super) fn after(&mut self, ran: Duration) -> Duration {
         if ran >= HEALTHY {
-            self.0 = FIRST;
+            self.0.reset();
         }
-        let wait = self.0;
-        self.0 = (wait * 2).min(LONGEST);
-        wait
+        self.0.next_delay()
     }
 }
 
@@ -35,7 +34,7 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_up_to_a_limit_and_resets_after_a_healthy_run() {
-        let mut backoff = Backoff::default();
+        let mut backoff = RestartDelay::default();
         let waits: Vec<_> = (0..10).map(|_| backoff.after(Duration::ZERO)).collect();
         assert_eq!(waits[..3], [FIRST, FIRST * 2, FIRST * 4]);
         assert_eq!(waits[9], LONGEST);

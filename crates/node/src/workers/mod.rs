@@ -15,7 +15,7 @@ mod process;
 mod spawner;
 
 pub(crate) use admission::AdmissionError;
-use backoff::Backoff;
+use backoff::RestartDelay;
 use causes::oom_kills;
 pub(crate) use event::{HelloAnswer, ProcessGreeting, ProcessHello, WorkerEvent};
 use handshake::HandshakeError;
@@ -156,7 +156,7 @@ struct UnitTask {
 
 impl UnitTask {
     async fn run(mut self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = RestartDelay::default();
         loop {
             (self.after, self.admitted) = (None, None);
             let why = self.run_once().await.err();

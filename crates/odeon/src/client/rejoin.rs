@@ -21,7 +21,7 @@ use crate::{
     system::SystemInner,
 };
 use odeon_protocol::{
-    Address, DeadLetter, Direct, ExitCause, Serial,
+    Address, Backoff, DeadLetter, Direct, ExitCause, Serial,
     api::Page,
     control::{Placed, Refusal, Role, Spec, Value},
     frame::Frame,
@@ -114,7 +114,7 @@ impl Rejoining {
 /// Retries the handshake until an agent responds. Returns `None` if the system stops first. A refused token stops it.
 async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
     let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
-    let (mut backoff, mut has_warned) = (BACKOFF, false);
+    let (mut backoff, mut has_warned) = (Backoff::new(BACKOFF, BACKOFF_MAX), false);
     while runs() {
         let dialled = agent.dial().await;
         if let Err(error) = &dialled
@@ -132,8 +132,7 @@ async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<
             Err(_) => {}
         }
         has_warned = true;
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(backoff.next_delay()).await;
     }
     None
 }

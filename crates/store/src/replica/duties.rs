@@ -12,14 +12,14 @@ use odeon_cluster::{
     states::{Condition, Duty, ReplicaMark, ReplicaReport, ReplicaView, sources_needed},
 };
 use odeon_protocol::{
-    NodeId, Time,
+    Backoff, NodeId, Time,
     planted::{self, Fault},
 };
 use odeon_sys::clock::now;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// The delay after a failure doubles from the first value to the second. The first is short, because the usual cause is that another
+/// The delay after a failure doubles from the first value to half the second. The first is short, because the usual cause is that another
 /// host learns of a change a moment later.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -122,7 +122,8 @@ async fn propose(replica: &Replica, command: Command) -> Result<(), ReplicaError
 }
 
 async fn perform_duties(replica: &Replica) {
-    let (mut views, mut delay, mut next_busy_compare) = (replica.view.subscribe(), RETRY_DELAY, Time::ZERO);
+    let (mut views, mut next_busy_compare) = (replica.view.subscribe(), Time::ZERO);
+    let mut backoff = Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX / 2);
     loop {
         until_member(replica).await;
         let view = views.borrow_and_update().clone();
@@ -130,19 +131,18 @@ async fn perform_duties(replica: &Replica) {
         let outcome = tokio::select! {
             outcome = perform_duty(replica, &view, &mut next_busy_compare) => outcome,
             () = async { drop(renumbered.wait_for(|now| now.copies.number != view.copies.number).await) } => {
-                delay = RETRY_DELAY;
+                backoff.reset();
                 continue;
             }
         };
         let wait = match outcome {
             Ok(wait) => {
-                delay = RETRY_DELAY;
+                backoff.reset();
                 wait
             }
             Err(why) => {
                 tracing::debug!(%why, "state replica maintenance failed; retrying");
-                delay = (delay * 2).min(RETRY_DELAY_MAX);
-                delay / 2
+                backoff.next_delay()
             }
         };
         // The watermarks of the replicas change all the time, and only this replica's own can give it a duty.

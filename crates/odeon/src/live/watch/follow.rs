@@ -14,7 +14,7 @@ use crate::{
     sending::Ask,
     system::SystemInner,
 };
-use odeon_protocol::{Address, Direct, ExitCause};
+use odeon_protocol::{Address, Backoff, Direct, ExitCause};
 use std::{
     future::pending,
     mem,
@@ -134,7 +134,8 @@ impl Follower {
     async fn await_exit(&self, place: Direct, mut current: SentAsk) -> Option<ExitCause> {
         let instance = RawRef::bound(&self.system, Address::Direct(place));
         let ask = || SentAsk::new(&instance, Question::AwaitExit, Some(self.notice.clone()));
-        let (mut previous, mut evidence, mut backoff) = (None::<SentAsk>, Evidence::default(), FIRST_BACKOFF);
+        let (mut previous, mut evidence) = (None::<SentAsk>, Evidence::default());
+        let mut backoff = Backoff::new(FIRST_BACKOFF, BACKOFF_MAX);
         loop {
             let previous_reply = async {
                 match &mut previous {
@@ -149,14 +150,17 @@ impl Follower {
                 () = self.system.timers.sleep(RENEW_INTERVAL) => None,
             };
             match outcome {
-                None => (previous, backoff) = (Some(mem::replace(&mut current, ask())), FIRST_BACKOFF),
+                None => {
+                    previous = Some(mem::replace(&mut current, ask()));
+                    backoff.reset();
+                }
                 Some(Ok(reply)) => return cause_in(reply),
                 Some(Err(error)) => {
                     if let Some(cause) = evidence.add(&error) {
                         return Some(cause);
                     }
-                    self.system.timers.sleep(backoff).await;
-                    (current, backoff) = (ask(), (backoff * 2).min(BACKOFF_MAX));
+                    self.system.timers.sleep(backoff.next_delay()).await;
+                    current = ask();
                 }
             }
         }
