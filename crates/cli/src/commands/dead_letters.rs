@@ -5,9 +5,9 @@ use crate::{
     output, signals,
 };
 use odeon::{Codec, DeadLetter, System};
-use odeon_protocol::Reason;
+use odeon_protocol::{Reason, state::hex};
 use serde_json::{Value, json};
-use std::{fmt::Write, pin::pin};
+use std::pin::pin;
 
 /// Runs `odeon dead-letters`. Prints one line per dead letter, as text or as a JSON document.
 pub(crate) async fn run(system: System, as_json: bool) -> CommandOutcome {
@@ -107,14 +107,6 @@ const fn codec(codec: Codec) -> &'static str {
         Codec::Cbor => "cbor",
         Codec::Json => "json",
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing to a String does not fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

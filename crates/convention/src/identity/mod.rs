@@ -534,43 +534,29 @@ pub fn put(aside: &Path, path: &Path) -> io::Result<()> {
 }
 
 mod hex {
+    use odeon_protocol::state::{hex, unhex};
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
-    use std::fmt::Write;
-
-    pub(super) fn text(bytes: &[u8]) -> String {
-        bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-    }
-
-    pub(super) fn bytes(text: &str) -> Option<Vec<u8>> {
-        if !text.is_ascii() || !text.len().is_multiple_of(2) {
-            return None;
-        }
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
-    }
 
     pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&text(bytes))
+        serializer.serialize_str(&hex(bytes))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        bytes(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid hexadecimal string"))
+        unhex(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid hexadecimal string"))
     }
 }
 
 mod hex_list {
+    use odeon_protocol::state::{hex, unhex};
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     pub(super) fn serialize<S: Serializer>(list: &[Vec<u8>], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(list.iter().map(|bytes| super::hex::text(bytes)))
+        serializer.collect_seq(list.iter().map(|bytes| hex(bytes)))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Vec<u8>>, D::Error> {
         let texts = Vec::<String>::deserialize(deserializer)?;
-        let list: Option<_> = texts.iter().map(|text| super::hex::bytes(text)).collect();
+        let list: Option<_> = texts.iter().map(|text| unhex(text)).collect();
         list.ok_or_else(|| D::Error::custom("invalid hexadecimal string"))
     }
 }
