@@ -16,8 +16,8 @@ def seconds(duration: Duration) -> float:
     value = duration
     if isinstance(value, timedelta):
         value = value.total_seconds()
-    elif isinstance(value, str) and (match := re.fullmatch(r"(\d+)(ms|s|m|h|d)", value)):
-        value = int(match[1]) * _UNITS[match[2]]
+    elif isinstance(value, str) and (match := re.fullmatch(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)", value)):
+        value = float(match[1]) * _UNITS[match[2]]
     if not isinstance(value, int | float) or not value >= 0:
         raise ValueError(f'{duration!r} is not a duration. Use seconds, a timedelta, or a string such as "10m"')
     return min(value, _LONGEST)

@@ -91,12 +91,29 @@ pub(crate) fn duration(text: &LitStr) -> syn::Result<Duration> {
         "d" => Some(86_400_000),
         _ => None,
     };
-    let parsed = digits.parse::<u32>().ok().zip(millis);
-    match parsed {
-        Some((number, millis)) => Ok(Duration::from_millis(u64::from(number) * millis)),
+    let is_decimal = digits.bytes().all(|byte| byte.is_ascii_digit() || b"+.".contains(&byte));
+    let number = digits.parse::<f64>().ok().filter(|number| is_decimal && *number <= f64::from(u32::MAX));
+    let total = number.zip(millis).map(|(number, millis): (f64, u32)| number * f64::from(millis));
+    // The generated code counts in milliseconds, so a finer duration would be changed silently.
+    match total.filter(|total| (total - total.round()).abs() < 1e-3) {
+        Some(total) => Ok(Duration::from_millis(total.round() as u64)),
         None => Err(syn::Error::new_spanned(
             text,
-            "a duration is an integer followed by `ms`, `s`, `m`, `h` or `d`, for example \"10s\"",
+            "a duration is a number followed by `ms`, `s`, `m`, `h` or `d`, in whole milliseconds, for example \"10s\"",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_may_have_a_fraction_if_it_is_whole_milliseconds() {
+        let millis = |text| {
+            duration(&LitStr::new(text, proc_macro2::Span::call_site())).ok().map(|duration| duration.as_millis())
+        };
+        assert_eq!(["10s", "1.5s", "0.1s", "1.1h"].map(millis), [10_000, 1500, 100, 3_960_000].map(Some));
+        assert_eq!(["0.5ms", "1e3s", "-1s", "1.2.3s", "s", "5"].map(millis), [None; 6]);
     }
 }
