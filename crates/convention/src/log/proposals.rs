@@ -266,7 +266,8 @@ pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Nam
     }
 }
 
-#[cfg(all(test, feature = "next-level"))]
+#[cfg(test)]
+#[cfg(feature = "next-level")]
 mod tests {
     use super::*;
     use crate::shared::proposals::Proposals;
