@@ -14,11 +14,11 @@ use crate::{
         metrics::Metrics,
         traces::Tracer,
     },
-    workers::{self, Kit, Spawner},
+    workers::{Kit, Spawner},
     workflows::Workflows,
 };
 use odeon_cluster::{capability, lease::TIMING};
-use odeon_convention::{ConventionHandle, ConventionStartError, SimulatedMachine};
+use odeon_convention::{ConventionHandle, ConventionStartError};
 use odeon_protocol::{Reason, api::LeaveReply, control::Refusal, operator::OperatorCommand};
 use odeon_router::{RouterHandle, RouterThread};
 use odeon_store::{StateKeeper, StoreError};
@@ -132,8 +132,8 @@ impl Agent {
     #[doc(hidden)]
     pub async fn start_simulated(
         config: AgentConfig,
-        simulated: SimulatedMachine,
-        spawn: workers::SpawnSimulated,
+        simulated: odeon_convention::SimulatedMachine,
+        spawn: crate::workers::SpawnSimulated,
     ) -> Result<Self, StartError> {
         let convention = odeon_convention::start_simulated(&config.convention(), simulated).await?;
         let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     config::{Bind, WorkerCommand},
-    workers::ProcessGreeting,
+    workers::{self, ProcessGreeting},
 };
 use odeon_protocol::{
     Direct, ExitCause, PROTOCOL_VERSION, Serial,

@@ -61,6 +61,7 @@ pub(crate) enum Spawner {
     /// The spawner thread, which exits when the last sender is dropped.
     Thread(mpsc::SyncSender<Job>),
     /// A simulation.
+    #[cfg_attr(not(any(test, feature = "simulation")), expect(dead_code, reason = "only simulations create it"))]
     Simulated(SpawnSimulated),
 }
 
