@@ -147,8 +147,8 @@ impl ConventionHandle {
     }
 
     /// Like [`Self::propose`], but passes the result to `then`. The callback may run on any thread and must return quickly.
-    pub fn hand_in(&self, command: Command, then: impl FnOnce(Result<Answer, ProposeError>) + Send + 'static) {
-        self.shared.proposals.hand_in(command, then);
+    pub fn submit(&self, command: Command, then: impl FnOnce(Result<Answer, ProposeError>) + Send + 'static) {
+        self.shared.proposals.submit(command, then);
     }
 
     /// Reads this agent's local view of the name directory, which may be slightly stale. Keep `read` short, because it blocks writers.

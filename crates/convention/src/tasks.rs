@@ -8,7 +8,7 @@ use crate::{
     log::{elections, follow, leader, lease, proposals},
     membership::{
         certificates, find_leader,
-        registration::{RETRY, be_known},
+        registration::{RETRY, register_incarnation},
         token_out,
     },
     raft::{compaction, group::RaftGroup},
@@ -230,7 +230,7 @@ async fn arrive(shared: Arc<ConventionCore>) {
         return;
     }
     tracing::debug!("name directory initialized");
-    let Some(generation) = be_known(&shared).await else { return };
+    let Some(generation) = register_incarnation(&shared).await else { return };
     tracing::debug!(generation, "incarnation registered");
     tokio::spawn(boxed(follow_lease(shared.clone(), generation)));
     let mut lease = shared.lease.subscribe();

@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_port_that_was_not_asked_for_moves() {
+    fn only_a_default_port_has_a_fallback() {
         assert!(config().listen.fallback().is_some());
         assert_eq!(Bind::asked(([127, 0, 0, 1], 7400).into()).fallback(), None);
     }

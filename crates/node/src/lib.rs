@@ -1,21 +1,22 @@
 //! The agent, which runs on every host of a convention (cluster).
 //!
+//! This crate is its top layer. A module imports only those that are listed below it, and the crates `odeon-store`, `odeon-router`,
+//! `odeon-convention` and `odeon-sys`.
+//!
 //! | module | responsibility |
 //! |---|---|
 //! | [`Agent`] | the lifecycle of an agent, from startup to shutdown |
-//! | [`config`] | the agent's configuration |
-//! | [`convention`] | the cluster layer: membership, the name directory and links between agents |
-//! | [`identity`] | the data directory and the agent's identity |
-//! | [`recovery`] | recovery from quorum loss, backup and restore |
-//! | `router` | the data plane: forwards frames between processes and other agents |
+//! | `http`, `clients` | the HTTP interface and the Unix socket for operators and programs |
 //! | `controller` | the control plane: processes, actors, global names and troupes (pools) |
-//! | `deployments`, `builds` | deployments, the check of a new version, and its executable |
+//! | `operator` | the operators' commands that need none of the controller's state |
+//! | `topics`, `dead_letters`, `links` | subscriptions, listeners for dead letters, and the router's frames for other agents |
 //! | `workflows` | wakes dormant actors for their reminders and deliveries, deletes actors, and checks the clock |
+//! | `deployments`, `stops` | deployments and the check of a new version, and the check before a planned stop |
 //! | `workers` | starts, admits and monitors worker processes |
-//! | `clients`, `http` | the Unix socket and the HTTP interface for operators and programs |
-//! | `observe` | statistics, events, logs and the details of actors, for the whole cluster |
-//! | `task` | helpers for spawning futures |
-//! | [`doctor`] | the agent's self-check |
+//! | [`recovery`], [`doctor`] | recovery from quorum loss, backup and restore, and the agent's self-check |
+//! | [`config`] | the agent's configuration |
+//! | `builds` | the executables of deployments |
+//! | `observe` | metrics, statistics, events, logs and the details of actors, for the whole cluster |
 
 mod agent;
 mod builds;

@@ -155,7 +155,7 @@ mod tests {
     use odeon_protocol::frame::{Frame, Header};
 
     #[test]
-    fn answers_have_room_where_messages_have_none() {
+    fn replies_are_accepted_while_messages_are_refused() {
         let frame = |kind, flow, bytes| {
             let header = Header { flow, ..Header::new(kind) };
             Frame::new(header, &[], &vec![0; bytes]).bytes().clone()

@@ -31,7 +31,7 @@ pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {
     let mut holder = LeaseHolder::new(TIMING, shared.me, shared.boot, generation);
     let (answers, mut answered) = mpsc::channel(64);
     let mut changes = shared.copies.changes();
-    let (mut lost, mut unanswered, mut stands_still) = (false, Unanswered::default(), false);
+    let (mut lost, mut unanswered, mut is_stalled) = (false, Unanswered::default(), false);
     loop {
         publish(&shared, &holder, lost);
         let pause = match holder.renew_at() {
@@ -68,11 +68,11 @@ pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {
                     shared.leadership.search_requested.notify_one();
                 }
                 let renewal = holder.renew(now());
-                if stands_still != shared.stands_still() {
-                    stands_still = !stands_still;
-                    say(stands_still);
+                if is_stalled != shared.is_stalled() {
+                    is_stalled = !is_stalled;
+                    say(is_stalled);
                 }
-                if stands_still {
+                if is_stalled {
                     // This host's named actors are unreachable, so let the lease expire and the names move.
                     continue;
                 }
@@ -84,8 +84,8 @@ pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {
     }
 }
 
-fn say(stands_still: bool) {
-    match stands_still {
+fn say(is_stalled: bool) {
+    match is_stalled {
         true => tracing::error!(
             "message forwarding is stalled, so this host stops renewing its lease and its global names will move to \
              other hosts. Check whether the host is out of memory or its disk is stuck"

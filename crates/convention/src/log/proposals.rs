@@ -279,7 +279,7 @@ mod tests {
         let ((proposals, mut queue), mut gathered) = (Proposals::new(), VecDeque::new());
         let (old, new) = (Command::Leave { node: NodeId(1) }, Command::Note { text: "n".to_owned() });
         for command in [&old, &old, &new, &old] {
-            proposals.hand_in(command.clone(), drop);
+            proposals.submit(command.clone(), drop);
             gathered.push_back(queue.try_recv().unwrap());
         }
         let batches = std::iter::from_fn(|| {

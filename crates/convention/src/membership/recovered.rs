@@ -52,5 +52,5 @@ fn follow(shared: &Arc<ConventionCore>, later: Recovery) {
     }
     shared.leadership.search_requested.notify_one();
     // The new group may know only an earlier incarnation of this agent.
-    shared.peers.spawn(super::registration::be_known_again(shared.clone()));
+    shared.peers.spawn(super::registration::register_again(shared.clone()));
 }

@@ -9,17 +9,17 @@ use tokio::time::sleep;
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
 /// Registers this incarnation again after a recovery, in case the new group does not know it.
-pub(crate) async fn be_known_again(shared: Arc<ConventionCore>) {
+pub(crate) async fn register_again(shared: Arc<ConventionCore>) {
     tokio::select! {
-        generation = be_known(&shared) => tracing::debug!(?generation, "incarnation registered again"),
+        generation = register_incarnation(&shared) => tracing::debug!(?generation, "incarnation registered again"),
         () = shared.stop.cancelled() => {}
     }
 }
 
 /// Registers this incarnation. Returns its lease generation, or `None` if the cluster rejects it.
-pub(crate) async fn be_known(shared: &ConventionCore) -> Option<u64> {
+pub(crate) async fn register_incarnation(shared: &ConventionCore) -> Option<u64> {
     loop {
-        match shared.proposals.propose(shared.start_at(shared.says_address())).await {
+        match shared.proposals.propose(shared.start_at(shared.advertised_address())).await {
             Ok(Answer::Booted { generation }) => return Some(generation),
             Ok(answer) => tracing::warn!(?answer, "unexpected reply to this agent's registration"),
             Err(ProposeError::Denied(denied)) => {

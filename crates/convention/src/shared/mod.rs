@@ -88,7 +88,7 @@ impl ConventionCore {
     }
 
     /// Returns whether the controller or the router is stalled, which makes this host's actors unreachable.
-    pub(crate) fn stands_still(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         let served = self.served.load(Ordering::Relaxed);
         served != 0 && odeon_sys::clock::now().since(Time::from_nanos(served)) > STALLED_AFTER
     }
@@ -128,7 +128,7 @@ impl ConventionCore {
     }
 
     /// Returns the address that this agent advertises. Its IP is unspecified if only the peers can observe it.
-    pub(crate) fn says_address(&self) -> String {
+    pub(crate) fn advertised_address(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.peers.listens_on().to_string())
     }
 

@@ -66,7 +66,7 @@ impl Proposals {
     }
 
     /// Submits a command and passes the result to `then`. The callback may run on any thread and must return quickly.
-    pub(crate) fn hand_in(&self, command: Command, then: impl FnOnce(ProposalOutcome) + Send + 'static) {
+    pub(crate) fn submit(&self, command: Command, then: impl FnOnce(ProposalOutcome) + Send + 'static) {
         let (until, proposer) = (Instant::now() + PROPOSE_WAIT, Proposer(Some(Box::new(then))));
         let Err(TrySendError::Full(proposal)) = self.queue.try_send(Proposal { command, until, proposer }) else {
             return;
@@ -84,7 +84,7 @@ impl Proposals {
 
     pub(crate) async fn propose(&self, command: Command) -> ProposalOutcome {
         let (answer, wait) = oneshot::channel();
-        self.hand_in(command, |outcome| drop(answer.send(outcome)));
+        self.submit(command, |outcome| drop(answer.send(outcome)));
         wait.await.map_err(|_| ProposeError::Stopping)?
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         let (answers, mut results) = mpsc::channel(QUEUE + 3);
         for number in 0..QUEUE + 3 {
             let answers = answers.clone();
-            proposals.hand_in(Command::Leave { node: NodeId(1) }, move |outcome| {
+            proposals.submit(Command::Leave { node: NodeId(1) }, move |outcome| {
                 let why = outcome.expect_err("no task takes it from the queue").to_string();
                 answers.try_send((number, why)).expect("there is room");
             });

@@ -91,7 +91,7 @@ fn choose_relay(shared: &ConventionCore, leader: NodeId, attempt: usize) -> Opti
 }
 
 /// Relays a request to the leader.
-pub(crate) async fn hand_on(
+pub(crate) async fn forward_to_leader(
     shared: &ConventionCore,
     (of, seen_at): (NodeId, SocketAddr),
     request: PeerRequest,

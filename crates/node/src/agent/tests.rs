@@ -70,7 +70,7 @@ async fn hear(socket: &mut Socket, wanted: fn(&FromAgent) -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_ends_after_the_agent_keeps_no_port() {
+async fn work_that_finishes_after_the_agent_does_not_keep_its_port() {
     let (config, _dir) = settings();
     let agent = Agent::start(config).await.unwrap();
     let port = agent.convention().listens_on();
@@ -111,7 +111,7 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_gives_up_before_the_welcome_keeps_no_place() {
+async fn a_process_that_disconnects_before_its_welcome_is_removed() {
     let (config, _dir) = settings();
     let agent = Agent::start(config).await.unwrap();
     let kit = &agent.handle.kit;
@@ -262,7 +262,7 @@ async fn a_worker_that_is_to_restart_while_its_agent_stops_only_stops() {
 
 /// This happens if a claim is committed after its proposer has already received `NoQuorum`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_is_granted_to_nobody_who_waits_is_started() {
+async fn a_granted_name_starts_even_if_no_creator_is_waiting() {
     let Played { agent, mut worker, end: _end, _dir } = with_worker().await;
     let convention = agent.convention();
     let generation = convention.lease().borrow().generation;

@@ -32,32 +32,32 @@ impl Own {
     }
 
     /// Returns the capabilities before any worker has declared its own.
-    pub(super) fn at_first(&self) -> Map {
+    pub(super) fn without_workers(&self) -> Map {
         self.over(&Map::new()).unwrap_or_default()
     }
 
     /// Returns the effective capabilities, given those that workers declare.
-    fn over(&self, said: &Map) -> Result<Map, CapabilityError> {
-        let pairs = said.clone().into_iter().chain(self.configured.clone());
+    fn over(&self, declared: &Map) -> Result<Map, CapabilityError> {
+        let pairs = declared.clone().into_iter().chain(self.configured.clone());
         let kept = pairs.filter(|(key, _)| !self.set.contains_key(key));
         let set = self.set.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
         capability::collect(kept.chain(set))
     }
 
-    /// Returns a copy with `changes` applied. `said` holds the capabilities that workers declare.
-    fn changed(&self, said: &Map, changes: Changes) -> Result<Self, CapabilityError> {
+    /// Returns a copy with `changes` applied. `declared` holds the capabilities that workers declare.
+    fn changed(&self, declared: &Map, changes: Changes) -> Result<Self, CapabilityError> {
         let mut new = self.clone();
         for (key, value) in changes {
-            let comes_again = said.contains_key(&key) || new.configured.contains_key(&key);
+            let has_lower_value = declared.contains_key(&key) || new.configured.contains_key(&key);
             match value {
-                None if !comes_again => drop(new.set.remove(&key)),
+                None if !has_lower_value => drop(new.set.remove(&key)),
                 value => drop(new.set.insert(key, value)),
             }
         }
         if new.set.len() > CAPABILITIES_MAX {
             return Err(CapabilityError::TooMany(new.set.len()));
         }
-        new.over(said).map(|_| new)
+        new.over(declared).map(|_| new)
     }
 
     /// Returns a copy with a new configuration (K-2).
@@ -85,7 +85,7 @@ impl Controller {
     }
 
     /// Returns the capabilities that this host's workers declare, and those of its interpreters.
-    fn said(&self) -> Map {
+    fn declared(&self) -> Map {
         let is_staged =
             |id| self.processes.units.get(&id).is_some_and(|unit| unit.service == super::deployments::Service::Staged);
         let admitted = self.processes.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
@@ -94,9 +94,9 @@ impl Controller {
 
     /// Recomputes and publishes the capabilities, and stops the actors whose requirements are no longer met.
     pub(super) fn capabilities_changed(&mut self) {
-        let now = self.own.over(&self.said()).unwrap_or_else(|error| {
+        let now = self.own.over(&self.declared()).unwrap_or_else(|error| {
             warn!(%error, "ignoring the capabilities that workers declare");
-            self.own.at_first()
+            self.own.without_workers()
         });
         let before = std::mem::replace(&mut self.can, now);
         self.publish_facts();
@@ -127,7 +127,7 @@ impl Controller {
             let text = format!("{key:?}: this host has no such capability. See `odeon capability list`");
             return Err(Refusal::new(Reason::NoSuchActor, text));
         }
-        let new = self.own.changed(&self.said(), changes);
+        let new = self.own.changed(&self.declared(), changes);
         self.own = new.map_err(|error| Refusal::new(Reason::TooBig, error.to_string()))?;
         self.capabilities_changed();
         Ok(self.capability_list())
@@ -171,17 +171,17 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_goes_over_the_configuration_and_that_over_workers() {
-        let said = map(&["gpu=1", "zone=a", "probe"]);
+    fn runtime_values_override_the_configuration_which_overrides_workers() {
+        let declared = map(&["gpu=1", "zone=a", "probe"]);
         let own = Own::new(map(&["gpu=2", "zone=b"]));
-        assert_eq!(own.over(&said), Ok(map(&["gpu=2", "zone=b", "probe"])));
-        let own = own.changed(&said, changes(&["gpu=3"], &["probe", "zone"])).unwrap();
-        assert_eq!(own.over(&said), Ok(map(&["gpu=3"])));
+        assert_eq!(own.over(&declared), Ok(map(&["gpu=2", "zone=b", "probe"])));
+        let own = own.changed(&declared, changes(&["gpu=3"], &["probe", "zone"])).unwrap();
+        assert_eq!(own.over(&declared), Ok(map(&["gpu=3"])));
         assert_eq!(["gpu", "zone", "x"].map(|key| own.source(key, &Map::new())), ["set", "set", "worker"]);
     }
 
     #[test]
-    fn a_configuration_read_again_takes_back_what_it_changes() {
+    fn a_reloaded_configuration_discards_the_runtime_values_of_changed_keys() {
         let own = Own::new(map(&["gpu=2", "zone=a"]));
         let own = own.changed(&Map::new(), changes(&["gpu=9", "zone=z", "warm"], &[])).unwrap();
         let own = own.configured_as(map(&["gpu=3", "zone=a", "ssd"]));
@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_and_unset_leaves_nothing_behind() {
+    fn setting_and_unsetting_a_key_leaves_no_entry() {
         let own = Own::default().changed(&Map::new(), changes(&["gpu=1"], &[])).unwrap();
         let own = own.changed(&Map::new(), changes(&[], &["gpu"])).unwrap();
         assert!(own.set.is_empty());
     }
 
     #[test]
-    fn too_many_are_refused_as_a_whole() {
+    fn a_change_beyond_the_limit_is_refused_entirely() {
         let many: Changes = (0..=CAPABILITIES_MAX).map(|n| (format!("k{n}"), Some(Value::Bool(true)))).collect();
         let refused = Own::default().changed(&Map::new(), many).unwrap_err();
         assert_eq!(refused, CapabilityError::TooMany(CAPABILITIES_MAX + 1));

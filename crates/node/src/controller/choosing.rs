@@ -6,7 +6,7 @@
 use super::{
     Controller,
     create::may_try_another,
-    placer::{CachedHosts, Wish},
+    placer::{CachedHosts, HostRequest},
 };
 use odeon_cluster::{HostView, Liveness, names::wait_of, placement::NoHost};
 use odeon_convention::CALL_WAIT;
@@ -21,14 +21,14 @@ const FACTS_WAIT: Duration = Duration::from_millis(1200);
 const FACTS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Called with the chosen host, or with the reason why there is none.
-pub(super) type WithHost = Box<dyn FnOnce(&mut Controller, Result<(NodeId, Wish), Refusal>) + Send>;
+pub(super) type WithHost = Box<dyn FnOnce(&mut Controller, Result<(NodeId, HostRequest), Refusal>) + Send>;
 
 impl Controller {
     /// Chooses a host for an actor and calls `then`. If no host is suitable, it waits briefly, because capabilities take a moment to spread
     /// and a new agent may not have joined yet. It waits longer if the creator's timeout allows that.
-    pub(super) fn choose_host(&mut self, wanted: Wish, then: WithHost) {
+    pub(super) fn choose_host(&mut self, wanted: HostRequest, then: WithHost) {
         let mut cached = self.placer.take_hosts().unwrap_or_else(|| CachedHosts::new(self.parts.convention.hosts()));
-        self.look_at_own(&mut cached.hosts);
+        self.update_own_host(&mut cached.hosts);
         if let Ok(host) = self.choose(&wanted, &cached.hosts) {
             self.placer.keep_hosts(cached);
             return self.chosen(wanted, Ok(host), then);
@@ -43,7 +43,7 @@ impl Controller {
     }
 
     /// Retries the waiting creations, because the hosts may have changed.
-    pub(super) fn look_for_hosts(&mut self) {
+    pub(super) fn retry_waiting_creations(&mut self) {
         let waiting = self.placer.take_waiting();
         if waiting.is_empty() {
             return;
@@ -55,7 +55,7 @@ impl Controller {
         }
     }
 
-    fn chosen(&mut self, wanted: Wish, chosen: Result<NodeId, Refusal>, then: WithHost) {
+    fn chosen(&mut self, wanted: HostRequest, chosen: Result<NodeId, Refusal>, then: WithHost) {
         match chosen {
             Err(why) if may_try_another(&why) && !self.stopping && self.placer.may_wait(&wanted) => {
                 self.placer.wait(wanted, then)
@@ -65,7 +65,7 @@ impl Controller {
     }
 
     /// Returns whether waiting may yield more information about the hosts.
-    fn may_learn(&self, wanted: &Wish, hosts: &[HostView]) -> bool {
+    fn may_learn(&self, wanted: &HostRequest, hosts: &[HostView]) -> bool {
         let (waited, me) = (wanted.since.elapsed(), self.me());
         if !hosts.iter().any(|host| host.node == me) {
             return waited < CALL_WAIT;
@@ -77,7 +77,7 @@ impl Controller {
         waited < FACTS_WAIT && hosts.iter().filter(|host| host.liveness != Liveness::Down).count() > 1
     }
 
-    pub(super) fn choose(&mut self, wish: &Wish, hosts: &[HostView]) -> Result<NodeId, Refusal> {
+    pub(super) fn choose(&mut self, wish: &HostRequest, hosts: &[HostView]) -> Result<NodeId, Refusal> {
         let requires = self.types.requires_of(&wish.spec)?;
         self.placer.choose(wish, &requires, hosts).map_err(|none| self.no_host(&wish.spec, &none, hosts))
     }
@@ -107,11 +107,11 @@ impl Controller {
     /// Returns the hosts for placement, with a current entry for the local host.
     pub(super) fn hosts(&self) -> Vec<HostView> {
         let mut hosts = self.parts.convention.hosts();
-        self.look_at_own(&mut hosts);
+        self.update_own_host(&mut hosts);
         hosts
     }
 
-    fn look_at_own(&self, hosts: &mut [HostView]) {
+    fn update_own_host(&self, hosts: &mut [HostView]) {
         let me = self.me();
         let Some(own) = hosts.iter_mut().find(|host| host.node == me) else { return };
         own.draining = self.evacuation.is_draining();

@@ -1,6 +1,6 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest};
 use crate::workers::UnitOrder;
 use odeon_cluster::{
     names::{NameEvent, wait_of},
@@ -42,7 +42,7 @@ impl Controller {
         if self.stopping {
             return reply(Err(Refusal::new(Reason::Unreachable, "the agent is stopping")));
         }
-        let reply = self.notice_away(&spec, reply);
+        let reply = self.track_remote_child(&spec, reply);
         if self.types.wants_troupe(&spec) {
             return self.create_troupe(spec, reply);
         }
@@ -54,7 +54,7 @@ impl Controller {
 
     /// Places an anonymous actor on the best host. `not` holds the hosts that refused it.
     fn place_unnamed(&mut self, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
-        let wish = Wish::new(spec, not);
+        let wish = HostRequest::new(spec, not);
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {

@@ -1,6 +1,6 @@
 //! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
 
-use super::{Controller, admin::AdminReply, placer::Wish};
+use super::{Controller, admin::AdminReply, placer::HostRequest};
 use crate::{host_query::MoveReport, observe::losses, stops};
 use odeon_cluster::evacuation::{MoveKind, MovePlan};
 use odeon_convention::{CALL_WAIT, ONE_MOVE};
@@ -60,7 +60,7 @@ impl Controller {
     /// Moves the actors that could not leave earlier, because they were starting or no other host was suitable.
     pub(super) fn reconcile_drain(&mut self) {
         let Some((plan, deadline)) = self.evacuation.drain_orders() else { return };
-        self.end_nameless(|_| true, deadline);
+        self.end_anonymous(|_| true, deadline);
         self.plan_moves(self.records.named().map(|(serial, _)| *serial).collect::<Vec<_>>(), plan);
     }
 
@@ -94,8 +94,9 @@ impl Controller {
         let members = self.records.iter().filter(|(_, record)| record.troupe().is_some());
         let members: BTreeMap<_, _> = members.map(|(_, record)| (record.type_name.clone(), record.spec())).collect();
         let not = BTreeSet::from([self.me()]);
-        let unserved =
-            members.into_iter().filter(|(_, spec)| self.choose(&Wish::new(spec.clone(), not.clone()), &hosts).is_err());
+        let unserved = members
+            .into_iter()
+            .filter(|(_, spec)| self.choose(&HostRequest::new(spec.clone(), not.clone()), &hosts).is_err());
         let unserved: Vec<_> = unserved.map(|(type_name, _)| type_name.to_string()).collect();
         anew.sort_unstable();
         staying.sort_unstable();

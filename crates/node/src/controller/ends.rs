@@ -80,14 +80,14 @@ impl Controller {
                         self.parts.metrics.store.actors_archived.add(u64::from(release == Release::Archive));
                         let to = self.evacuation.moves.optional_next_host(serial, &cause, ending.told_to_stop);
                         match to.filter(|_| release == Release::Dormant) {
-                            Some(to) => self.go_on_at(&record, to),
+                            Some(to) => self.restart_on(&record, to),
                             // Apart from rebalancing, only a message starts a deactivated actor again.
                             None => self.on_name(record.released(&name, release)),
                         }
                     }
                     None => self.named_ended(&name, (serial, record), cause, ending),
                 }
-                self.rest_if_quiet();
+                self.report_names_stopped();
             }
             // Restart a failed anonymous actor in place. This does not apply to troupe members, because a troupe creates a new member when
             // it needs one. A worker restarts an actor by itself if it can serialize the arguments again.
@@ -152,7 +152,7 @@ impl Controller {
             return self.on_name(record.released(name, Release::Dormant));
         }
         if let Some(to) = self.evacuation.moves.next_host(serial, &cause, ending.told_to_stop) {
-            return self.go_on_at(&record, to);
+            return self.restart_on(&record, to);
         }
         let may_go_on = record.may_go_on(&cause) && !ending.told_to_stop;
         if may_go_on && !self.stopping && self.names.may_restart(name, &record) {
@@ -241,10 +241,10 @@ impl ActorRecord {
     }
 
     /// Returns the exit cause that is reported to others.
-    pub(super) fn cause(&self, said: ExitCause) -> ExitCause {
-        match (&self.unfit, said) {
+    pub(super) fn cause(&self, reported: ExitCause) -> ExitCause {
+        match (&self.unfit, reported) {
             (Some(lacks), ExitCause::Stopped | ExitCause::Killed) => ExitCause::Unfit(lacks.clone()),
-            (_, said) => said,
+            (_, reported) => reported,
         }
     }
 }

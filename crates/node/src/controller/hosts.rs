@@ -94,7 +94,7 @@ impl Controller {
     }
 
     /// Logs the hosts that have gone down or come up again since the last check.
-    pub(super) fn say_who_is_down(&mut self, hosts: &[HostView]) {
+    pub(super) fn log_liveness_changes(&mut self, hosts: &[HostView]) {
         let (down, again) = self.watchers.look_for_down(hosts);
         down.into_iter().for_each(|host| warn!("host {host} is down (not responding)"));
         again.into_iter().for_each(|host| info!("host {host} is up again"));
@@ -151,12 +151,12 @@ mod tests {
         of.iter().filter_map(host).collect()
     }
 
-    fn told(watchers: &mut Watchers, room: usize) -> Vec<(u32, u64, bool)> {
-        let mut told = Vec::new();
+    fn notified(watchers: &mut Watchers, room: usize) -> Vec<(u32, u64, bool)> {
+        let mut notified = Vec::new();
         watchers.tell(|process, message| {
-            let room = told.len() < room;
+            let room = notified.len() < room;
             if room {
-                told.push(match message {
+                notified.push(match message {
                     FromAgent::Host(host) => (process.0, host.node.0, true),
                     FromAgent::HostGone { node } => (process.0, node.0, false),
                     other => panic!("{other:?}"),
@@ -164,26 +164,26 @@ mod tests {
             }
             room
         });
-        told
+        notified
     }
 
     #[test]
-    fn those_that_are_there_come_first_then_what_changes() {
+    fn a_watcher_receives_the_current_hosts_and_then_the_changes() {
         let mut watchers = Watchers::default();
         watchers.add(WorkerId(1));
         watchers.see(hosts(&[(1, false), (2, false)]));
-        assert_eq!(told(&mut watchers, 9), [(1, 1, true), (1, 2, true)]);
+        assert_eq!(notified(&mut watchers, 9), [(1, 1, true), (1, 2, true)]);
         watchers.add(WorkerId(2));
-        assert_eq!(told(&mut watchers, 9), [(2, 1, true), (2, 2, true)]);
+        assert_eq!(notified(&mut watchers, 9), [(2, 1, true), (2, 2, true)]);
         watchers.see(hosts(&[(1, true), (3, false)]));
-        assert_eq!(told(&mut watchers, 3), [(1, 1, true), (1, 2, false), (1, 3, true)]);
-        assert_eq!(told(&mut watchers, 9), [(2, 1, true), (2, 2, false), (2, 3, true)]);
+        assert_eq!(notified(&mut watchers, 3), [(1, 1, true), (1, 2, false), (1, 3, true)]);
+        assert_eq!(notified(&mut watchers, 9), [(2, 1, true), (2, 2, false), (2, 3, true)]);
         watchers.see(hosts(&[(1, true), (3, false)]));
-        assert_eq!(told(&mut watchers, 9), [], "nothing has changed");
+        assert_eq!(notified(&mut watchers, 9), [], "nothing has changed");
     }
 
     #[test]
-    fn a_host_that_is_cut_off_is_gone_only_once_it_is_given_up() {
+    fn an_unreachable_host_is_gone_only_once_it_is_declared_dead() {
         let mut watchers = Watchers::default();
         watchers.add(WorkerId(1));
         let mut hears = |liveness, dead| {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_down_is_said_once_and_when_it_is_up_again() {
+    fn a_host_is_logged_once_when_it_goes_down_and_once_when_it_recovers() {
         let mut watchers = Watchers::default();
         let mut look = |liveness| {
             let host = HostView { node: NodeId(2), name: "h2".into(), liveness, ..HostView::default() };
@@ -226,15 +226,15 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_a_slow_process_is_bounded_by_the_hosts() {
+    fn a_slow_watcher_has_at_most_one_pending_event_for_each_host() {
         let mut watchers = Watchers::default();
         watchers.add(WorkerId(1));
         for round in 0..100 {
             watchers.see(hosts(&[(1, round % 2 == 0), (2, true)]));
-            assert_eq!(told(&mut watchers, 0), []);
+            assert_eq!(notified(&mut watchers, 0), []);
         }
         watchers.see(hosts(&[(1, true)]));
-        assert_eq!(told(&mut watchers, 9), [(1, 1, true), (1, 2, false)]);
+        assert_eq!(notified(&mut watchers, 9), [(1, 1, true), (1, 2, false)]);
         watchers.remove(WorkerId(1));
         assert!(watchers.known.is_empty());
     }

@@ -267,7 +267,7 @@ impl Controller {
             parts,
             events,
             listeners,
-            can: own.at_first(),
+            can: own.without_workers(),
             own,
             processes: processes::ProcessTable::default(),
             remote_clients: remote::RemoteClients::default(),
@@ -307,7 +307,7 @@ impl Controller {
         let (events, stop) = (self.events.clone(), self.parts.stop.clone());
         let mut ticks = time::interval(TICK);
         let mut watched = self.watched.take_receivers();
-        while !self.comes_to_rest() {
+        while !self.advance_shutdown() {
             tokio::select! {
                 () = stop.cancelled(), if self.evacuation.shutdown.is_none() => self.shut_down(),
                 batch = events.take() => batch.into_iter().for_each(|event| self.handle(event)),
@@ -476,7 +476,7 @@ impl Controller {
     /// Proposes a command to the name directory, and calls `then` with the result.
     fn propose(&self, command: Command, then: impl FnOnce(&mut Self, Result<Answer, ProposeError>) + Send + 'static) {
         let events = self.events.clone();
-        self.parts.convention.hand_in(command, move |outcome| enqueue(&events, then, outcome));
+        self.parts.convention.submit(command, move |outcome| enqueue(&events, then, outcome));
     }
 
     /// Calls `then` after a delay.

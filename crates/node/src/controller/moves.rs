@@ -1,6 +1,6 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, enqueue, placer::Wish, processes::WorkerProcess};
+use super::{ActorRecord, Controller, StopCause, enqueue, placer::HostRequest, processes::WorkerProcess};
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
@@ -65,7 +65,7 @@ impl Controller {
     }
 
     /// Stops the selected anonymous actors: members of troupes now, and the others at the deadline.
-    pub(super) fn end_nameless(&mut self, such: impl Fn(&ActorRecord) -> bool, deadline: Time) {
+    pub(super) fn end_anonymous(&mut self, such: impl Fn(&ActorRecord) -> bool, deadline: Time) {
         let now = now();
         for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none() && such(record)) {
             if let Some(signal) = self.evacuation.end_anonymous(*serial, record.troupe().is_some(), deadline, now) {
@@ -90,7 +90,7 @@ impl Controller {
         let mut not = self.evacuation.moves.avoided(now());
         not.retain(|_| to.is_none());
         not.insert(self.me());
-        self.choose(&Wish::new(spec, not), hosts)
+        self.choose(&HostRequest::new(spec, not), hosts)
     }
 
     fn poll_moves(&mut self) {
@@ -175,7 +175,7 @@ impl Controller {
     }
 
     /// Starts the next instance of an actor on `to`, after the previous instance has stopped.
-    pub(super) fn go_on_at(&mut self, record: &ActorRecord, to: NodeId) {
+    pub(super) fn restart_on(&mut self, record: &ActorRecord, to: NodeId) {
         match record.bid().filter(|_| to != self.me()) {
             Some(bid) => self.on_name(NameEvent::Leaves { bid, to }),
             None => self.name_again(record, RestartCause::Order),

@@ -1,6 +1,6 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest};
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Declaration, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
@@ -140,11 +140,11 @@ impl Controller {
                 });
             }
             NameAction::ChooseHost { search, bid, spec, not } => {
-                let then = move |controller: &mut Self, chosen: Result<(NodeId, Wish), Refusal>| {
+                let then = move |controller: &mut Self, chosen: Result<(NodeId, HostRequest), Refusal>| {
                     let chosen = chosen.map(|(host, wish)| (host, wish.spec));
                     controller.on_name(NameEvent::HostChosen { search, bid, chosen });
                 };
-                self.choose_host(Wish::new(spec, not), Box::new(then));
+                self.choose_host(HostRequest::new(spec, not), Box::new(then));
             }
             NameAction::AskHost { name, request, host, spec, intent } => {
                 let (convention, within) = (self.parts.convention.clone(), names::wait_of(&spec));

@@ -96,10 +96,10 @@ impl Controller {
             }
             PeerRequest::Shape(fingerprint) => drop(reply.send(PeerReply::Shape(self.shapes.get(fingerprint)))),
             PeerRequest::Order(order) => {
-                let said = |report: serde_json::Value| PeerReply::Report(report.to_string());
+                let to_reply = |report: serde_json::Value| PeerReply::Report(report.to_string());
                 self.follow_order(
                     order,
-                    Box::new(move |done| drop(reply.send(done.map_or_else(PeerReply::Refused, said)))),
+                    Box::new(move |done| drop(reply.send(done.map_or_else(PeerReply::Refused, to_reply)))),
                 );
             }
             PeerRequest::Build(build, offset) => {
@@ -163,7 +163,7 @@ impl Controller {
         if let Some(name) = spec.global_name.clone() {
             return self.on_name(NameEvent::PlaceHere { name, spec, intent, reply: answer });
         }
-        let answer = self.until_given_up(&spec, answer);
+        let answer = self.undo_if_late(&spec, answer);
         // The creator's host may never have run the type, and so may not know that it is a troupe.
         if !spec.parent.serial.is_troupe() && self.types.wants_troupe(&spec) {
             return self.create_troupe(spec, answer);
@@ -172,7 +172,7 @@ impl Controller {
     }
 
     /// Stops an actor that is placed after the caller's timeout, because the caller no longer expects it.
-    fn until_given_up(&self, spec: &Spec, reply: CreationReply) -> CreationReply {
+    fn undo_if_late(&self, spec: &Spec, reply: CreationReply) -> CreationReply {
         let (until, events) = (Instant::now() + wait_of(spec), self.events.clone());
         Box::new(move |result| {
             reply(match result {

@@ -10,12 +10,12 @@ pub(super) struct PendingNotices<T> {
     /// The number of the first pending notification.
     first: u64,
     waiting: VecDeque<T>,
-    under_way: bool,
+    is_in_flight: bool,
 }
 
 impl<T> Default for PendingNotices<T> {
     fn default() -> Self {
-        Self { first: 0, waiting: VecDeque::new(), under_way: false }
+        Self { first: 0, waiting: VecDeque::new(), is_in_flight: false }
     }
 }
 
@@ -31,7 +31,7 @@ impl<T: Clone> PendingNotices<T> {
 
     /// Drops all but the last `count` notifications, unless a batch is in flight.
     pub(super) fn keep_last(&mut self, count: usize) {
-        let beyond = if self.under_way { 0 } else { self.waiting.len().saturating_sub(count) };
+        let beyond = if self.is_in_flight { 0 } else { self.waiting.len().saturating_sub(count) };
         self.waiting.drain(..beyond);
         self.first += beyond as u64;
     }
@@ -39,16 +39,16 @@ impl<T: Clone> PendingNotices<T> {
     /// Returns the number of the next batch's first notification, and the batch. Returns `None` if none are pending or a batch is in
     /// flight.
     pub(super) fn begin(&mut self, at_most: usize) -> Option<(u64, Vec<T>)> {
-        if self.under_way || self.waiting.is_empty() {
+        if self.is_in_flight || self.waiting.is_empty() {
             return None;
         }
-        self.under_way = true;
+        self.is_in_flight = true;
         Some((self.first, self.waiting.iter().take(at_most).cloned().collect()))
     }
 
     /// Finishes the batch. `taken` is its length if it was acknowledged, and otherwise 0.
     pub(super) fn end(&mut self, taken: usize) {
-        self.under_way = false;
+        self.is_in_flight = false;
         self.waiting.drain(..taken);
         self.first += taken as u64;
     }
@@ -59,7 +59,7 @@ mod tests {
     use super::PendingNotices;
 
     #[test]
-    fn what_was_not_taken_is_told_again_and_what_was_is_not() {
+    fn only_unacknowledged_notices_are_resent() {
         let mut notices = PendingNotices::default();
         assert_eq!(notices.begin(2), None);
         [1, 2, 3].into_iter().for_each(|news| notices.push(news));

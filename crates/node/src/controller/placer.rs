@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const HOSTS_AGE: Duration = Duration::from_millis(10);
 
 /// A request for a host.
-pub(super) struct Wish {
+pub(super) struct HostRequest {
     pub(super) spec: Spec,
     /// Hosts that refused it.
     pub(super) not: BTreeSet<NodeId>,
@@ -27,7 +27,7 @@ pub(super) struct Wish {
     pub(super) since: Instant,
 }
 
-impl Wish {
+impl HostRequest {
     pub(super) fn new(spec: Spec, not: BTreeSet<NodeId>) -> Self {
         Self { spec, not, own: None, since: Instant::now() }
     }
@@ -58,7 +58,7 @@ impl CachedHosts {
 pub(super) struct Placer<T> {
     recent: RecentPlacements,
     cached: Option<CachedHosts>,
-    waiting: Vec<(Wish, T)>,
+    waiting: Vec<(HostRequest, T)>,
 }
 
 impl<T> Default for Placer<T> {
@@ -69,8 +69,13 @@ impl<T> Default for Placer<T> {
 
 impl<T> Placer<T> {
     /// Chooses a host, and counts the actor there until that host reports its load again.
-    pub(super) fn choose(&mut self, wish: &Wish, requires: &Requirement, hosts: &[HostView]) -> Result<NodeId, NoHost> {
-        let Wish { spec, not, own, .. } = wish;
+    pub(super) fn choose(
+        &mut self,
+        wish: &HostRequest,
+        requires: &Requirement,
+        hosts: &[HostView],
+    ) -> Result<NodeId, NoHost> {
+        let HostRequest { spec, not, own, .. } = wish;
         let (type_name, on, near) = (&spec.type_name, spec.on.as_deref(), spec.near.map(|near| near.node));
         let query = PlacementQuery { type_name, requires, on, near, own: *own, not };
         let host = placement::choose(&query, hosts, &self.recent, random())?;
@@ -93,16 +98,16 @@ impl<T> Placer<T> {
     }
 
     /// Returns whether the creation may keep waiting for a suitable host.
-    pub(super) fn may_wait(&self, wish: &Wish) -> bool {
+    pub(super) fn may_wait(&self, wish: &HostRequest) -> bool {
         self.waiting.len() < CREATIONS_WAITING_MAX && wish.since.elapsed() < host_wait(&wish.spec)
     }
 
-    pub(super) fn wait(&mut self, wish: Wish, then: T) {
+    pub(super) fn wait(&mut self, wish: HostRequest, then: T) {
         self.waiting.push((wish, then));
     }
 
     /// Takes the waiting creations for another attempt. The hosts that refused them are asked again, because they may have changed.
-    pub(super) fn take_waiting(&mut self) -> Vec<(Wish, T)> {
+    pub(super) fn take_waiting(&mut self) -> Vec<(HostRequest, T)> {
         self.waiting.iter_mut().for_each(|(wish, _)| wish.not.clear());
         std::mem::take(&mut self.waiting)
     }
@@ -119,8 +124,11 @@ mod tests {
     use odeon_cluster::names::by_key;
     use tokio::time::advance;
 
-    fn wish(timeout: Duration) -> Wish {
-        Wish::new(Spec { remaining_ms: timeout.as_millis() as u32, ..by_key("t/key").unwrap() }, [NodeId(2)].into())
+    fn wish(timeout: Duration) -> HostRequest {
+        HostRequest::new(
+            Spec { remaining_ms: timeout.as_millis() as u32, ..by_key("t/key").unwrap() },
+            [NodeId(2)].into(),
+        )
     }
 
     #[tokio::test(start_paused = true)]

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_found_by_its_name_as_long_as_it_is_there() {
+    fn a_record_is_found_by_its_name_until_it_is_removed() {
         let mut records = Records::default();
         for (serial, name, worker) in [(1, Some("a"), 1), (2, None, 1), (3, Some("a"), 2), (4, Some("b"), 2)] {
             records.insert(Serial(serial), record(name, worker));

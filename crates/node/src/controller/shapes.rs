@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shapes_that_were_said_first_make_room() {
+    fn the_oldest_schemas_are_evicted_first() {
         let mut kept = KeptShapes::default();
         (0..1000).for_each(|fingerprint| kept.keep(NamedShape { fingerprint, shape: vec![0; SHAPE_BYTES_MAX] }));
         assert!(kept.bytes <= SHAPES_KEPT_BYTES && kept.get(0).is_none() && kept.get(999).is_some());

@@ -50,7 +50,7 @@ impl Controller {
     }
 
     /// Returns whether the agent has stopped.
-    pub(super) fn comes_to_rest(&mut self) -> bool {
+    pub(super) fn advance_shutdown(&mut self) -> bool {
         if !(self.evacuation.shutdown.is_some()
             && self.stopping
             && self.processes.workers.is_empty()

@@ -14,7 +14,7 @@ impl Controller {
         self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
         self.placer.keep_only(&hosts);
-        self.say_who_is_down(&hosts);
+        self.log_liveness_changes(&hosts);
         self.record_changes();
         self.processes.sum_messages(&self.parts.metrics);
         *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
@@ -26,7 +26,7 @@ impl Controller {
         self.dead_letters.reconcile();
         self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
         self.topics.reconcile();
-        self.look_for_hosts();
+        self.retry_waiting_creations();
         self.on_name(NameEvent::Tick);
         self.tell_of_hosts();
     }

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_builds_the_newer_starts_actors_in_whatever_order_they_came() {
+    fn the_newer_build_starts_actors_regardless_of_registration_order() {
         let mut types = Types::default();
         let now = |types: &Types| types.workers("a").map(|worker| worker.0).collect::<Vec<_>>();
         types.add((WorkerId(1), (2, 7)), &[info("a", 5)]);

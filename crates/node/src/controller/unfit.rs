@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn those_are_stopped_that_require_what_the_host_lacks() {
+    fn actors_stop_if_the_host_no_longer_meets_their_requirements() {
         let host: Map = [capability::parse("gpu=1").unwrap()].into();
         let mut troupe = record("ssd");
         troupe.policy.troupe = Some(Troupe { max: 2, idle: 1 });
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfit_actor_ends_as_such_and_is_not_started_again() {
+    fn an_unfit_actor_exits_with_that_cause_and_is_not_restarted() {
         let unfit = ActorRecord { unfit: Some("no ssd".into()), ..record("ssd") };
         assert_eq!(unfit.cause(ExitCause::Killed), ExitCause::Unfit("no ssd".into()));
         assert_eq!(unfit.cause(ExitCause::HostLost), ExitCause::HostLost);

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_written_to_and_left_as_it_was() {
+    fn the_write_test_leaves_the_directory_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let disk = look(dir.path()).unwrap();
         let writes = disk.writes.unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_where_the_file_goes_is_not_written_to() {
+    fn the_write_test_does_not_follow_a_symlink() {
         let dir = tempfile::tempdir().unwrap();
         let precious = dir.path().join("precious");
         fs::write(&precious, "kept").unwrap();
@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_written_to_says_why() {
+    async fn an_unwritable_directory_reports_the_cause() {
         let dir = tempfile::tempdir().unwrap();
         let disk = disk(dir.path().join("nowhere"), DiskTurn::default()).await;
         assert!(disk.writes.is_none() && disk.failed.is_some_and(|why| why.contains("No such file")));
     }
 
     #[tokio::test]
-    async fn a_disk_that_hangs_is_given_up_and_looked_at_by_nobody_else() {
+    async fn a_hung_disk_times_out_and_is_not_checked_twice_at_once() {
         let (dir, turn) = (tempfile::tempdir().unwrap(), DiskTurn::default());
         let _hanging = turn.clone().lock_owned().await;
         let disk = within(Duration::from_millis(20), dir.path().to_owned(), turn).await;
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_exposed_where_directory_and_file_let_others_in() {
+    fn a_key_is_exposed_if_others_can_read_both_its_directory_and_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         let key = dir.path().join(SECRET[0]);

@@ -146,7 +146,7 @@ impl ClientDriver {
             }
             ClientAction::Want => {
                 let (want, events) = (Command::KeepStates { number: 0, on: Vec::new() }, self.keeper.asked.clone());
-                convention.hand_in(want, move |outcome| {
+                convention.submit(want, move |outcome| {
                     if let Err(ProposeError::Denied(denied)) = outcome {
                         events.push(ClientMessage::Event(ClientEvent::Refused { why: denied.to_string() }));
                     }

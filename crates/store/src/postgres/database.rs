@@ -189,7 +189,7 @@ impl Database {
         for raised in session.write_and_commit(raise, &[]).await? {
             let (id, mark) = (tables::number(&raised, 0)?, tables::number(&raised, 1)?);
             let row = StoreRow { convention: self.convention_id.clone(), id, mark, adopted: false };
-            self.convention.hand_in(self.command(&row), drop);
+            self.convention.submit(self.command(&row), drop);
         }
         Ok(())
     }

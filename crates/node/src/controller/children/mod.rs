@@ -25,7 +25,7 @@ use tracing::info;
 
 impl Controller {
     /// Remembers a child that is placed on another host, so that its parent learns of that host's loss.
-    pub(super) fn notice_away(&mut self, spec: &Spec, reply: CreationReply) -> CreationReply {
+    pub(super) fn track_remote_child(&mut self, spec: &Spec, reply: CreationReply) -> CreationReply {
         let parent = spec.parent;
         if !self.is_here(parent) {
             return reply;
@@ -38,7 +38,7 @@ impl Controller {
             let away = away.map(|placement| (placement.place, placement.placed.address.clone()));
             let note = move |controller: &mut Self| {
                 if let Some((place, child)) = away {
-                    controller.lives_away(parent, place, child);
+                    controller.add_remote_child(parent, place, child);
                 }
                 controller.children.creations.end(creation);
             };
@@ -47,7 +47,7 @@ impl Controller {
         })
     }
 
-    fn lives_away(&mut self, parent: Direct, place: Direct, child: Address) {
+    fn add_remote_child(&mut self, parent: Direct, place: Direct, child: Address) {
         if self.children.creations.has_ended(parent, &child) {
             return;
         }

@@ -169,7 +169,7 @@ impl Controller {
         let plan = MovePlan { to, within: order.within, kind: MoveKind::Required };
         self.plan_moves(moved, plan);
         self.plan_moves(released, MovePlan { kind: MoveKind::Release, ..plan });
-        self.end_nameless(is_own, order.anonymous_until);
+        self.end_anonymous(is_own, order.anonymous_until);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
         let has_unsaved = processes

@@ -148,7 +148,7 @@ mod tests {
     use odeon_protocol::Reason;
 
     #[test]
-    fn what_an_ended_process_last_said_stays_in_the_sums() {
+    fn the_last_counts_of_an_exited_process_stay_in_the_totals() {
         let mut messages = Messages::default();
         let returned = vec![(Reason::Full, 2)];
         let counts = Counts { accepted: 9, settled: 3, returned, outstanding: 4, ..Counts::default() };

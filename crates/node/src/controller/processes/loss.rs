@@ -42,7 +42,7 @@ impl Controller {
                 }
                 // It may still be cleaning up. It is killed after a short wait, because a process without a link is useless.
                 self.types.remove(process);
-                self.later(LINK_WAIT, move |controller| controller.end_deaf(unit, process));
+                self.later(LINK_WAIT, move |controller| controller.kill_unlinked(unit, process));
             }
         }
     }
@@ -57,7 +57,7 @@ impl Controller {
         }
     }
 
-    fn end_deaf(&mut self, unit: u32, process: WorkerId) {
+    fn kill_unlinked(&mut self, unit: u32, process: WorkerId) {
         if self.processes.workers.get(&process).is_some_and(|worker| worker.ended.is_none()) {
             warn!(%process, "killing a worker that closed its link but did not exit");
             self.order(unit, UnitOrder::Kill);
@@ -107,16 +107,16 @@ impl Controller {
         self.listings.forget(process);
         self.actors_lost(process, cause);
         self.capabilities_changed();
-        self.rest_if_quiet();
+        self.report_names_stopped();
         if worker.unit == EMBEDDED {
             self.report_registered();
         }
     }
 
     /// Kills the workers whose named actors have not paused since `pause_at`, because this host may no longer run those actors.
-    pub(in crate::controller) fn kill_restless(&mut self, pause_at: Time) {
+    pub(in crate::controller) fn kill_unpaused(&mut self, pause_at: Time) {
         let rests = |worker: &WorkerId| {
-            self.processes.workers.get(worker).is_some_and(|worker| worker.rests_since == Some(pause_at))
+            self.processes.workers.get(worker).is_some_and(|worker| worker.paused_since == Some(pause_at))
         };
         let (resting, restless): (BTreeSet<_>, BTreeSet<_>) = self.workers_with_names().into_iter().partition(rests);
         if !resting.is_empty() {

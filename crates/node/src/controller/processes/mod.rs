@@ -135,7 +135,7 @@ pub(super) struct WorkerProcess {
     pub(super) has_workflows: bool,
     pub(super) dedicated: bool,
     /// The expiry of the lease since which its named actors have been paused.
-    rests_since: Option<Time>,
+    paused_since: Option<Time>,
     /// Whether its link has closed.
     closed: bool,
     /// The exit cause, once its process has exited.
@@ -181,7 +181,7 @@ impl WorkerProcess {
             reports_activity: false,
             has_workflows: false,
             dedicated,
-            rests_since: None,
+            paused_since: None,
             closed: false,
             ended: None,
             stopping: false,

@@ -132,7 +132,7 @@ impl ProcessTable {
     /// Records that the named actors of a process have paused because the lease expired at `pause_at`.
     pub(in crate::controller) fn paused(&mut self, process: WorkerId, pause_at: Time) {
         if let Some(worker) = self.workers.get_mut(&process) {
-            worker.rests_since = Some(pause_at);
+            worker.paused_since = Some(pause_at);
         }
     }
 

@@ -3,7 +3,7 @@
 mod members;
 mod routing;
 
-use super::{ActorRecord, Controller, CreationReply, Placement, RETRY_DELAY, placer::Wish};
+use super::{ActorRecord, Controller, CreationReply, Placement, RETRY_DELAY, placer::HostRequest};
 use odeon_cluster::{
     names::NameEvent,
     troupe::{Growth, Keeper, KeptTroupe, START_BACKOFF},
@@ -169,13 +169,13 @@ impl Controller {
             then(controller, added);
         };
         let reply: CreationReply = Box::new(move |result| super::enqueue(&events, added, result));
-        let reply = self.notice_away(&spec, reply);
+        let reply = self.track_remote_child(&spec, reply);
         self.place_member(spec, BTreeSet::new(), reply);
     }
 
     fn place_member(&mut self, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
         let is_spread = self.troupes.kept.get(spec.parent.serial).is_some_and(KeptTroupe::is_spread);
-        let wish = Wish { own: Some(self.me()).filter(|_| !is_spread), ..Wish::new(spec, not) };
+        let wish = HostRequest { own: Some(self.me()).filter(|_| !is_spread), ..HostRequest::new(spec, not) };
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {
@@ -270,7 +270,7 @@ impl Controller {
         let Some(kept) = self.troupes.kept.get_mut(serial) else { return };
         let Some(record) = self.records.remove(serial) else { return };
         kept.name = None;
-        self.go_on_at(&record, to);
+        self.restart_on(&record, to);
         self.later(RETIRE_AFTER, move |controller| controller.end_troupe(controller.place(serial), false));
     }
 

@@ -28,7 +28,7 @@ const LOST_AT_ONCE: usize = 4 << 10;
 impl Controller {
     /// Compares the local state with this agent's view of the name directory, which may lag behind it. Only the names that have changed on
     /// either side are compared.
-    pub(super) fn look_through(&mut self) {
+    pub(super) fn compare_with_directory(&mut self) {
         self.watched.dirty = false;
         self.look_for_dead_hosts();
         self.topics.reconcile();

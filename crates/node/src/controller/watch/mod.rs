@@ -16,9 +16,9 @@ use tracing::{error, info};
 /// Changes of the name directory are collected for this long and then processed together.
 const GATHER: Duration = Duration::from_millis(20);
 /// The time allowed for reading the pause reports that workers sent before the lease expired, even if this agent was stalled.
-const LAST_WORDS: Duration = Duration::from_millis(20);
-/// Replaces `LAST_WORDS` if other hosts may already hold the names, because the machine and its workers may have been suspended.
-const LATE_WORDS: Duration = Duration::from_millis(400);
+const PAUSE_REPORT_WAIT: Duration = Duration::from_millis(20);
+/// Replaces `PAUSE_REPORT_WAIT` if other hosts may already hold the names, because the machine and its workers may have been suspended.
+const LATE_PAUSE_REPORT_WAIT: Duration = Duration::from_millis(400);
 /// The maximum number of names that are remembered for the next pass. Beyond that, all names are scanned.
 const NEWS_MAX: usize = 16 << 10;
 
@@ -51,7 +51,7 @@ pub(super) struct Receivers {
     over: watch::Receiver<Option<BootEnd>>,
     hosts: watch::Receiver<u64>,
     /// The last lease that was reported. None may be skipped, because the workers' pause reports are compared with it.
-    told: Lease,
+    reported: Lease,
     /// The lease whose expiry was reported.
     ended: Option<Lease>,
 }
@@ -74,10 +74,10 @@ pub(super) enum WatchedChange {
 impl Watched {
     pub(super) fn new(convention: &ConventionHandle) -> Self {
         let mut lease = convention.lease();
-        let told = *lease.borrow_and_update();
+        let reported = *lease.borrow_and_update();
         let (directory, over) = (convention.changes(), convention.over());
         let hosts = convention.host_changes();
-        let receivers = Receivers { directory, lease, over, hosts, told, ended: None };
+        let receivers = Receivers { directory, lease, over, hosts, reported, ended: None };
         Self {
             receivers: Some(receivers),
             dirty: false,
@@ -118,22 +118,22 @@ impl Receivers {
     /// Waits for the next change. This method is cancel safe.
     pub(super) async fn next(&mut self) -> WatchedChange {
         loop {
-            let told = self.told;
+            let reported = self.reported;
             let ends = async {
-                if told.kill_at == Time::ZERO || self.ended == Some(told) {
+                if reported.kill_at == Time::ZERO || self.ended == Some(reported) {
                     return pending().await;
                 }
-                let left = told.kill_at.since(odeon_sys::clock::now());
+                let left = reported.kill_at.since(odeon_sys::clock::now());
                 time::sleep(left).await;
             };
             tokio::select! {
                 Ok(()) = self.directory.changed() => return WatchedChange::Directory,
                 Ok(()) = self.hosts.changed() => return WatchedChange::Hosts,
                 Ok(()) = self.lease.changed() => {
-                    self.told = *self.lease.borrow_and_update();
+                    self.reported = *self.lease.borrow_and_update();
                     // A second loss may follow before the recovery from the first was observed. The generation distinguishes them.
-                    let known = told.lost && told.generation == self.told.generation;
-                    return WatchedChange::Lease { now: self.told, lost: self.told.lost && !known };
+                    let known = reported.lost && reported.generation == self.reported.generation;
+                    return WatchedChange::Lease { now: self.reported, lost: self.reported.lost && !known };
                 }
                 Ok(()) = self.over.changed() => {
                     if let Some(over) = *self.over.borrow_and_update() {
@@ -141,8 +141,8 @@ impl Receivers {
                     }
                 }
                 () = ends => {
-                    self.ended = Some(told);
-                    return WatchedChange::LeaseEnded(told);
+                    self.ended = Some(reported);
+                    return WatchedChange::LeaseEnded(reported);
                 }
                 else => return pending().await,
             }
@@ -156,10 +156,10 @@ impl Controller {
             WatchedChange::Directory if self.watched.dirty => {}
             WatchedChange::Directory => {
                 self.watched.dirty = true;
-                self.later(GATHER, Self::look_through);
+                self.later(GATHER, Self::compare_with_directory);
             }
             WatchedChange::Hosts => {
-                self.look_for_hosts();
+                self.retry_waiting_creations();
                 self.tell_of_hosts();
             }
             WatchedChange::Lease { now, lost } => {
@@ -170,16 +170,16 @@ impl Controller {
                 if lost {
                     self.watched.lost = true;
                     self.end_named();
-                    self.rest_if_quiet();
+                    self.report_names_stopped();
                 }
             }
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
                 self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
                 let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
-                self.later(if is_late { LATE_WORDS } else { LAST_WORDS }, move |controller| {
+                self.later(if is_late { LATE_PAUSE_REPORT_WAIT } else { PAUSE_REPORT_WAIT }, move |controller| {
                     if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
-                        controller.kill_restless(lease.pause_at);
+                        controller.kill_unpaused(lease.pause_at);
                     }
                 });
             }
@@ -219,7 +219,7 @@ impl Controller {
     }
 
     /// Notifies the cluster layer once no actor runs under a name of the lost lease.
-    pub(super) fn rest_if_quiet(&mut self) {
+    pub(super) fn report_names_stopped(&mut self) {
         if self.watched.lost && self.records.named().next().is_none() {
             self.watched.lost = false;
             info!("all named actors of the lost lease have stopped");
