@@ -187,3 +187,66 @@ async fn send_snapshot(machine: &SharedMachine, follower: &mut impl Follower) ->
     }
     Ok(at)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Follower, catch_up};
+    use crate::{
+        storage::{
+            SharedMachine,
+            tests::{
+                entry,
+                snapshots::{about, directory, on},
+            },
+        },
+        wire::FollowStep,
+    };
+    use odeon_cluster::directory::{Command, Directory, Draft, Role, Secret, Token, TokenId};
+    use odeon_protocol::limits::DELTAS_KEPT;
+    use odeon_sys::medium::SimulatedDisk;
+    use openraft::storage::RaftStateMachine;
+    use std::io;
+
+    /// A follower. While it receives each part, the name directory applies half as many deltas as it retains.
+    struct Slow {
+        machine: SharedMachine,
+        copy: Directory,
+        draft: Draft,
+        parts: u64,
+        snapshots: u64,
+    }
+
+    impl Follower for Slow {
+        async fn take(&mut self, step: FollowStep) -> io::Result<()> {
+            match step {
+                FollowStep::Snapshot { part, last } => {
+                    self.draft.take(&part).unwrap();
+                    self.parts += 1;
+                    if last {
+                        self.copy = std::mem::take(&mut self.draft).finish().unwrap();
+                        self.snapshots += 1;
+                    }
+                    let token = |id| Token { id: TokenId(id), role: Role::Voter, admin: false, expires: 9, uses: None };
+                    let create = |id| Command::CreateToken { token: token(id), secret: Secret(vec![7; 32]), now: 0 };
+                    let both = |id| [create(id), Command::RevokeToken { token: TokenId(id) }];
+                    let commands = (0..DELTAS_KEPT as u64 / 4).flat_map(both).collect();
+                    self.machine.apply([entry(5 + self.parts, commands)]).await.unwrap();
+                }
+                FollowStep::Deltas(steps) => steps.iter().for_each(|step| self.copy.follow(step).unwrap()),
+                FollowStep::Leadership(_) => {}
+            }
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_follower_needs_only_one_snapshot_of_a_large_busy_directory() {
+        let (_log, mut machine) = on(&SimulatedDisk::default());
+        machine.install_snapshot(&about(5), Box::new(directory(20_000))).await.unwrap();
+        let (copy, draft) = (Directory::default(), Draft::default());
+        let mut slow = Slow { machine: machine.clone(), copy, draft, parts: 0, snapshots: 0 };
+        let at = catch_up(&machine, 0, &mut slow).await.unwrap();
+        assert!(slow.parts > 2 && slow.snapshots == 1, "{} parts, {} times", slow.parts, slow.snapshots);
+        assert_eq!([slow.copy.version(), at], [machine.read().directory.version(); 2]);
+    }
+}

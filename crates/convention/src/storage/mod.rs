@@ -80,4 +80,4 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::EmptyNode>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

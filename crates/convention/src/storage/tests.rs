@@ -1,4 +1,4 @@
-mod snapshots;
+pub(crate) mod snapshots;
 
 use super::*;
 use odeon_cluster::directory::{Claim, Convention, Joiner, RequestId, Role, Secret, Token, TokenId};
@@ -71,7 +71,7 @@ fn claim_with(args: usize) -> Command {
     })
 }
 
-fn entry(index: u64, commands: Vec<Command>) -> LogEntry {
+pub(crate) fn entry(index: u64, commands: Vec<Command>) -> LogEntry {
     let log_id = LogId::new(LeaderId::new(1, 1), index);
     LogEntry { log_id, payload: EntryPayload::Normal(CommandBatch(Arc::new(commands))) }
 }

@@ -1,20 +1,14 @@
 //! Tests that the log accepts writes while a snapshot is written in parts.
 
 use super::*;
-use crate::{
-    log::follow::{self, Follower},
-    wire::FollowStep,
-};
-use odeon_cluster::directory::{Claim, Declaration, Draft, RequestId};
+use odeon_cluster::directory::{Claim, Declaration, RequestId};
 use odeon_protocol::{
     Direct, Serial,
     control::{Policy, WireCodec},
-    limits::DELTAS_KEPT,
 };
-use std::io;
 use tokio::time::Instant;
 
-fn on(disk: &SimulatedDisk) -> (RaftLog, SharedMachine) {
+pub(crate) fn on(disk: &SimulatedDisk) -> (RaftLog, SharedMachine) {
     open(&Medium::Simulated(disk.clone()), Arc::new(watch::Sender::new(0))).unwrap()
 }
 
@@ -22,12 +16,12 @@ fn id(index: u64) -> LogId {
     entry(index, Vec::new()).log_id
 }
 
-fn about(index: u64) -> SnapshotMeta {
+pub(crate) fn about(index: u64) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(id(index)), snapshot_id: index.to_string(), ..SnapshotMeta::default() }
 }
 
 /// Returns a name directory with this many names.
-fn directory(names: u64) -> Directory {
+pub(crate) fn directory(names: u64) -> Directory {
     let mut directory = Directory::default();
     directory.apply(&founding());
     for number in 0..names {
@@ -147,47 +141,4 @@ async fn a_snapshot_that_lacks_a_part_is_refused() {
     write.commit().unwrap();
     let error_text = refused(&path);
     assert!(error_text.contains("is missing part 1 of 2") && error_text.contains("Restore a backup"), "{error_text}");
-}
-
-/// A follower. While it receives each part, the name directory applies half as many deltas as it retains.
-struct Slow {
-    machine: SharedMachine,
-    copy: Directory,
-    draft: Draft,
-    parts: u64,
-    snapshots: u64,
-}
-
-impl Follower for Slow {
-    async fn take(&mut self, step: FollowStep) -> io::Result<()> {
-        match step {
-            FollowStep::Snapshot { part, last } => {
-                self.draft.take(&part).unwrap();
-                self.parts += 1;
-                if last {
-                    self.copy = std::mem::take(&mut self.draft).finish().unwrap();
-                    self.snapshots += 1;
-                }
-                let token = |id| Token { id: TokenId(id), role: Role::Voter, admin: false, expires: 9, uses: None };
-                let create = |id| Command::CreateToken { token: token(id), secret: Secret(vec![7; 32]), now: 0 };
-                let both = |id| [create(id), Command::RevokeToken { token: TokenId(id) }];
-                let commands = (0..DELTAS_KEPT as u64 / 4).flat_map(both).collect();
-                self.machine.apply([entry(5 + self.parts, commands)]).await.unwrap();
-            }
-            FollowStep::Deltas(steps) => steps.iter().for_each(|step| self.copy.follow(step).unwrap()),
-            FollowStep::Leadership(_) => {}
-        }
-        Ok(())
-    }
-}
-
-#[tokio::test]
-async fn a_follower_needs_only_one_snapshot_of_a_large_busy_directory() {
-    let (_log, mut machine) = on(&SimulatedDisk::default());
-    machine.install_snapshot(&about(5), Box::new(directory(20_000))).await.unwrap();
-    let (copy, draft) = (Directory::default(), Draft::default());
-    let mut slow = Slow { machine: machine.clone(), copy, draft, parts: 0, snapshots: 0 };
-    let at = follow::catch_up(&machine, 0, &mut slow).await.unwrap();
-    assert!(slow.parts > 2 && slow.snapshots == 1, "{} parts, {} times", slow.parts, slow.snapshots);
-    assert_eq!([slow.copy.version(), at], [machine.read().directory.version(); 2]);
 }
