@@ -60,7 +60,8 @@ fn every_response_is_counted_once_while_questions_move() {
     let said = String::from_utf8_lossy(&output.stdout);
     let report: Value = serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {output:?}"));
     let (accepted, failures, mismatches) = (&report["accepted"], &report["failures"], &report["mismatches"]);
-    assert_eq!((accepted, failures, mismatches), (&5_664.into(), &0.into(), &0.into()), "{report}");
+    let logs = || convention.agents.iter().map(|agent| format!("{}:\n{}", agent.name, agent.log())).collect::<String>();
+    assert_eq!((accepted, failures, mismatches), (&5_664.into(), &0.into(), &0.into()), "{report}\n{}", logs());
     let names = convention.agents[0].json(&["names"]);
     let epochs = names.as_array().expect("a list").iter().filter_map(|name| name["epoch"].as_u64());
     // Each restart is a grant, which uses the cluster's next epoch. Six questions have each stopped at least 20 times.
