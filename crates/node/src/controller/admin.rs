@@ -1,4 +1,4 @@
-//! Handles operator requests, for example for lists, tokens and workers. The command line and HTTP use the same JSON requests and replies.
+//! Dispatches operator requests. Those that need none of the loop's state go to `operator`. The command line and HTTP use the same JSON.
 
 use super::Controller;
 use crate::{

@@ -1,4 +1,4 @@
-//! Implements `odeon drain`, `undrain` and `move`. Any agent accepts the command and forwards it to the agent of the affected host.
+//! Carries out `odeon drain`, `undrain` and `move` on the affected host. `operator` forwards the commands to it from any agent.
 
 use super::{Controller, admin::AdminReply, placer::HostRequest};
 use crate::{host_query::MoveReport, observe::losses, stops};

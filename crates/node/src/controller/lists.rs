@@ -1,4 +1,4 @@
-//! Describes this agent's view of the cluster: its status, hosts, actors, workers, types and links.
+//! Describes this agent's view of the cluster: its status, hosts, actors, workers and types.
 
 use super::{Controller, admin::AdminReply};
 use crate::doctor;

@@ -1,4 +1,4 @@
-//! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and answers `odeon rebalance`.
+//! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and reports them for `odeon rebalance`.
 
 use super::{ActorRecord, Controller, StopCause, admin::AdminReply};
 use crate::questions::WorkerQuestions;

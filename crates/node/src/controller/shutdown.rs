@@ -1,4 +1,4 @@
-//! Carries out the steps of a [`Shutdown`].
+//! Carries out the steps of a [`Shutdown`], which `odeon leave` also begins.
 
 use super::{Controller, admin::AdminReply};
 use crate::operator::Removal;

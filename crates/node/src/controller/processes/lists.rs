@@ -1,4 +1,4 @@
-//! Lists of workers and actors.
+//! Asks the workers for their actors, and stops all workers when the agent stops.
 
 use super::{EMBEDDED, LIST_WAIT};
 use crate::{controller::Controller, workers::UnitOrder};
