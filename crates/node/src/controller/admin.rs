@@ -20,7 +20,7 @@ use odeon_protocol::{
     peer::HostOrder,
 };
 use odeon_store::KnownName;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -212,15 +212,6 @@ impl Controller {
             #[cfg(feature = "next-level")]
             OperatorCommand::Note { text } => self.answer(reply, service.note(text)),
         }
-    }
-
-    /// Runs a command in the background, and answers with its result.
-    pub(super) fn answer<T: Serialize>(
-        &self,
-        reply: AdminReply,
-        command: impl Future<Output = Result<T, Refusal>> + Send + 'static,
-    ) {
-        self.begin(async move { command.await.map(|result| json!(result)) }, |_, result| reply(result));
     }
 }
 

@@ -73,11 +73,12 @@ impl Controller {
         reply: CreationReply,
         again: Again,
     ) {
-        let (convention, within) = (self.parts.convention.clone(), answered_within(&spec));
         let request = PeerRequest::Place { spec: Box::new(spec.clone()), intent: Intent::Create };
-        self.begin(
-            async move { convention.call(host, request, within).await },
-            move |controller, answer| match answer {
+        self.call(
+            host,
+            request,
+            answered_within(&spec),
+            Box::new(move |controller, answer| match answer {
                 Ok(PeerReply::Placed { placed, place, epoch }) => reply(Ok(Placement { placed, place, epoch })),
                 Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => {
                     match may_try_another(&why) && not.len() < HOSTS_TRIED {
@@ -92,7 +93,7 @@ impl Controller {
                     again(controller, spec, with(not, host), reply);
                 }
                 Err(error) => reply(Err(error.into())),
-            },
+            }),
         );
     }
 

@@ -66,6 +66,6 @@ impl ControllerHandle {
 
     /// Runs `work` on the controller's loop.
     pub(crate) fn run(&self, work: impl FnOnce(&mut Controller) + Send + 'static) {
-        enqueue(&self.events, |controller, ()| work(controller), ());
+        enqueue(&self.events, work);
     }
 }

@@ -52,10 +52,12 @@ impl Controller {
         }
         let batch = self.losses.0.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
         let Some((_, blocks)) = batch else { return };
-        let (convention, boot, count) = (self.parts.convention.clone(), self.parts.convention.boot(), blocks.len());
-        self.begin(
-            async move { convention.call(to, PeerRequest::Lost { boot, blocks }, CALL_WAIT).await },
-            move |controller, answer| {
+        let (boot, count) = (self.parts.convention.boot(), blocks.len());
+        self.call(
+            to,
+            PeerRequest::Lost { boot, blocks },
+            CALL_WAIT,
+            Box::new(move |controller, answer| {
                 let Some(notices) = controller.losses.0.get_mut(&to) else { return };
                 if !matches!(answer, Ok(PeerReply::Done)) {
                     notices.end(0);
@@ -67,7 +69,7 @@ impl Controller {
                 } else {
                     controller.send_lost(to);
                 }
-            },
+            }),
         );
     }
 }

@@ -12,6 +12,7 @@
 //! - **CT-3.** A name is claimed before its actor is started. If the claim does not lead to an actor, the name is released.
 
 pub(crate) mod admin;
+mod background;
 mod capabilities;
 mod children;
 mod choosing;
@@ -57,17 +58,12 @@ use crate::{
     workers::{self, WorkerEvent, listeners::Listeners},
 };
 use admin::AdminReply;
+use background::enqueue;
 use event::{Continuation, ControllerEvent};
 pub(crate) use handle::ControllerHandle;
 pub(crate) use odeon_cluster::names::Placement;
-use odeon_cluster::{
-    capability::Map,
-    directory::{Answer, Command},
-    evacuation::Evacuation,
-    names::NameEvent,
-    tiers::Deactivated,
-};
-use odeon_convention::{BootEnd, ConventionHandle, ProposeError};
+use odeon_cluster::{capability::Map, evacuation::Evacuation, names::NameEvent, tiers::Deactivated};
+use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
     Address, DeadLetter, Direct, NodeId, Serial, Time, WorkerId,
     access::Access,
@@ -77,10 +73,10 @@ use odeon_protocol::{
 };
 use odeon_router::{RouterEvent, RouterHandle};
 use odeon_store::{Operations, StateKeeper};
-use odeon_sys::{queue::Queue, task::boxed};
+use odeon_sys::queue::Queue;
 pub(crate) use peers::AgentPeerService;
 use records::Records;
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch as channel, time};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -218,21 +214,12 @@ impl ActorRecord {
     }
 }
 
-/// Queues a continuation, which the controller calls with `outcome`.
-fn enqueue<T: Send + 'static>(
-    events: &Queue<ControllerEvent>,
-    then: impl FnOnce(&mut Controller, T) + Send + 'static,
-    outcome: T,
-) {
-    events.push(ControllerEvent::Done(Continuation(Box::new(move |controller| then(controller, outcome)))));
-}
-
 /// Stops an anonymous actor whose creator is gone, because nothing else knows its address.
 fn undo_creation(events: &Queue<ControllerEvent>, placement: &Placement) {
     let Placed { address, created, .. } = &placement.placed;
     if *created && address.name().is_none() {
         let address = address.clone();
-        enqueue(events, move |controller, ()| controller.end(&address, false), ());
+        enqueue(events, move |controller| controller.end(&address, false));
     }
 }
 
@@ -245,7 +232,7 @@ impl Controller {
         let deployments = deployments::Deployments::start(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
-        parts.workflows.start(parts.stop.clone(), move || enqueue(&queue, |controller, ()| controller.on_clock(), ()));
+        parts.workflows.start(parts.stop.clone(), move || enqueue(&queue, |controller| controller.on_clock()));
         let samples = crate::observe::resources::sample(
             parts.config.data.clone(),
             parts.metrics.clone(),
@@ -461,27 +448,6 @@ impl Controller {
             ToAgent::Hello(_) | ToAgent::Stopped => {}
             other => warn!(%process, ?other, "ignoring an unknown control message"),
         }
-    }
-
-    /// Runs `work` in the background, and calls `then` with its result.
-    fn begin<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-        then: impl FnOnce(&mut Self, T) + Send + 'static,
-    ) {
-        let events = self.events.clone();
-        tokio::spawn(boxed(async move { enqueue(&events, then, work.await) }));
-    }
-
-    /// Proposes a command to the name directory, and calls `then` with the result.
-    fn propose(&self, command: Command, then: impl FnOnce(&mut Self, Result<Answer, ProposeError>) + Send + 'static) {
-        let events = self.events.clone();
-        self.parts.convention.submit(command, move |outcome| enqueue(&events, then, outcome));
-    }
-
-    /// Calls `then` after a delay.
-    fn later(&self, wait: Duration, then: impl FnOnce(&mut Self) + Send + 'static) {
-        self.begin(time::sleep(wait), |controller, ()| then(controller));
     }
 
     fn me(&self) -> NodeId {

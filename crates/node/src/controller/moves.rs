@@ -185,38 +185,42 @@ impl Controller {
     /// Asks a host to adopt a name, together with those that follow in this turn of the loop.
     pub(super) fn offer(&mut self, to: NodeId, adoption: Adoption) {
         if self.move_traffic.offers.is_empty() {
-            enqueue(&self.events, |controller, ()| controller.send_offers(), ());
+            enqueue(&self.events, |controller| controller.send_offers());
         }
         self.move_traffic.offers.entry(to).or_default().push(adoption);
     }
 
     fn send_offers(&mut self) {
         for (to, adoptions) in mem::take(&mut self.move_traffic.offers) {
-            let (convention, request) = (self.parts.convention.clone(), PeerRequest::Adopt(adoptions.clone()));
-            self.begin(async move { convention.call(to, request, OFFER_TIMEOUT).await }, move |controller, answer| {
-                let refused = match answer {
-                    Ok(PeerReply::Adopted { refused }) => {
-                        for (name, why) in &refused {
-                            warn!(
-                                name = &**name,
-                                host = controller.host_name(to),
-                                "the actor failed to start on its new host: {why}"
-                            );
+            self.call(
+                to,
+                PeerRequest::Adopt(adoptions.clone()),
+                OFFER_TIMEOUT,
+                Box::new(move |controller, answer| {
+                    let refused = match answer {
+                        Ok(PeerReply::Adopted { refused }) => {
+                            for (name, why) in &refused {
+                                warn!(
+                                    name = &**name,
+                                    host = controller.host_name(to),
+                                    "the actor failed to start on its new host: {why}"
+                                );
+                            }
+                            refused.len()
                         }
-                        refused.len()
+                        _ => adoptions.len(),
+                    };
+                    if refused > 0 {
+                        controller.rebalancing.decisions.refused(to, now());
                     }
-                    _ => adoptions.len(),
-                };
-                if refused > 0 {
-                    controller.rebalancing.decisions.refused(to, now());
-                }
-                if refused == adoptions.len() {
-                    controller.evacuation.moves.avoid(to, now());
-                }
-                for Adoption { name, epoch, .. } in adoptions {
-                    controller.on_name(NameEvent::Offered { name, epoch });
-                }
-            });
+                    if refused == adoptions.len() {
+                        controller.evacuation.moves.avoid(to, now());
+                    }
+                    for Adoption { name, epoch, .. } in adoptions {
+                        controller.on_name(NameEvent::Offered { name, epoch });
+                    }
+                }),
+            );
         }
     }
 }

@@ -160,14 +160,17 @@ impl Controller {
             NameAction::Claim(bid) => self.find_worker_and_claim(bid),
             NameAction::Start { bid, seat, epoch } => self.start_named(&bid, seat, epoch),
             NameAction::Tell { command, then } => {
-                self.propose(command.clone(), move |controller, answer| {
-                    if let Err(error) = &answer
-                        && !matches!(error, ProposeError::NoQuorum)
-                    {
-                        warn!(%error, ?command, "failed to update a global name in the name directory");
-                    }
-                    controller.on_name(NameEvent::Told { command, then, answer: answer.map_err(Refusal::from) });
-                });
+                self.propose(
+                    command.clone(),
+                    Box::new(move |controller, answer| {
+                        if let Err(error) = &answer
+                            && !matches!(error, ProposeError::NoQuorum)
+                        {
+                            warn!(%error, ?command, "failed to update a global name in the name directory");
+                        }
+                        controller.on_name(NameEvent::Told { command, then, answer: answer.map_err(Refusal::from) });
+                    }),
+                );
             }
             NameAction::Wake { name, after, wake } => {
                 self.later(after, move |controller| controller.on_name(NameEvent::Woken { name, wake }));
@@ -229,28 +232,31 @@ impl Controller {
         if planted::is(Fault::ClaimAfterStart) {
             let epoch = convention.directory(Directory::epoch) + 1;
             self.on_name(NameEvent::Claimed { bid, seat, answer: Ok(Answer::Granted { epoch }) });
-            return self.propose(Command::Claim(claim), |_, _| {});
+            return self.propose(Command::Claim(claim), Box::new(|_, _| {}));
         }
         self.parts.router.hold(serial);
         let command = if spare_epochs == 0 { Command::Claim(claim) } else { Command::ClaimEpochs(claim) };
-        self.propose(command, move |controller, answer| {
-            // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
-            let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.me());
-            let is_void = lease.generation != generation || lease.lost;
-            let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
-            controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
-            let answer = answer.map_err(|error| match error {
-                // An older host has just joined. A fenced claim is repeated shortly, and then reserves no epochs.
-                ProposeError::Denied(Denied::HostsBehind { .. }) => Refusal::new(Reason::Fenced, error.to_string()),
-                error => error.into(),
-            });
-            controller.on_name(NameEvent::Claimed { bid, seat, answer });
-            // If the name was granted, the process has been told to start the actor, so later messages arrive after that order.
-            controller.parts.router.release(serial);
-            if controller.records.get(&serial).is_none_or(|record| record.worker != worker) {
-                controller.release_dedicated(worker);
-            }
-        });
+        self.propose(
+            command,
+            Box::new(move |controller, answer| {
+                // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
+                let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.me());
+                let is_void = lease.generation != generation || lease.lost;
+                let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
+                controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
+                let answer = answer.map_err(|error| match error {
+                    // An older host has just joined. A fenced claim is repeated shortly, and then reserves no epochs.
+                    ProposeError::Denied(Denied::HostsBehind { .. }) => Refusal::new(Reason::Fenced, error.to_string()),
+                    error => error.into(),
+                });
+                controller.on_name(NameEvent::Claimed { bid, seat, answer });
+                // If the name was granted, the process has been told to start the actor, so later messages arrive after that order.
+                controller.parts.router.release(serial);
+                if controller.records.get(&serial).is_none_or(|record| record.worker != worker) {
+                    controller.release_dedicated(worker);
+                }
+            }),
+        );
     }
 
     fn start_named(&mut self, bid: &Bid, seat: WorkerPlace, epoch: u64) {

@@ -40,7 +40,7 @@ impl Controller {
             metrics.store.states_loaded.add(u64::from(state.is_some()));
             let Some((events, name)) = awaits_review else { return loaded(Ok(state)) };
             let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
-            enqueue(&events, move |controller, ()| controller.after_review(process, (name, epoch), then), ());
+            enqueue(&events, move |controller| controller.after_review(process, (name, epoch), then));
         };
         self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply));
     }

@@ -12,8 +12,7 @@ mod table;
 
 pub(super) use table::Children;
 
-use super::{Controller, CreationReply, RETRY_DELAY};
-use crate::controller::event::{Continuation, ControllerEvent};
+use super::{Controller, CreationReply, RETRY_DELAY, enqueue};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, Boot, Direct, ExitCause, NodeId,
@@ -42,7 +41,7 @@ impl Controller {
                 }
                 controller.children.creations.end(creation);
             };
-            events.push(ControllerEvent::Done(Continuation(Box::new(note))));
+            enqueue(&events, note);
             reply(result);
         })
     }
@@ -92,18 +91,23 @@ impl Controller {
 
     /// Sends the next batch of exit notifications, unless a batch is in flight.
     fn send_ends(&mut self, to: Incarnation) {
-        let (convention, boot) = (self.parts.convention.clone(), self.parts.convention.boot());
+        let boot = self.parts.convention.boot();
         let Some((first, ends)) = self.children.begin_batch(to) else { return };
         let count = ends.len();
         let request = PeerRequest::ChildrenEnded { boot, of: to.1, first, ends };
-        self.begin(async move { convention.call(to.0, request, CALL_WAIT).await }, move |controller, answer| {
-            let has_arrived = matches!(answer, Ok(PeerReply::Done));
-            match controller.children.end_batch(to, if has_arrived { count } else { 0 }) {
-                true if has_arrived => controller.send_ends(to),
-                true => controller.later(RETRY_DELAY, move |controller| controller.send_ends(to)),
-                false => {}
-            }
-        });
+        self.call(
+            to.0,
+            request,
+            CALL_WAIT,
+            Box::new(move |controller, answer| {
+                let has_arrived = matches!(answer, Ok(PeerReply::Done));
+                match controller.children.end_batch(to, if has_arrived { count } else { 0 }) {
+                    true if has_arrived => controller.send_ends(to),
+                    true => controller.later(RETRY_DELAY, move |controller| controller.send_ends(to)),
+                    false => {}
+                }
+            }),
+        );
     }
 
     /// Handles another agent incarnation's exit notifications for children of local actors.

@@ -67,7 +67,7 @@ impl Deployments {
     /// The first reconciliation waits for a fresh view of the directory, because an old one would start an old version.
     pub(super) fn start(parts: &Parts, events: &Arc<Queue<ControllerEvent>>) -> Self {
         let events = events.clone();
-        let notify = move || enqueue(&events, |controller, ()| controller.reconcile_deployments(), ());
+        let notify = move || enqueue(&events, |controller| controller.reconcile_deployments());
         let fetches =
             Fetches::new(parts.builds.clone(), parts.convention.clone(), parts.interpreters.clone(), notify.clone());
         let (convention, stop, sweeping) = (parts.convention.clone(), parts.stop.clone(), fetches.clone());
@@ -207,9 +207,12 @@ impl Controller {
             tracing::warn!(deployment = name, "rollout failed: {why}");
         }
         deployment.is_reporting = true;
-        self.propose(Command::Deploy { name: name.clone(), attempt: record.attempts, step }, move |controller, _| {
-            controller.deployments.by_name.entry(name).and_modify(|deployment| deployment.is_reporting = false);
-        });
+        self.propose(
+            Command::Deploy { name: name.clone(), attempt: record.attempts, step },
+            Box::new(move |controller, _| {
+                controller.deployments.by_name.entry(name).and_modify(|deployment| deployment.is_reporting = false);
+            }),
+        );
     }
 
     /// Passes an event about an actor to the deployment of its worker, if it has one.

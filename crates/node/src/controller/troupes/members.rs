@@ -53,12 +53,8 @@ impl Controller {
         self.troupes.note_used(troupe.serial, &members);
         (0..missing).for_each(|_| self.grow(troupe.serial, Box::new(|_, _| {})));
         let events = self.events.clone();
-        let answer = move |controller: &mut Self, ()| reply(controller.reachable_members(troupe));
-        self.once_grown(
-            troupe.serial,
-            Instant::now() + IDLE_MEMBERS_WAIT,
-            Box::new(move || enqueue(&events, answer, ())),
-        );
+        let answer = move |controller: &mut Self| reply(controller.reachable_members(troupe));
+        self.once_grown(troupe.serial, Instant::now() + IDLE_MEMBERS_WAIT, Box::new(move || enqueue(&events, answer)));
     }
 
     fn reachable_members(&self, troupe: Direct) -> Result<Vec<Direct>, Refusal> {

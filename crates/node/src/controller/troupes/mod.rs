@@ -112,13 +112,13 @@ impl Controller {
                 Ok(()) => {
                     controller.add_first_members(serial, controller.parts.router.held_for_name(&name));
                     let events = controller.events.clone();
-                    let started = move |controller: &mut Self, ()| {
+                    let started = move |controller: &mut Self| {
                         if controller.troupes.kept.get(serial).is_some() {
                             controller.on_name(NameEvent::Started { name, serial, epoch });
                         }
                     };
                     let until = Instant::now() + IDLE_MEMBERS_WAIT;
-                    controller.once_grown(serial, until, Box::new(move || super::enqueue(&events, started, ())));
+                    controller.once_grown(serial, until, Box::new(move || super::enqueue(&events, started)));
                 }
                 Err(why) => {
                     controller.troupes.kept.remove(serial);
@@ -168,7 +168,8 @@ impl Controller {
             let added = controller.member_added(serial, result);
             then(controller, added);
         };
-        let reply: CreationReply = Box::new(move |result| super::enqueue(&events, added, result));
+        let reply: CreationReply =
+            Box::new(move |result| super::enqueue(&events, |controller| added(controller, result)));
         let reply = self.track_remote_child(&spec, reply);
         self.place_member(spec, BTreeSet::new(), reply);
     }
