@@ -66,7 +66,7 @@ impl Controller {
 
     /// Returns whether waiting may yield more information about the hosts.
     fn may_learn(&self, wanted: &HostRequest, hosts: &[HostView]) -> bool {
-        let (waited, me) = (wanted.since.elapsed(), self.me());
+        let (waited, me) = (wanted.since.elapsed(), self.here.node);
         if !hosts.iter().any(|host| host.node == me) {
             return waited < CALL_WAIT;
         }
@@ -112,7 +112,7 @@ impl Controller {
     }
 
     fn update_own_host(&self, hosts: &mut [HostView]) {
-        let me = self.me();
+        let me = self.here.node;
         let Some(own) = hosts.iter_mut().find(|host| host.node == me) else { return };
         own.draining = self.evacuation.is_draining();
         // Usually nothing has changed.

@@ -1,6 +1,6 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest};
+use super::{ActorRecord, Controller, CreationReply, Placement, placer::HostRequest};
 use crate::workers::UnitOrder;
 use odeon_cluster::{
     names::{NameEvent, wait_of},
@@ -58,7 +58,7 @@ impl Controller {
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {
-                Ok((host, wish)) if host == controller.me() => controller.place_here(wish.spec, reply),
+                Ok((host, wish)) if host == controller.here.node => controller.place_here(wish.spec, reply),
                 Ok((host, wish)) => controller.place_on(host, (wish.spec, wish.not), reply, Self::place_unnamed),
                 Err(why) => reply(Err(why)),
             }),
@@ -144,23 +144,8 @@ impl Controller {
             .processes
             .next_serial(&self.parts.router, worker)
             .ok_or_else(|| Refusal::new(Reason::WorkerLost, "the worker has just exited"))?;
-        let record = ActorRecord {
-            type_name: spec.type_name.clone(),
-            args: spec.args.clone(),
-            codec: spec.codec,
-            name: None,
-            epoch: 0,
-            parent: spec.parent,
-            worker,
-            policy,
-            on: spec.on.clone(),
-            stops: StopCause::No,
-            unfit: None,
-            is_deleted: false,
-            restarts: Vec::new(),
-        };
-        self.start(serial, record, 0);
-        let place = self.place(serial);
+        self.start(serial, ActorRecord::anonymous(spec, policy, worker), 0);
+        let place = self.here.place(serial);
         let placed = Placed { address: Address::Direct(place), created: true, host: self.parts.config.name.clone() };
         Ok(Placement { placed, place, epoch: 0 })
     }

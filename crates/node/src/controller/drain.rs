@@ -33,7 +33,7 @@ impl Controller {
             HostOrder::DeploymentReport => return reply(Ok(self.deployment_report())),
             HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
             HostOrder::ListDeactivated => {
-                return reply(Ok(self.deactivated.serials().map(|serial| json!(self.place(serial))).collect()));
+                return reply(Ok(self.deactivated.serials().map(|serial| json!(self.here.place(serial))).collect()));
             }
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
@@ -93,7 +93,7 @@ impl Controller {
         }
         let members = self.records.iter().filter(|(_, record)| record.troupe().is_some());
         let members: BTreeMap<_, _> = members.map(|(_, record)| (record.type_name.clone(), record.spec())).collect();
-        let not = BTreeSet::from([self.me()]);
+        let not = BTreeSet::from([self.here.node]);
         let unserved = members
             .into_iter()
             .filter(|(_, spec)| self.choose(&HostRequest::new(spec.clone(), not.clone()), &hosts).is_err());

@@ -1,6 +1,6 @@
 //! Tracks the lifecycle of actors as they start, stop, exit or are lost with their worker.
 
-use super::{ActorEnding, ActorRecord, Controller, CreationReply, StopCause, deployments::failure_of};
+use super::{ActorRecord, Controller, StopCause, deployments::failure_of};
 use odeon_cluster::{
     names::{NameEvent, RestartCause, allows},
     rollout::RolloutEvent,
@@ -14,10 +14,17 @@ use odeon_router::NOBODY;
 use odeon_sys::clock::now;
 use std::sync::Arc;
 
+/// The details that a worker reports about an actor's exit, besides the cause.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ActorEnding {
+    pub(super) not_found: bool,
+    pub(super) told_to_stop: bool,
+}
+
 impl Controller {
     pub(super) fn on_started(&mut self, process: WorkerId, serial: Serial) {
         self.tell_rollout(process, |_| RolloutEvent::ActorSettled(serial));
-        let Some(record) = self.record_of(process, serial) else { return };
+        let Some(record) = self.records.in_process(process, serial) else { return };
         if let Some(name) = record.name.clone() {
             let epoch = record.epoch;
             self.on_name(NameEvent::Started { name, serial, epoch });
@@ -39,23 +46,17 @@ impl Controller {
         if let Some(troupe) = troupe {
             // The member's unhandled messages are returned next, and they trigger the creation of another member.
             failed.into_iter().for_each(|why| self.member_failed(troupe, why));
-            self.member_ended(troupe, self.place(serial));
-        }
-    }
-
-    pub(super) fn on_deleted(&mut self, process: WorkerId, serial: Serial) {
-        if let Some(record) = self.records.get_mut(&serial).filter(|record| record.worker == process) {
-            record.is_deleted = true;
+            self.member_ended(troupe, self.here.place(serial));
         }
     }
 
     pub(super) fn on_ended(&mut self, process: WorkerId, serial: Serial, cause: ExitCause, ending: ActorEnding) {
-        if self.record_of(process, serial).is_none() {
+        if self.records.in_process(process, serial).is_none() {
             return;
         }
         let Some(mut record) = self.records.remove(serial) else { return };
         self.parts.metrics.records.set(self.records.len() as u64);
-        let place = self.place(serial);
+        let place = self.here.place(serial);
         let is_drained = self.evacuation.ended(serial);
         self.tell_rollout(process, |_| RolloutEvent::ActorSettled(serial));
         if !ending.not_found
@@ -94,7 +95,7 @@ impl Controller {
             None if record.troupe().is_none()
                 && record.codec != WireCodec::Postcard
                 && !ending.told_to_stop
-                && record.may_go_on(&cause)
+                && record.is_restartable_after(&cause)
                 && allows(record.policy.restart, &mut record.restarts, now())
                 && !self.stopping =>
             {
@@ -121,7 +122,7 @@ impl Controller {
         self.parts.router.release(serial);
         if record.is_deleted {
             self.on_name(record.stopped(name));
-            return self.child_exited(record.parent, record.address(self.place(serial)), cause);
+            return self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
         }
         let process_stops = match record.stops {
             StopCause::No | StopCause::ToMove => self.is_process_stopping(record.worker),
@@ -142,7 +143,7 @@ impl Controller {
             let reason = if ending.not_found { Reason::NoSuchActor } else { Reason::StartFailed };
             let why = Refusal::new(reason, format!("{name}: {text}"));
             self.on_name(NameEvent::StartFailed { name: name.clone(), epoch: record.epoch, why });
-            return self.child_exited(record.parent, record.address(self.place(serial)), cause);
+            return self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
         }
         if self.names_are_lost() && (cause == ExitCause::Killed || record.stops == StopCause::No) {
             // It was stopped because the lease was lost, so it restarts under its name on any host.
@@ -154,8 +155,8 @@ impl Controller {
         if let Some(to) = self.evacuation.moves.next_host(serial, &cause, ending.told_to_stop) {
             return self.restart_on(&record, to);
         }
-        let may_go_on = record.may_go_on(&cause) && !ending.told_to_stop;
-        if may_go_on && !self.stopping && self.names.may_restart(name, &record) {
+        let has_failed = record.is_restartable_after(&cause) && !ending.told_to_stop;
+        if has_failed && !self.stopping && self.names.may_restart(name, &record) {
             return self.name_again(&record, RestartCause::Failure);
         }
         if process_stops {
@@ -166,7 +167,7 @@ impl Controller {
             Some(bid) => self.on_name(NameEvent::Unfit { bid }),
             None => self.on_name(record.stopped(name)),
         }
-        self.child_exited(record.parent, record.address(self.place(serial)), cause);
+        self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
     }
 
     fn is_process_stopping(&self, worker: WorkerId) -> bool {
@@ -178,12 +179,12 @@ impl Controller {
         let lost = self.records.take(|record| record.worker == process);
         self.parts.metrics.records.set(self.records.len() as u64);
         let gone = |parent: Direct, controller: &Self| {
-            controller.is_here(parent) && controller.parts.router.process_of(parent).is_none()
+            controller.here.contains(parent) && controller.parts.router.process_of(parent).is_none()
         };
         for (serial, record) in lost {
             self.evacuation.ended(serial);
             self.deployments.broadcast(&RolloutEvent::ActorSettled(serial));
-            let place = self.place(serial);
+            let place = self.here.place(serial);
             if !gone(record.parent, self) {
                 self.child_exited(record.parent, record.address(place), cause.clone());
             }
@@ -215,36 +216,6 @@ impl Controller {
             Address::Direct(place) => self.parts.router.signal_behind(behind, (*place, None), &body),
             Address::Named { name, .. } => self.parts.router.signal_behind(behind, (Direct::NONE, Some(name)), &body),
             Address::Troupe(troupe) => self.end_troupe(*troupe, kill),
-        }
-    }
-
-    pub(super) fn record_of(&self, process: WorkerId, serial: Serial) -> Option<&ActorRecord> {
-        self.records.get(&serial).filter(|record| record.worker == process)
-    }
-}
-
-impl ActorRecord {
-    /// Returns the event for a stopped actor that held this name.
-    fn stopped(&self, name: &Arc<str>) -> NameEvent<CreationReply> {
-        let dormant = self.policy.on_stop == OnStop::Dormant && !self.is_deleted;
-        NameEvent::Stopped { name: name.clone(), epoch: self.epoch, dormant }
-    }
-
-    /// The troupe that it is a member of.
-    pub(super) fn troupe(&self) -> Option<Direct> {
-        self.parent.some().filter(|parent| parent.serial.is_troupe())
-    }
-
-    /// Returns whether the restart policy applies to this exit cause.
-    pub(super) fn may_go_on(&self, cause: &ExitCause) -> bool {
-        self.unfit.is_none() && matches!(cause, ExitCause::Panicked(_) | ExitCause::Failed(_))
-    }
-
-    /// Returns the exit cause that is reported to others.
-    pub(super) fn cause(&self, reported: ExitCause) -> ExitCause {
-        match (&self.unfit, reported) {
-            (Some(lacks), ExitCause::Stopped | ExitCause::Killed) => ExitCause::Unfit(lacks.clone()),
-            (_, reported) => reported,
         }
     }
 }

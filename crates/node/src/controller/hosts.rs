@@ -105,7 +105,7 @@ impl Controller {
         if self.watchers.waiting.is_empty() {
             return;
         }
-        let me = self.me();
+        let me = self.here.node;
         let known = self.hosts().into_iter().filter_map(|host| info(host, me));
         self.watchers.see(known.map(|host| (host.node, host)).collect());
         let router = &self.parts.router;

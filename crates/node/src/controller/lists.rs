@@ -79,7 +79,7 @@ impl Controller {
         members.retain(|host| host.state != HostState::Left || !here.contains(&host.name));
         let missing = self.parts.convention.missing_links();
         let rows = members.into_iter().map(|host| {
-            let ((actors, workers), capabilities) = if host.node == self.me() {
+            let ((actors, workers), capabilities) = if host.node == self.here.node {
                 (self.processes.own_load(), self.capabilities().clone())
             } else if matches!(host.state, HostState::Down | HostState::Left) {
                 // Its last report is out of date.
@@ -107,7 +107,7 @@ impl Controller {
     /// Lists the actors of all hosts that respond.
     pub(super) fn all_actors(&mut self) -> impl Future<Output = Page<ActorRow>> + use<> {
         let own = self.list_actors();
-        let (me, boot) = (self.me(), self.parts.convention.boot());
+        let (me, boot) = (self.here.node, self.here.boot);
         let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && !host.witness).collect();
         let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
         let asked = others.into_iter().map(|host| {

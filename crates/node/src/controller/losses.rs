@@ -25,7 +25,7 @@ pub(super) struct Losses(BTreeMap<NodeId, PendingNotices<u64>>);
 impl Controller {
     /// Notifies all other hosts that the process which owned these blocks is gone.
     pub(super) fn tell_lost(&mut self, blocks: &[u64]) {
-        let me = self.me();
+        let me = self.here.node;
         let others = self.parts.convention.hosts().into_iter().filter(|host| host.node != me);
         for to in others.map(|host| host.node) {
             let notices = self.losses.0.entry(to).or_default();
@@ -52,7 +52,7 @@ impl Controller {
         }
         let batch = self.losses.0.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
         let Some((_, blocks)) = batch else { return };
-        let (boot, count) = (self.parts.convention.boot(), blocks.len());
+        let (boot, count) = (self.here.boot, blocks.len());
         self.call(
             to,
             PeerRequest::Lost { boot, blocks },

@@ -22,6 +22,7 @@ mod drain;
 mod ends;
 mod event;
 mod handle;
+mod here;
 mod hosts;
 mod lists;
 mod losses;
@@ -34,6 +35,7 @@ mod placer;
 mod problems;
 mod processes;
 mod rebalance;
+mod record;
 mod records;
 mod remote;
 mod shapes;
@@ -61,20 +63,22 @@ use admin::AdminReply;
 use background::enqueue;
 use event::{Continuation, ControllerEvent};
 pub(crate) use handle::ControllerHandle;
+use here::Here;
 pub(crate) use odeon_cluster::names::Placement;
 use odeon_cluster::{capability::Map, evacuation::Evacuation, names::NameEvent, tiers::Deactivated};
 use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
-    Address, DeadLetter, Direct, NodeId, Serial, Time, WorkerId,
+    DeadLetter, Serial, WorkerId,
     access::Access,
     api::EventKind,
-    control::{Placed, Policy, Refusal, ToAgent, WireCodec, decode},
+    control::{Placed, Refusal, Signal, ToAgent, decode, encode},
     shape::strip_shape,
 };
 use odeon_router::{RouterEvent, RouterHandle};
 use odeon_store::{Operations, StateKeeper};
 use odeon_sys::queue::Queue;
 pub(crate) use peers::AgentPeerService;
+use record::{ActorRecord, StopCause};
 use records::Records;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch as channel, time};
@@ -124,6 +128,7 @@ pub(crate) struct Parts {
 /// The loop's state. See the module documentation.
 pub(crate) struct Controller {
     parts: Parts,
+    here: Here,
     events: Arc<Queue<ControllerEvent>>,
     listeners: Listeners,
     own: capabilities::Own,
@@ -160,60 +165,6 @@ pub(crate) struct Controller {
     leaving: Option<AdminReply>,
 }
 
-/// Whether an actor is stopping, and why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StopCause {
-    No,
-    /// It stops by itself or on request.
-    ByItself,
-    /// Its process was already stopping, so the actor restarts elsewhere.
-    WithProcess,
-    /// It was told to stop so that its next instance can start.
-    ToMove,
-}
-
-/// The details that a worker reports about an actor's exit, besides the cause.
-#[derive(Clone, Copy, Debug)]
-struct ActorEnding {
-    not_found: bool,
-    told_to_stop: bool,
-}
-
-/// An actor that this agent tracks. It has a name or a parent elsewhere, or it was placed here by request.
-#[derive(Clone, Debug)]
-struct ActorRecord {
-    type_name: Arc<str>,
-    args: Vec<u8>,
-    codec: WireCodec,
-    name: Option<Arc<str>>,
-    epoch: u64,
-    parent: Direct,
-    worker: WorkerId,
-    policy: Policy,
-    on: Option<String>,
-    stops: StopCause,
-    /// If it was told to stop because this host no longer meets its requirements, what the host lacks.
-    unfit: Option<String>,
-    /// Whether it has deleted its state, so that its name is freed when it ends.
-    is_deleted: bool,
-    /// The times of its restarts after failures. For a named actor, these are tracked with the name instead.
-    restarts: Vec<Time>,
-}
-
-impl ActorRecord {
-    /// Returns its global name, or else its type and serial.
-    fn label(&self, serial: Serial) -> Arc<str> {
-        self.name.clone().unwrap_or_else(|| format!("{} {}", self.type_name, serial.0).into())
-    }
-
-    fn address(&self, place: Direct) -> Address {
-        match &self.name {
-            Some(name) => Address::Named { name: name.clone(), starts: false, hint: place, epoch: self.epoch },
-            None => Address::Direct(place),
-        }
-    }
-}
-
 /// Stops an anonymous actor whose creator is gone, because nothing else knows its address.
 fn undo_creation(events: &Queue<ControllerEvent>, placement: &Placement) {
     let Placed { address, created, .. } = &placement.placed;
@@ -241,6 +192,7 @@ impl Controller {
         tokio::spawn(odeon_sys::task::boxed(parts.stop.clone().run_until_cancelled_owned(samples)));
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(crate::observe::events::event(EventKind::AgentStarted, &parts.config.name, version));
+        let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
         let mut controller = Self {
             topics: HostTopics::new(&parts.convention, &parts.router),
             operator: OperatorService {
@@ -252,6 +204,7 @@ impl Controller {
             },
             dead_letters: DeadLetterHub::new(&parts.convention, &parts.router, &parts.metrics),
             parts,
+            here,
             events,
             listeners,
             can: own.without_workers(),
@@ -345,7 +298,7 @@ impl Controller {
                 self.dead_letters.publish(&self.types.with_message_name(letter));
             }
             RouterEvent::AnswersDropped { node } => {
-                let host = self.host_name(node);
+                let host = self.parts.convention.host_name(node);
                 warn!(host, %node, "dropping replies to a host whose queue is full; further drops are not logged");
             }
             RouterEvent::Closed { process, why } => self.on_closed(process, why.as_deref()),
@@ -405,7 +358,7 @@ impl Controller {
             ToAgent::Started { serial } => self.on_started(process, serial),
             ToAgent::Stopping { serial, failed } => self.on_stopping(process, serial, failed.as_deref()),
             ToAgent::Ended { serial, cause, not_found, told_to_stop } => {
-                self.on_ended(process, serial, cause, ActorEnding { not_found, told_to_stop });
+                self.on_ended(process, serial, cause, ends::ActorEnding { not_found, told_to_stop });
             }
             ToAgent::ChildEnded { parent, child, cause } => self.child_exited(parent, child, cause),
             ToAgent::End { target, kill, sender, flow } => self.end_behind((sender, flow), &target, kill),
@@ -435,7 +388,7 @@ impl Controller {
             ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
             ToAgent::ListedMovable { request, .. } => self.rebalancing.questions.answered(process, request, message),
             ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
-            ToAgent::Deleted { serial } => self.on_deleted(process, serial),
+            ToAgent::Deleted { serial } => self.records.mark_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.processes.unsaved_reported(process, unsaved),
             ToAgent::Described { request: deployments::GATE_REQUEST, samples } => self.on_described(process, samples),
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
@@ -450,19 +403,8 @@ impl Controller {
         }
     }
 
-    fn me(&self) -> NodeId {
-        self.parts.convention.me()
-    }
-
-    fn place(&self, serial: Serial) -> Direct {
-        Direct { node: self.me(), boot: self.parts.convention.boot(), serial }
-    }
-
-    fn is_here(&self, place: Direct) -> bool {
-        place.node == self.me() && place.boot == self.parts.convention.boot()
-    }
-
-    fn host_name(&self, node: NodeId) -> String {
-        self.parts.convention.host_name(node)
+    /// Sends a signal to an actor on this host.
+    fn signal(&self, serial: Serial, signal: &Signal) {
+        self.parts.router.signal(self.here.place(serial), None, &encode(signal));
     }
 }

@@ -1,6 +1,6 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, enqueue, placer::HostRequest, processes::WorkerProcess};
+use super::{ActorRecord, Controller, StopCause, enqueue, placer::HostRequest};
 use odeon_cluster::{
     HostView,
     evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
@@ -9,7 +9,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     NodeId, Reason, Serial, Time, WorkerId,
-    control::{Refusal, Signal, Spec, encode},
+    control::{Refusal, Signal},
     peer::{Adoption, PeerReply, PeerRequest},
 };
 use odeon_sys::clock::now;
@@ -28,33 +28,6 @@ pub(super) struct MoveTraffic {
     is_polled: bool,
 }
 
-impl ActorRecord {
-    /// Returns what another host needs to start the same actor.
-    pub(super) fn spec(&self) -> Spec {
-        Spec {
-            type_name: self.type_name.clone(),
-            args: self.args.clone(),
-            codec: self.codec,
-            global_name: None,
-            on: self.on.clone(),
-            near: None,
-            policy: Some(self.policy.clone()),
-            parent: self.parent,
-            remaining_ms: 0,
-        }
-    }
-
-    pub(super) fn is_durable(&self, workers: &BTreeMap<WorkerId, WorkerProcess>) -> bool {
-        workers.get(&self.worker).is_some_and(|worker| worker.durable.iter().any(|of| **of == *self.type_name))
-    }
-
-    /// Returns whether a move loses nothing of the actor.
-    pub(super) fn is_movable(&self, workers: &BTreeMap<WorkerId, WorkerProcess>) -> bool {
-        self.policy.troupe.is_some()
-            || workers.get(&self.worker).is_some_and(|worker| worker.keeps_or_has_no_state(&self.type_name))
-    }
-}
-
 impl Controller {
     /// Moves actors with a global name. Those that are starting or stopping are left out.
     pub(super) fn plan_moves(&mut self, serials: impl IntoIterator<Item = Serial>, plan: MovePlan) {
@@ -69,7 +42,7 @@ impl Controller {
         let now = now();
         for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none() && such(record)) {
             if let Some(signal) = self.evacuation.end_anonymous(*serial, record.troupe().is_some(), deadline, now) {
-                self.parts.router.signal(self.place(*serial), None, &encode(&signal));
+                self.signal(*serial, &signal);
             }
         }
     }
@@ -86,10 +59,10 @@ impl Controller {
         if let Some(on) = &spec.on {
             return Err(Refusal::new(Reason::NoHost, format!("it was created to run on {on} only")));
         }
-        spec.on = to.map(|to| self.host_name(to));
+        spec.on = to.map(|to| self.parts.convention.host_name(to));
         let mut not = self.evacuation.moves.avoided(now());
         not.retain(|_| to.is_none());
-        not.insert(self.me());
+        not.insert(self.here.node);
         self.choose(&HostRequest::new(spec, not), hosts)
     }
 
@@ -114,7 +87,7 @@ impl Controller {
                         "killing an actor that did not stop in time for its move; it resumes from its last save"
                     );
                     self.report_killed(serial);
-                    self.parts.router.signal(self.place(serial), None, &encode(&Signal::Kill));
+                    self.signal(serial, &Signal::Kill);
                 }
                 MoveAction::Finished(name, downtime) => {
                     self.parts.metrics.names_moved.add(1);
@@ -151,8 +124,8 @@ impl Controller {
             MoveKind::Required if knows_next => Signal::Next,
             MoveKind::Required => Signal::Stop,
         };
-        let to = match plan.to.filter(|to| *to == self.me()) {
-            _ if becomes_dormant => self.me(),
+        let to = match plan.to.filter(|to| *to == self.here.node) {
+            _ if becomes_dormant => self.here.node,
             // A move to another version on this host waits until that version's worker is running.
             Some(here) => self.runs_type(&record.type_name).then_some(here)?,
             None => self.next_host(serial, plan.to, hosts).ok()?,
@@ -160,23 +133,23 @@ impl Controller {
         if serial.is_troupe() {
             self.move_troupe(serial, to);
         } else {
-            self.parts.router.signal(self.place(serial), None, &encode(&signal));
+            self.signal(serial, &signal);
         }
         self.evacuation.moves.begin(serial, Departure { name, to, signal, within: plan.within, kind }, now());
         Some(())
     }
 
     pub(super) fn on_move_declined(&mut self, process: WorkerId, serial: Serial) {
-        if self.record_of(process, serial).is_some()
+        if self.records.in_process(process, serial).is_some()
             && let Some(signal) = self.evacuation.moves.declined(serial)
         {
-            self.parts.router.signal(self.place(serial), None, &encode(&signal));
+            self.signal(serial, &signal);
         }
     }
 
     /// Starts the next instance of an actor on `to`, after the previous instance has stopped.
     pub(super) fn restart_on(&mut self, record: &ActorRecord, to: NodeId) {
-        match record.bid().filter(|_| to != self.me()) {
+        match record.bid().filter(|_| to != self.here.node) {
             Some(bid) => self.on_name(NameEvent::Leaves { bid, to }),
             None => self.name_again(record, RestartCause::Order),
         }
@@ -202,7 +175,7 @@ impl Controller {
                             for (name, why) in &refused {
                                 warn!(
                                     name = &**name,
-                                    host = controller.host_name(to),
+                                    host = controller.parts.convention.host_name(to),
                                     "the actor failed to start on its new host: {why}"
                                 );
                             }

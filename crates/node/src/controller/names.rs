@@ -2,7 +2,7 @@
 
 use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest};
 use odeon_cluster::{
-    directory::{Answer, Claim, Command, Declaration, Denied, Directory, NameRecord},
+    directory::{Answer, Claim, Command, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
     tiers::archived_record,
 };
@@ -113,7 +113,7 @@ impl Controller {
                 KnownName::Archived => {
                     let spec = names::by_key(&name)?;
                     let policy = controller.types.policy_of(&spec);
-                    Some(NameRecord { host: controller.me(), ..archived_record(name, spec, policy) })
+                    Some(NameRecord { host: controller.here.node, ..archived_record(name, spec, policy) })
                 }
             });
             then(controller, record);
@@ -125,7 +125,7 @@ impl Controller {
         Placed {
             address: Address::Named { name: record.name.clone(), starts: false, hint, epoch },
             created: false,
-            host: self.host_name(record.host),
+            host: self.parts.convention.host_name(record.host),
         }
     }
 }
@@ -158,7 +158,13 @@ impl Controller {
             }
             NameAction::Offer { to, adoption } => self.offer(to, adoption),
             NameAction::Claim(bid) => self.find_worker_and_claim(bid),
-            NameAction::Start { bid, seat, epoch } => self.start_named(&bid, seat, epoch),
+            NameAction::Start { bid, seat, epoch } => {
+                let record = ActorRecord::named(&bid, epoch, seat.worker);
+                match record.policy.troupe {
+                    Some(_) => self.start_named_troupe(&bid.name, seat.serial, record),
+                    None => self.start(seat.serial, record, seat.spare_epochs),
+                }
+            }
             NameAction::Tell { command, then } => {
                 self.propose(
                     command.clone(),
@@ -179,7 +185,7 @@ impl Controller {
             NameAction::Resolved { name, place, epoch } => {
                 self.watched.news(&name);
                 let former = self.parts.router.resolved(&name, NamePlace { place, epoch });
-                if let Some(former) = former.filter(|former| !self.is_here(former.place)) {
+                if let Some(former) = former.filter(|former| !self.here.contains(former.place)) {
                     self.watched.replaced(&name, former);
                 }
             }
@@ -225,7 +231,7 @@ impl Controller {
             request: convention.next_request(),
             name: bid.name.clone(),
             declaration: bid.declaration.clone(),
-            holder: self.place(serial),
+            holder: self.here.place(serial),
             generation,
             epoch_seen: bid.follows,
         };
@@ -240,7 +246,7 @@ impl Controller {
             command,
             Box::new(move |controller, answer| {
                 // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
-                let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.me());
+                let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.here.node);
                 let is_void = lease.generation != generation || lease.lost;
                 let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
                 controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
@@ -258,29 +264,6 @@ impl Controller {
             }),
         );
     }
-
-    fn start_named(&mut self, bid: &Bid, seat: WorkerPlace, epoch: u64) {
-        let Declaration { type_name, args, codec, policy, on, parent } = &*bid.declaration;
-        let record = ActorRecord {
-            type_name: type_name.clone(),
-            args: args.clone(),
-            codec: *codec,
-            name: Some(bid.name.clone()),
-            epoch,
-            parent: *parent,
-            worker: seat.worker,
-            policy: policy.clone(),
-            on: on.clone(),
-            stops: StopCause::No,
-            unfit: None,
-            is_deleted: false,
-            restarts: Vec::new(),
-        };
-        match record.policy.troupe {
-            Some(_) => self.start_named_troupe(&bid.name, seat.serial, record),
-            None => self.start(seat.serial, record, seat.spare_epochs),
-        }
-    }
 }
 
 /// Converts another host's reply to a placement request.
@@ -293,32 +276,17 @@ fn placed(host: NodeId, answer: Result<PeerReply, CallError>) -> Result<Placemen
     }
 }
 
-impl ActorRecord {
-    /// Returns the bid that starts the next instance under the same name.
-    pub(super) fn bid(&self) -> Option<Bid> {
-        let declaration = Declaration {
-            type_name: self.type_name.clone(),
-            args: self.args.clone(),
-            codec: self.codec,
-            policy: self.policy.clone(),
-            on: self.on.clone(),
-            parent: self.parent,
-        };
-        Some(Bid { name: self.name.clone()?, declaration: Arc::new(declaration), follows: self.epoch })
-    }
-}
-
 impl names::NameContext for Controller {
     fn node(&self) -> NodeId {
-        self.me()
+        self.here.node
     }
 
     fn name_of(&self, node: NodeId) -> String {
-        if node == self.me() { self.parts.config.name.clone() } else { self.host_name(node) }
+        if node == self.here.node { self.parts.config.name.clone() } else { self.parts.convention.host_name(node) }
     }
 
     fn is_here(&self, place: Direct) -> bool {
-        Self::is_here(self, place)
+        self.here.contains(place)
     }
 
     fn is_over(&self, place: Direct) -> bool {
@@ -346,7 +314,7 @@ impl names::NameContext for Controller {
     }
 
     fn placement(&self, serial: Serial) -> Option<Placement> {
-        let (record, place) = (self.records.get(&serial)?, self.place(serial));
+        let (record, place) = (self.records.get(&serial)?, self.here.place(serial));
         let placed = Placed { address: record.address(place), created: false, host: self.parts.config.name.clone() };
         Some(Placement { placed, place, epoch: record.epoch })
     }
@@ -357,7 +325,7 @@ impl names::NameContext for Controller {
 
     fn is_ending(&self, serial: Serial) -> bool {
         let Some(record) = self.records.get(&serial) else { return true };
-        record.policy.troupe.is_none() && self.parts.router.process_of(self.place(serial)).is_none()
+        record.policy.troupe.is_none() && self.parts.router.process_of(self.here.place(serial)).is_none()
     }
 
     fn takes_actors(&self, worker: WorkerId) -> bool {

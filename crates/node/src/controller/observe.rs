@@ -79,7 +79,7 @@ impl Controller {
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
-                places.retain(|place| self.is_here(*place) && self.deactivated.contains(place.serial));
+                places.retain(|place| self.here.contains(*place) && self.deactivated.contains(place.serial));
                 reply(Ok(json!(places)));
             }
             HostQuery::Actors(query) => self.select_own_actors(query, reply),
@@ -110,7 +110,7 @@ impl Controller {
             return self.answer(reply, async move { Ok(local.actors(query).await) });
         }
         // An older worker can only list all of its actors.
-        let (all, agent) = (self.list_actors(), (self.me(), self.parts.convention.boot()));
+        let (all, agent) = (self.list_actors(), (self.here.node, self.here.boot));
         self.answer(
             reply,
             async move { Ok(query.select(actor_rows(agent, &local.host, all.await.unwrap_or_default()))) },
@@ -141,7 +141,7 @@ impl Controller {
                 panicked: false,
             });
         }
-        let Some(place) = place.filter(|place| self.is_here(*place)) else {
+        let Some(place) = place.filter(|place| self.here.contains(*place)) else {
             return reply(Ok(json!(ActorDetail { last_failures, ..ActorDetail::default() })));
         };
         // An actor that a worker has created by itself has no record, so all workers are asked.

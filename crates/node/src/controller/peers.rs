@@ -228,7 +228,7 @@ impl Controller {
 
     /// Handles the loss of a local process, and notifies the senders on other hosts.
     pub(super) fn on_blocks_lost(&mut self, process: WorkerId, blocks: Vec<u64>) {
-        let (me, boot) = (self.me(), self.parts.convention.boot());
+        let (me, boot) = (self.here.node, self.here.boot);
         let client = self.processes.clients.get(&process).map(|client| client.has_children);
         if client.unwrap_or(true) {
             self.orphaned(|parent| parent.node == me && parent.boot == boot && blocks.contains(&parent.serial.block()));

@@ -114,12 +114,12 @@ impl Controller {
             if pause_reason(controller).is_some() || controller.evacuation.moves.awaited() > 0 {
                 return;
             }
-            let moves = controller.rebalancing.decisions.round(controller.parts.convention.me(), &survey, now());
+            let moves = controller.rebalancing.decisions.round(controller.here.node, &survey, now());
             controller.parts.metrics.actors_rebalanced.add(moves.len() as u64);
             for (to, serials) in by_host(moves) {
                 info!(
                     count = serials.len(),
-                    to = controller.host_name(to),
+                    to = controller.parts.convention.host_name(to),
                     "rebalancing: moving actors to a host that has too few"
                 );
                 controller.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
@@ -153,15 +153,17 @@ impl Controller {
     /// Replies with the moves that this host would still make.
     pub(super) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
         self.take_survey(move |controller, survey| {
-            let me = controller.me();
+            let me = controller.here.node;
             let moves = by_host(controller.rebalancing.decisions.plan(me, &survey, now()));
             if moves.is_empty() {
                 controller.rebalancing.decisions.end_request();
             } else if begins {
                 controller.rebalancing.decisions.request(now());
             }
-            let moves =
-                moves.iter().map(|(to, serials)| PlannedMoves { to: controller.host_name(*to), count: serials.len() });
+            let moves = moves.iter().map(|(to, serials)| PlannedMoves {
+                to: controller.parts.convention.host_name(*to),
+                count: serials.len(),
+            });
             reply(Ok(json!(RebalanceHost {
                 movable: survey.candidates.len(),
                 moves: moves.collect(),

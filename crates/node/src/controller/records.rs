@@ -6,9 +6,9 @@
 //!   entry of zero.
 
 use super::ActorRecord;
-use odeon_protocol::{Direct, Serial, WorkerId, fast_hash::FastHash, simulated::RandomState};
+use odeon_protocol::{Direct, Reason, Serial, WorkerId, control::Refusal, fast_hash::FastHash, simulated::RandomState};
 use std::{
-    collections::{BTreeMap, HashMap, btree_map},
+    collections::{BTreeMap, BTreeSet, HashMap, btree_map},
     sync::Arc,
 };
 
@@ -75,6 +75,32 @@ impl Records {
     /// The caller must not change the record's name, parent or worker.
     pub(super) fn get_mut(&mut self, serial: &Serial) -> Option<&mut ActorRecord> {
         self.by_serial.get_mut(serial).map(|record| &mut **record)
+    }
+
+    /// Returns a record only if the actor runs in this process, because a process may report only on its own actors.
+    pub(super) fn in_process(&self, process: WorkerId, serial: Serial) -> Option<&ActorRecord> {
+        self.get(&serial).filter(|record| record.worker == process)
+    }
+
+    /// Records that an actor of this process has deleted its state.
+    pub(super) fn mark_deleted(&mut self, process: WorkerId, serial: Serial) {
+        if let Some(record) = self.get_mut(&serial).filter(|record| record.worker == process) {
+            record.is_deleted = true;
+        }
+    }
+
+    /// Checks that an actor of this process holds the name under `epoch`.
+    pub(super) fn check_holder(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {
+        let mut records = self.of_name(name);
+        if records.any(|(_, record)| record.worker == process && record.epoch == epoch) {
+            return Ok(());
+        }
+        Err(Refusal::new(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
+    }
+
+    /// Returns the processes that run named actors.
+    pub(super) fn workers_with_names(&self) -> BTreeSet<WorkerId> {
+        self.named().map(|(_, record)| record.worker).collect()
     }
 
     pub(super) fn of_name(&self, name: &str) -> impl Iterator<Item = (&Serial, &ActorRecord)> {
@@ -153,5 +179,15 @@ mod tests {
             records.take(|record| record.worker == WorkerId(2)).iter().map(|(serial, _)| serial.0).collect();
         assert_eq!((taken, records.named().count(), records.len()), (vec![3, 4], 0, 1));
         assert_eq!(records.of_workers, BTreeMap::from([(WorkerId(1), 1)]));
+    }
+
+    #[test]
+    fn only_the_current_holder_may_access_a_state() {
+        let mut records = Records::default();
+        records.insert(Serial(1), record(Some("a"), 1));
+        assert_eq!(records.check_holder(WorkerId(1), "a", 1), Ok(()));
+        for (worker, name, epoch) in [(2, "a", 1), (1, "b", 1), (1, "a", 2)] {
+            assert_eq!(records.check_holder(WorkerId(worker), name, epoch).unwrap_err().reason, Reason::Fenced);
+        }
     }
 }

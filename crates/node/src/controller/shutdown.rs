@@ -60,8 +60,8 @@ impl Controller {
         }
         self.publish_load();
         let (convention, mut others) = (&self.parts.convention, self.hosts());
-        others.retain(|host| host.node != self.me() && host.liveness == Liveness::Up);
-        let keeps_a_replica = convention.directory(|directory| directory.state_copies().now.contains(&self.me()));
+        others.retain(|host| host.node != self.here.node && host.liveness == Liveness::Up);
+        let keeps_a_replica = convention.directory(|directory| directory.state_copies().now.contains(&self.here.node));
         let has_moved = self.evacuation.moves.finished() > 0;
         let neighbours = Neighbours {
             need_this_host: !others.is_empty() && !self.is_alone() && (has_moved || keeps_a_replica),

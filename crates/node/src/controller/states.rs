@@ -55,24 +55,16 @@ impl Controller {
     }
 
     fn check_load(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {
-        self.check_holder(process, name, epoch)?;
+        self.records.check_holder(process, name, epoch)?;
         self.refused_load(process, name).map_or(Ok(()), Err)
     }
 
     /// Handles a save that the router has not passed on by itself, for example because its actor is starting or stopping.
     pub(super) fn on_save_state(&self, process: WorkerId, request: u64, save: StateSave) {
-        match self.check_holder(process, &save.name, save.id.epoch) {
+        match self.records.check_holder(process, &save.name, save.id.epoch) {
             Ok(()) => self.parts.states.save_for_worker(WorkerSave { process, request, save }),
             Err(why) => self.parts.router.control(process, &FromAgent::StateSaved { request, result: Err(why) }),
         }
-    }
-
-    fn check_holder(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {
-        let mut records = self.records.of_name(name);
-        if records.any(|(_, record)| record.worker == process && record.epoch == epoch) {
-            return Ok(());
-        }
-        Err(Refusal::new(Reason::Fenced, format!("{name}: no actor of this worker holds the name under epoch {epoch}")))
     }
 
     pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {

@@ -1,11 +1,11 @@
 //! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
 
-use super::{ActorRecord, Controller, CreationReply, admin::AdminReply};
-use odeon_cluster::{directory::Declaration, names::NameEvent, tiers::Release};
+use super::{Controller, admin::AdminReply};
+use odeon_cluster::{directory::Declaration, tiers::Release};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Serial, WorkerId,
-    control::{FromAgent, Signal, encode},
+    control::{FromAgent, Signal},
     level::TIERS_LEVEL,
     limits::EPOCHS_PER_GRANT,
     state::SaveId,
@@ -17,17 +17,6 @@ use tokio::time::Instant;
 
 /// The interval at which a release that an operator waits for is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-impl ActorRecord {
-    /// Returns the event for a durable actor that has stopped and is started again only by a message.
-    pub(super) fn released(&self, name: &Arc<str>, release: Release) -> NameEvent<CreationReply> {
-        let (name, epoch) = (name.clone(), self.epoch);
-        match release {
-            Release::Archive => NameEvent::Archived { name, epoch },
-            Release::Dormant => NameEvent::Stopped { name, epoch, dormant: true },
-        }
-    }
-}
 
 impl Controller {
     /// Returns how many epochs a grant should reserve for reactivations.
@@ -42,7 +31,7 @@ impl Controller {
     }
 
     pub(super) fn on_deactivated(&mut self, process: WorkerId, serial: Serial) {
-        let is_named = self.record_of(process, serial).is_some_and(|record| record.name.is_some());
+        let is_named = self.records.in_process(process, serial).is_some_and(|record| record.name.is_some());
         if is_named
             && let Some(worker) = self.processes.workers.get_mut(&process)
             && self.deactivated.insert(serial, now())
@@ -53,7 +42,7 @@ impl Controller {
     }
 
     pub(super) fn on_reactivate(&mut self, process: WorkerId, serial: Serial, id: SaveId) {
-        let record = self.record_of(process, serial).filter(|record| record.epoch == id.epoch);
+        let record = self.records.in_process(process, serial).filter(|record| record.epoch == id.epoch);
         let Some(name) = record.and_then(|record| record.name.clone()) else {
             return self.parts.router.control(process, &FromAgent::Reloaded { serial, state: None });
         };
@@ -80,7 +69,7 @@ impl Controller {
     /// Tells the actors that have been deactivated for too long, or that are too many, to stop.
     pub(super) fn archive_due(&mut self) {
         for serial in self.deactivated.take_due(self.parts.config.tiers, self.names.pending_reports(), now()) {
-            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
+            self.signal(serial, &Signal::Release);
         }
         self.parts.metrics.actors_deactivated.set(self.deactivated.count() as u64);
     }
@@ -89,7 +78,7 @@ impl Controller {
     pub(super) fn release_deactivated(&mut self, name: Arc<str>, since: Instant, reply: AdminReply) {
         let serial = self.names.held(&name).filter(|serial| self.deactivated.begin_release(*serial, Release::Dormant));
         if let Some(serial) = serial {
-            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Release));
+            self.signal(serial, &Signal::Release);
         }
         let is_releasing = self.names.held(&name).is_none() && self.names.is_busy(&name);
         if (serial.is_some() || is_releasing) && since.elapsed() < CALL_WAIT / 2 {

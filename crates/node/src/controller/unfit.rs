@@ -7,11 +7,7 @@
 
 use super::{ActorRecord, Controller, StopCause};
 use odeon_cluster::{capability::Map, requirement::Requirement};
-use odeon_protocol::{
-    Serial,
-    control::{Signal, encode},
-    limits::STOP_GRACE,
-};
+use odeon_protocol::{Serial, control::Signal, limits::STOP_GRACE};
 use std::collections::BTreeMap;
 use tracing::warn;
 
@@ -29,28 +25,27 @@ impl Controller {
             return;
         }
         self.warn_of(&unfit);
-        let body = encode(&Signal::Stop);
+
         let serials: Vec<Serial> = unfit.iter().map(|(serial, _)| *serial).collect();
         for (serial, lacks) in unfit {
             if let Some(record) = self.records.get_mut(&serial) {
                 record.unfit = Some(lacks);
             }
-            self.parts.router.signal(self.place(serial), None, &body);
+            self.signal(serial, &Signal::Stop);
         }
         self.later(STOP_GRACE, move |controller| controller.kill_unfit(&serials));
     }
 
     fn kill_unfit(&self, serials: &[Serial]) {
-        let body = encode(&Signal::Kill);
         let here =
             serials.iter().filter(|serial| self.records.get(serial).is_some_and(|record| record.unfit.is_some()));
-        here.for_each(|serial| self.parts.router.signal(self.place(*serial), None, &body));
+        here.for_each(|serial| self.signal(*serial, &Signal::Kill));
     }
 
     fn warn_of(&self, unfit: &[(Serial, String)]) {
         let shown = unfit.iter().take(SHOWN).filter_map(|(serial, lacks)| {
             let record = self.records.get(serial)?;
-            Some(format!("{}: {lacks}", record.address(self.place(*serial))))
+            Some(format!("{}: {lacks}", record.address(self.here.place(*serial))))
         });
         let shown = shown.collect::<Vec<_>>().join("; ");
         warn!(count = unfit.len(), "stopping actors whose requirements this host no longer meets: {shown}");
@@ -134,7 +129,7 @@ mod tests {
         let unfit = ActorRecord { unfit: Some("no ssd".into()), ..record("ssd") };
         assert_eq!(unfit.cause(ExitCause::Killed), ExitCause::Unfit("no ssd".into()));
         assert_eq!(unfit.cause(ExitCause::HostLost), ExitCause::HostLost);
-        assert!(!unfit.may_go_on(&ExitCause::Panicked("text".into())));
+        assert!(!unfit.is_restartable_after(&ExitCause::Panicked("text".into())));
         assert_eq!(record("ssd").cause(ExitCause::Stopped), ExitCause::Stopped);
     }
 }

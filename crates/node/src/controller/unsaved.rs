@@ -27,14 +27,14 @@ impl Controller {
         let PlannedStop { scope, discards_unsaved, is_final } = stop;
         let only = match &scope {
             StopScope::Actor(name) => self.names.held(name),
-            StopScope::Instance(place) => self.is_here(*place).then_some(place.serial),
+            StopScope::Instance(place) => self.here.contains(*place).then_some(place.serial),
             _ => None,
         };
         let is_stopped = |process: WorkerId, worker: &WorkerProcess| {
             let unit = self.processes.units.get(&worker.unit);
             match &scope {
                 StopScope::Actor(_) | StopScope::Instance(_) => {
-                    only.is_some_and(|serial| self.record_of(process, serial).is_some())
+                    only.is_some_and(|serial| self.records.in_process(process, serial).is_some())
                 }
                 StopScope::Worker(id) => {
                     let named = self.processes.unit_with_id(id).and_then(|named| self.processes.units.get(&named));

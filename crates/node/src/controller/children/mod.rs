@@ -26,10 +26,10 @@ impl Controller {
     /// Remembers a child that is placed on another host, so that its parent learns of that host's loss.
     pub(super) fn track_remote_child(&mut self, spec: &Spec, reply: CreationReply) -> CreationReply {
         let parent = spec.parent;
-        if !self.is_here(parent) {
+        if !self.here.contains(parent) {
             return reply;
         }
-        let (me, events, creation) = (self.me(), self.events.clone(), self.children.creations.begin());
+        let (me, events, creation) = (self.here.node, self.events.clone(), self.children.creations.begin());
         Box::new(move |result| {
             let away = result.as_ref().ok().filter(|placement| {
                 placement.placed.created && placement.place.node != me && !placement.place.is_none()
@@ -60,7 +60,7 @@ impl Controller {
     /// stop them.
     pub(super) fn orphaned(&mut self, lost: impl Fn(Direct) -> bool) {
         let orphans = self.records.iter().filter(|(_, record)| record.name.is_none() && lost(record.parent));
-        let mut orphans: Vec<_> = orphans.map(|(serial, _)| self.place(*serial)).collect();
+        let mut orphans: Vec<_> = orphans.map(|(serial, _)| self.here.place(*serial)).collect();
         orphans.sort_unstable();
         for orphan in orphans {
             info!(%orphan, "stopping an actor whose parent or troupe was lost");
@@ -74,11 +74,11 @@ impl Controller {
         if parent.is_none() || self.is_dead(parent.node, parent.boot) {
             return;
         }
-        if self.is_here(parent) {
+        if self.here.contains(parent) {
             self.children.forget(parent, &child);
             return self.tell_end(parent, child, cause);
         }
-        if parent.node == self.me() {
+        if parent.node == self.here.node {
             return;
         }
         match self.children.queue(ChildEnd { parent, child, cause }) {
@@ -91,7 +91,7 @@ impl Controller {
 
     /// Sends the next batch of exit notifications, unless a batch is in flight.
     fn send_ends(&mut self, to: Incarnation) {
-        let boot = self.parts.convention.boot();
+        let boot = self.here.boot;
         let Some((first, ends)) = self.children.begin_batch(to) else { return };
         let count = ends.len();
         let request = PeerRequest::ChildrenEnded { boot, of: to.1, first, ends };
@@ -112,11 +112,11 @@ impl Controller {
 
     /// Handles another agent incarnation's exit notifications for children of local actors.
     pub(super) fn take_ends(&mut self, from: Incarnation, of: Boot, first: u64, ends: Vec<ChildEnd>) {
-        if self.is_dead(from.0, from.1) || of != self.parts.convention.boot() {
+        if self.is_dead(from.0, from.1) || of != self.here.boot {
             return;
         }
         for ChildEnd { parent, child, cause } in self.children.accept(from, first, ends) {
-            if self.is_here(parent) {
+            if self.here.contains(parent) {
                 self.children.exited(parent, &child);
                 self.tell_end(parent, child, cause);
             }

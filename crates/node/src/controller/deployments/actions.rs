@@ -24,7 +24,7 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Serial,
     activity::Discard,
-    control::{FromAgent, Signal, TypeInfo, encode},
+    control::{FromAgent, Signal, TypeInfo},
     level::ROLLOUTS_LEVEL,
     limits::MOVE_WAIT,
     peer::HostOrder,
@@ -143,7 +143,7 @@ impl Controller {
             return Census::default();
         };
         let is_own = |record: &ActorRecord| processes.contains(&record.worker);
-        let (me, mut named, mut starting) = (self.me(), Vec::new(), 0);
+        let (me, mut named, mut starting) = (self.here.node, Vec::new(), 0);
         let is_replaced = self
             .processes
             .units
@@ -160,7 +160,7 @@ impl Controller {
                     Departure { name, to: me, signal: Signal::Kill, within: order.within, kind: MoveKind::Required },
                     now(),
                 );
-                self.parts.router.signal(self.place(*serial), None, &encode(&Signal::Kill));
+                self.signal(*serial, &Signal::Kill);
             }
         }
         self.publish_facts();

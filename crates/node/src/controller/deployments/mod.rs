@@ -147,7 +147,7 @@ impl Controller {
         if self.evacuation.shutdown.is_some() || !self.parts.convention.is_ready() {
             return;
         }
-        let (directory, me) = (self.parts.convention.directory(Directory::without_secrets), self.me());
+        let (directory, me) = (self.parts.convention.directory(Directory::without_secrets), self.here.node);
         let (needed, fetches) = (directory.needed_builds(), self.deployments.fetches.clone());
         fetches.keep_only(&needed);
         if directory.member(me).is_some_and(|me| me.role == Role::Voter) {
@@ -181,7 +181,7 @@ impl Controller {
 
     /// Proposes this host's next step of a rollout. A step that is not committed is proposed again later.
     fn report_step(&mut self, directory: &Directory, name: String) {
-        let (me, Deployments { fetches, by_name, awaited, .. }) = (self.me(), &mut self.deployments);
+        let (me, Deployments { fetches, by_name, awaited, .. }) = (self.here.node, &mut self.deployments);
         let Some((deployment, record)) = by_name.get_mut(&name).zip(directory.deployments().get(&name)) else { return };
         if deployment.rollout.duty().offered.is_some() && deployment.rollout.offered().is_none() {
             *awaited = Some(format!("the deployment {name}. See `odeon deployments`"));

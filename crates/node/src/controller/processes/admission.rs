@@ -80,8 +80,8 @@ impl Controller {
         let welcome = Welcome {
             convention: self.parts.convention.id(),
             host: self.parts.config.name.clone(),
-            node: self.me(),
-            boot: self.parts.convention.boot(),
+            node: self.here.node,
+            boot: self.here.boot,
             worker: id,
             block,
             placed_block,

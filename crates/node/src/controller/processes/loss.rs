@@ -9,7 +9,7 @@ use crate::{
 use odeon_protocol::{
     ExitCause, Time, WorkerId,
     api::{Event, EventKind},
-    control::{Signal, encode},
+    control::Signal,
 };
 use std::collections::BTreeSet;
 use tracing::warn;
@@ -118,7 +118,8 @@ impl Controller {
         let rests = |worker: &WorkerId| {
             self.processes.workers.get(worker).is_some_and(|worker| worker.paused_since == Some(pause_at))
         };
-        let (resting, restless): (BTreeSet<_>, BTreeSet<_>) = self.workers_with_names().into_iter().partition(rests);
+        let (resting, restless): (BTreeSet<_>, BTreeSet<_>) =
+            self.records.workers_with_names().into_iter().partition(rests);
         if !resting.is_empty() {
             warn!(workers = resting.len(), "the lease was not renewed in time; named actors are paused");
         }
@@ -127,24 +128,19 @@ impl Controller {
 
     /// Kills all named actors, because this host has lost their names.
     pub(in crate::controller) fn end_named(&mut self) {
-        let body = encode(&Signal::Kill);
         for (serial, _) in self.records.named() {
-            self.parts.router.signal(self.place(*serial), None, &body);
+            self.signal(*serial, &Signal::Kill);
         }
         self.drop_named_troupes();
         self.later(END_WAIT, |controller| {
             if controller.names_are_lost() {
-                let workers = controller.workers_with_names();
+                let workers = controller.records.workers_with_names();
                 controller.kill_workers(
                     workers,
                     "this host lost its global names, and the worker did not stop its named actors",
                 );
             }
         });
-    }
-
-    fn workers_with_names(&self) -> BTreeSet<WorkerId> {
-        self.records.named().map(|(_, record)| record.worker).collect()
     }
 
     fn kill_workers(&mut self, workers: BTreeSet<WorkerId>, why: &str) {

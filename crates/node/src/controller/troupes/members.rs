@@ -20,7 +20,7 @@ type MembersReply = Box<dyn FnOnce(Result<Vec<Direct>, Refusal>) + Send>;
 
 impl Controller {
     pub(in crate::controller) fn troupe_members(&mut self, troupe: Direct, reply: AdminReply) {
-        if troupe.node == self.me() {
+        if troupe.node == self.here.node {
             return self
                 .own_troupe_members(troupe, Box::new(move |members| reply(members.map(|members| json!(members)))));
         }
@@ -29,7 +29,10 @@ impl Controller {
         match level.filter(|_| !self.is_dead(troupe.node, troupe.boot)) {
             None => reply(Err(no_such_troupe(troupe))),
             Some(..LIVE_LEVEL) => {
-                let text = format!("the troupe's host {} runs an older Odeon release", self.host_name(troupe.node));
+                let text = format!(
+                    "the troupe's host {} runs an older Odeon release",
+                    self.parts.convention.host_name(troupe.node)
+                );
                 reply(Err(Refusal::new(Reason::Unsupported, text)));
             }
             Some(_) => self.answer(reply, async move {
@@ -46,7 +49,7 @@ impl Controller {
     }
 
     pub(in crate::controller) fn own_troupe_members(&mut self, troupe: Direct, reply: MembersReply) {
-        let Some(kept) = self.troupes.kept.get(troupe.serial).filter(|_| self.is_here(troupe)) else {
+        let Some(kept) = self.troupes.kept.get(troupe.serial).filter(|_| self.here.contains(troupe)) else {
             return reply(Err(no_such_troupe(troupe)));
         };
         let (members, missing) = (kept.places(), kept.missing());
@@ -60,8 +63,9 @@ impl Controller {
     fn reachable_members(&self, troupe: Direct) -> Result<Vec<Direct>, Refusal> {
         let kept = self.troupes.kept.get(troupe.serial).ok_or_else(|| no_such_troupe(troupe))?;
         let mut members = kept.places();
-        members
-            .retain(|member| member.node == self.me() || self.parts.convention.liveness(member.node) != Liveness::Down);
+        members.retain(|member| {
+            member.node == self.here.node || self.parts.convention.liveness(member.node) != Liveness::Down
+        });
         let none = || Refusal::new(Reason::Unreachable, format!("odeon:troupe/{troupe} has no reachable member"));
         if members.is_empty() { Err(kept.backoff(self.troupes.now()).unwrap_or_else(none)) } else { Ok(members) }
     }

@@ -65,15 +65,15 @@ type Grown = Box<dyn FnOnce(&mut Controller, Result<(), Refusal>) + Send>;
 /// Managing local troupes.
 impl Controller {
     pub(super) fn is_troupe_here(&self, place: Direct) -> bool {
-        self.is_here(place) && self.troupes.kept.get(place.serial).is_some()
+        self.here.contains(place) && self.troupes.kept.get(place.serial).is_some()
     }
 
     /// Creates an anonymous troupe. Replies once the first member is placed, after a short wait for the other idle members.
     pub(super) fn create_troupe(&mut self, spec: Spec, reply: CreationReply) {
         let serial = self.troupes.kept.next_id();
         let policy = self.types.policy_of(&spec);
-        self.troupes.kept.keep(self.place(serial), spec, &policy, None);
-        let place = self.place(serial);
+        self.troupes.kept.keep(self.here.place(serial), spec, &policy, None);
+        let place = self.here.place(serial);
         let host = self.parts.config.name.clone();
         self.grow(
             serial,
@@ -102,7 +102,7 @@ impl Controller {
             parent: Direct::NONE,
             remaining_ms: 0,
         };
-        self.troupes.kept.keep(self.place(serial), spec, &record.policy, Some(name.clone()));
+        self.troupes.kept.keep(self.here.place(serial), spec, &record.policy, Some(name.clone()));
         let (name, epoch) = (name.clone(), record.epoch);
         // The troupe lives in the agent, not in a worker.
         self.records.insert(serial, ActorRecord { worker: WorkerId(0), ..record });
@@ -176,11 +176,11 @@ impl Controller {
 
     fn place_member(&mut self, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
         let is_spread = self.troupes.kept.get(spec.parent.serial).is_some_and(KeptTroupe::is_spread);
-        let wish = HostRequest { own: Some(self.me()).filter(|_| !is_spread), ..HostRequest::new(spec, not) };
+        let wish = HostRequest { own: Some(self.here.node).filter(|_| !is_spread), ..HostRequest::new(spec, not) };
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {
-                Ok((host, wish)) if host == controller.me() => controller.place_here(wish.spec, reply),
+                Ok((host, wish)) if host == controller.here.node => controller.place_here(wish.spec, reply),
                 Ok((host, wish)) => controller.place_on(host, (wish.spec, wish.not), reply, Self::place_member),
                 Err(why) => reply(Err(why)),
             }),
@@ -203,7 +203,7 @@ impl Controller {
 
     /// Removes a member that has exited or is stopping.
     pub(super) fn member_ended(&mut self, troupe: Direct, member: Direct) {
-        if !self.is_here(troupe) {
+        if !self.here.contains(troupe) {
             return;
         }
         let Some(kept) = self.troupes.kept.get_mut(troupe.serial) else { return };
@@ -214,7 +214,7 @@ impl Controller {
 
     /// Backs off after a member has failed to start. Messages go to the existing members, or are returned.
     pub(super) fn member_failed(&mut self, troupe: Direct, why: &str) {
-        let (is_here, now) = (self.is_here(troupe), self.troupes.now());
+        let (is_here, now) = (self.here.contains(troupe), self.troupes.now());
         let Some(kept) = self.troupes.kept.get_mut(troupe.serial).filter(|_| is_here) else { return };
         kept.start_failed(why, now);
         self.publish_troupe(troupe.serial);
@@ -237,16 +237,16 @@ impl Controller {
     /// Stops the anonymous troupes whose parents are gone.
     pub(super) fn troupes_orphaned(&mut self, lost: impl Fn(Direct) -> bool) {
         for serial in self.troupes.kept.orphans(lost) {
-            self.end_troupe(self.place(serial), false);
+            self.end_troupe(self.here.place(serial), false);
         }
     }
 
     pub(super) fn end_troupe(&mut self, troupe: Direct, kill: bool) {
-        if troupe.node == self.me() && !self.is_here(troupe) {
+        if troupe.node == self.here.node && !self.here.contains(troupe) {
             // The troupe belonged to an earlier incarnation and is gone.
             return;
         }
-        if !self.is_here(troupe) {
+        if !self.here.contains(troupe) {
             let (convention, request) =
                 (self.parts.convention.clone(), PeerRequest::End { target: Address::Troupe(troupe), kill });
             let asked = async move { convention.call(troupe.node, request, CALL_WAIT).await };
@@ -272,7 +272,7 @@ impl Controller {
         let Some(record) = self.records.remove(serial) else { return };
         kept.name = None;
         self.restart_on(&record, to);
-        self.later(RETIRE_AFTER, move |controller| controller.end_troupe(controller.place(serial), false));
+        self.later(RETIRE_AFTER, move |controller| controller.end_troupe(controller.here.place(serial), false));
     }
 
     /// Drops the troupes whose names this host may no longer hold. The next holder of each name starts new members.
@@ -285,7 +285,7 @@ impl Controller {
             let body = encode(&Signal::Stop);
             kept.places().into_iter().for_each(|member| self.parts.router.signal(member, None, &body));
             let why = Why::not_run(Reason::Fenced, "the troupe's host lost its lease");
-            self.parts.router.troupe_missing(self.place(serial), &why);
+            self.parts.router.troupe_missing(self.here.place(serial), &why);
             if let Some(name) = kept.name {
                 let why = Refusal::new(Reason::Fenced, format!("{name}: this host lost its lease"));
                 self.on_name(NameEvent::TroupeDropped { name, why });
@@ -295,7 +295,7 @@ impl Controller {
 
     fn publish_troupe(&self, serial: Serial) {
         if let Some(troupe) = self.troupes.kept.get(serial) {
-            self.parts.router.troupe(self.place(serial), &troupe.places(), troupe.has_room(self.troupes.now()));
+            self.parts.router.troupe(self.here.place(serial), &troupe.places(), troupe.has_room(self.troupes.now()));
         }
     }
 }
@@ -306,7 +306,7 @@ impl Controller {
     pub(super) fn reconcile_troupes(&mut self) {
         let (idle_for, now) = (self.parts.config.troupe_idle, self.troupes.now());
         for serial in self.troupes.kept.iter().map(|(serial, _)| serial).collect::<Vec<_>>() {
-            let used = self.parts.router.troupe_used(self.place(serial));
+            let used = self.parts.router.troupe_used(self.here.place(serial));
             self.troupes.note_used(serial, &used);
             let retired =
                 self.troupes.kept.get_mut(serial).map(|troupe| troupe.retire(idle_for, now)).unwrap_or_default();
@@ -322,7 +322,7 @@ impl Controller {
         if self.troupes.asked_at.is_none_or(|at| at.elapsed() >= REFRESH) {
             self.troupes.asked_at = Some(Instant::now());
             for troupe in self.parts.router.troupes_in_use() {
-                if !self.is_here(troupe) {
+                if !self.here.contains(troupe) {
                     self.refresh_troupe(troupe, false);
                 }
             }
@@ -335,7 +335,7 @@ impl Controller {
             let members: BTreeSet<_> =
                 troupe.places().into_iter().map(|place| Address::Direct(place).to_string()).collect();
             TroupeRow {
-                address: Address::Troupe(self.place(serial)).to_string(),
+                address: Address::Troupe(self.here.place(serial)).to_string(),
                 type_name: troupe.spec.type_name.to_string(),
                 name: troupe.name.as_deref().map(str::to_owned),
                 host: self.parts.config.name.clone(),

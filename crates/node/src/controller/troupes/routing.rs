@@ -18,7 +18,7 @@ use tracing::warn;
 impl Controller {
     /// Updates the router's list of members. If `grow` is set, also requests another member.
     pub(in crate::controller) fn refresh_troupe(&mut self, troupe: Direct, grow: bool) {
-        if self.is_here(troupe) {
+        if self.here.contains(troupe) {
             return self.refresh_own(troupe, grow);
         }
         if let Some(grow_then) = self.troupes.asking.get_mut(&troupe) {

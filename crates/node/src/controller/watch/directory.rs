@@ -10,10 +10,7 @@ use odeon_cluster::{
     names::NameEvent,
 };
 use odeon_convention::{Changed, NameSet};
-use odeon_protocol::{
-    Boot, Direct, NodeId, Reason, Serial,
-    control::{Signal, encode},
-};
+use odeon_protocol::{Boot, Direct, NodeId, Reason, Serial, control::Signal};
 use odeon_router::{NamePlace, Why};
 use std::{collections::BTreeSet, sync::Arc};
 use tracing::{info, warn};
@@ -50,8 +47,9 @@ impl Controller {
             is_over.then(|| (name.clone(), *known, is_lost))
         };
         let over = self.look_at_each(&known, look);
-        let (held, over): (Vec<_>, Vec<_>) =
-            over.into_iter().partition(|(name, known, _)| self.is_here(known.place) && self.names.held(name).is_some());
+        let (held, over): (Vec<_>, Vec<_>) = over
+            .into_iter()
+            .partition(|(name, known, _)| self.here.contains(known.place) && self.names.held(name).is_some());
         // This host's own state takes precedence for the names that it holds. See `end_fenced`.
         held.iter().for_each(|(name, ..)| self.watched.news(name));
         // Do this before the addresses are forgotten, because messages that were sent there by name alone are lost too.
@@ -108,9 +106,7 @@ impl Controller {
         let (version, changed) = self.parts.convention.changed_after(self.watched.looked_at);
         // Read the leases after the changes, so that no loss that these changes reflect is missed.
         let mut lost = self.parts.convention.directory(|directory| {
-            self.watched
-                .incarnations
-                .lost_leases(directory.members().filter(|member| member.node != self.parts.convention.me()))
+            self.watched.incarnations.lost_leases(directory.members().filter(|member| member.node != self.here.node))
         });
         self.watched.looked_at = version;
         let news = self.watched.news.replace(NameSet::default());
@@ -119,13 +115,13 @@ impl Controller {
             self.watched.rest = self.parts.router.names_where(|_| true);
             self.watched.rest.extend(self.records.named().filter_map(|(_, record)| record.name.clone()));
             let unheld: Vec<_> = self.parts.convention.directory(|directory| {
-                let mine = directory.names_of(self.me()).map(|record| &record.name);
+                let mine = directory.names_of(self.here.node).map(|record| &record.name);
                 mine.filter(|name| self.names.held(name).is_none()).cloned().collect()
             });
             self.watched.rest.extend(unheld);
         }
         let Changed { mut names, mut unplaced } = changed.unwrap_or_default();
-        unplaced.remove(&self.me());
+        unplaced.remove(&self.here.node);
         lost.append(&mut unplaced);
         names.extend(news.unwrap_or_default());
         if !lost.is_empty() {
@@ -139,7 +135,7 @@ impl Controller {
     /// Kills the local actors that hold one of `names` if the name has since been granted to another host. They are checked again until
     /// they have exited.
     fn end_fenced(&mut self, names: &NameSet) {
-        let me = self.me();
+        let me = self.here.node;
         let epoch_of = |(serial, record): (&Serial, &ActorRecord)| Some((*serial, record.name.clone()?, record.epoch));
         let here: Vec<_> = names.iter().flat_map(|name| self.records.of_name(name)).filter_map(epoch_of).collect();
         let fenced = self.look_at_each(&here, |directory, (serial, name, epoch): &(Serial, Arc<str>, u64)| {
@@ -148,14 +144,14 @@ impl Controller {
         });
         for (serial, name) in fenced {
             warn!(name = &*name, "killing an actor because a newer instance runs on another host");
-            self.parts.router.signal(self.place(serial), None, &encode(&Signal::Kill));
+            self.signal(serial, &Signal::Kill);
             self.watched.news(&name);
         }
     }
 
     /// Detects the incarnations of other agents that are permanently dead.
     fn look_for_dead_hosts(&mut self) {
-        let me = self.me();
+        let me = self.here.node;
         let members = self.parts.convention.directory(|directory| {
             directory.members().filter(|member| member.node != me).map(HostLife::of).collect::<Vec<_>>()
         });
@@ -170,7 +166,7 @@ impl Controller {
                 LifeChange::Restarted(node) => self.send_lost(node),
                 LifeChange::Died { host: HostLife { node, boot, last_dead }, is_news } => {
                     if is_news {
-                        info!(%node, boot = %last_dead.min(boot), "an incarnation of host {} has ended", self.host_name(node));
+                        info!(%node, boot = %last_dead.min(boot), "an incarnation of host {} has ended", self.parts.convention.host_name(node));
                     }
                     self.host_dead(node, last_dead);
                 }
@@ -179,7 +175,7 @@ impl Controller {
     }
 
     fn host_dead(&mut self, node: NodeId, boot: Boot) {
-        let text = format!("host {} is lost", self.host_name(node));
+        let text = format!("host {} is lost", self.parts.convention.host_name(node));
         self.parts.router.host_dead(node, boot, &Why { reason: Reason::HostLost, text, may_have_run: true });
         self.parts.convention.renew_links((node, boot));
         let lost = |place: Direct| place.node == node && place.boot <= boot;

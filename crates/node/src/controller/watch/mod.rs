@@ -233,7 +233,7 @@ impl Controller {
     }
 
     pub(super) fn on_reachable(&self, node: NodeId, reachable: bool) {
-        info!(host = self.host_name(node), reachable, "link state changed");
+        info!(host = self.parts.convention.host_name(node), reachable, "link state changed");
         self.parts.router.set_reachable(node, reachable);
     }
 }
