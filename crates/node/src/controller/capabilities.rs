@@ -84,20 +84,15 @@ impl Controller {
         &self.can
     }
 
-    /// Returns the capabilities that this host's workers declare, and those of its interpreters.
-    fn declared(&self) -> Map {
-        let is_staged =
-            |id| self.processes.units.get(&id).is_some_and(|unit| unit.service == super::deployments::Service::Staged);
-        let admitted = self.processes.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
-        admitted.flat_map(|worker| worker.capabilities.clone()).chain(self.parts.interpreters.capabilities()).collect()
-    }
-
     /// Recomputes and publishes the capabilities, and stops the actors whose requirements are no longer met.
     pub(super) fn capabilities_changed(&mut self) {
-        let now = self.own.over(&self.declared()).unwrap_or_else(|error| {
-            warn!(%error, "ignoring the capabilities that workers declare");
-            self.own.without_workers()
-        });
+        let now = self
+            .own
+            .over(&self.processes.declared_capabilities(self.parts.interpreters.capabilities()))
+            .unwrap_or_else(|error| {
+                warn!(%error, "ignoring the capabilities that workers declare");
+                self.own.without_workers()
+            });
         let before = std::mem::replace(&mut self.can, now);
         self.publish_facts();
         if self.can != before {
@@ -127,7 +122,8 @@ impl Controller {
             let text = format!("{key:?}: this host has no such capability. See `odeon capability list`");
             return Err(Refusal::new(Reason::NoSuchActor, text));
         }
-        let new = self.own.changed(&self.declared(), changes);
+        let new =
+            self.own.changed(&self.processes.declared_capabilities(self.parts.interpreters.capabilities()), changes);
         self.own = new.map_err(|error| Refusal::new(Reason::TooBig, error.to_string()))?;
         self.capabilities_changed();
         Ok(self.capability_list())

@@ -70,30 +70,32 @@ impl Controller {
         if !hosts.iter().any(|host| host.node == me) {
             return waited < CALL_WAIT;
         }
-        if !self.runs_type(&wanted.spec.type_name) && self.awaits_type(&wanted.spec.type_name) {
+        if !self.processes.runs_type(&wanted.spec.type_name) && self.processes.awaits_type(&wanted.spec.type_name) {
             // The type's worker is restarting on this host. Its review may take longer than that.
-            return waited < CALL_WAIT || waited < wait_of(&wanted.spec) && self.reviews_type(&wanted.spec.type_name);
+            return waited < CALL_WAIT
+                || waited < wait_of(&wanted.spec) && self.processes.reviews_type(&wanted.spec.type_name);
         }
         waited < FACTS_WAIT && hosts.iter().filter(|host| host.liveness != Liveness::Down).count() > 1
     }
 
     pub(super) fn choose(&mut self, wish: &HostRequest, hosts: &[HostView]) -> Result<NodeId, Refusal> {
-        let requires = self.types.requires_of(&wish.spec)?;
+        let requires = self.processes.types.requires_of(&wish.spec)?;
         self.placer.choose(wish, &requires, hosts).map_err(|none| self.no_host(&wish.spec, &none, hosts))
     }
 
     fn no_host(&self, spec: &Spec, none: &NoHost, hosts: &[HostView]) -> Refusal {
         let type_name = &spec.type_name;
-        if let Some(why) = self.refused_build(|_, name| name == &**type_name) {
+        if let Some(why) = self.processes.refused_build(|_, name| name == &**type_name) {
             return Refusal::new(Reason::NoHost, format!("the build on {} is refused: {why}", self.parts.config.name));
         }
-        if self.reviews_type(type_name) {
+        if self.processes.reviews_type(type_name) {
             return Refusal::new(
                 Reason::NoHost,
                 format!("the stored states of {type_name} are still being reviewed. See `odeon health`"),
             );
         }
-        let known = hosts.iter().any(|host| host.types.contains(type_name)) || self.types.policy(type_name).is_some();
+        let known =
+            hosts.iter().any(|host| host.types.contains(type_name)) || self.processes.types.policy(type_name).is_some();
         if known {
             return none.clone().into();
         }
@@ -118,8 +120,8 @@ impl Controller {
         // Usually nothing has changed.
         if self.stopping {
             own.types.clear();
-        } else if !self.types.are(&own.types) {
-            own.types = self.types.names();
+        } else if !self.processes.types.are(&own.types) {
+            own.types = self.processes.types.names();
         }
         if own.capabilities != *self.capabilities() {
             own.capabilities.clone_from(self.capabilities());

@@ -4,7 +4,7 @@ use super::{ActorRecord, Controller, CreationReply, Placement, placer::HostReque
 use crate::workers::UnitOrder;
 use odeon_cluster::{
     names::{NameEvent, wait_of},
-    rollout::{RolloutEvent, start::Admission},
+    rollout::RolloutEvent,
 };
 use odeon_convention::CallError;
 use odeon_protocol::{
@@ -43,7 +43,7 @@ impl Controller {
             return reply(Err(Refusal::new(Reason::Unreachable, "the agent is stopping")));
         }
         let reply = self.track_remote_child(&spec, reply);
-        if self.types.wants_troupe(&spec) {
+        if self.processes.types.wants_troupe(&spec) {
             return self.create_troupe(spec, reply);
         }
         match spec.global_name.clone() {
@@ -100,7 +100,7 @@ impl Controller {
     /// Whether this host may run the actor.
     pub(super) fn check_here(&self, spec: &Spec) -> Result<(), Refusal> {
         let config = &self.parts.config;
-        let requires = self.types.requires_of(spec)?;
+        let requires = self.processes.types.requires_of(spec)?;
         let lacks =
             if config.witness { Some("it is a witness".to_owned()) } else { requires.explain(self.capabilities()) };
         match lacks {
@@ -116,7 +116,7 @@ impl Controller {
         if let Err(why) = self.check_here(&spec) {
             return reply(Err(why));
         }
-        let policy = self.types.policy_of(&spec);
+        let policy = self.processes.types.policy_of(&spec);
         let type_name = spec.type_name.clone();
         self.with_worker(
             &type_name,
@@ -190,7 +190,7 @@ impl Controller {
 impl Controller {
     /// Calls `then` with a worker that runs the type. Starts a dedicated process if `own_process` is set.
     pub(super) fn with_worker(&mut self, type_name: &str, troupe: Option<Direct>, own_process: bool, then: WithWorker) {
-        let Some(worker) = self.pick_worker(type_name, troupe) else {
+        let Some(worker) = self.processes.pick_worker(type_name, troupe, &self.records) else {
             let text = format!("no worker on host {} runs the type {type_name}", self.parts.config.name);
             return then(self, Err(Refusal::new(Reason::NoSuchType, text)));
         };
@@ -210,37 +210,10 @@ impl Controller {
         self.dedicated.0.insert(unit, then);
     }
 
-    /// Of the workers that run the type, returns the one with the fewest members of `troupe`, and then with the fewest actors.
-    fn pick_worker(&self, type_name: &str, troupe: Option<Direct>) -> Option<WorkerId> {
-        let able = self
-            .types
-            .workers(type_name)
-            .filter(|id| self.processes.workers.get(id).is_some_and(|worker| worker.takes_actors()));
-        let members = |id| troupe.map(|troupe| self.records.members_on(troupe, id));
-        able.min_by_key(|id| (members(*id), self.processes.workers.get(id).map_or(u64::MAX, |worker| worker.actors)))
-    }
-
-    /// Whether a worker could run the type now.
-    pub(super) fn runs_type(&self, type_name: &str) -> bool {
-        self.pick_worker(type_name, None).is_some()
-    }
-
-    /// Returns whether a worker that runs the type is expected to start or restart soon.
-    pub(super) fn awaits_type(&self, type_name: &str) -> bool {
-        let is_refused = |process| matches!(self.deployments.gate.admission(process, type_name), Admission::Refused(_));
-        self.processes.units.values().any(|unit| unit.brings(type_name) && !unit.worker.is_some_and(is_refused))
-            || self.reviews_type(type_name)
-    }
-
-    /// Returns whether a worker will run the type if it passes its review.
-    pub(super) fn reviews_type(&self, type_name: &str) -> bool {
-        self.withheld().any(|(_, name, admission)| name == type_name && admission == Admission::Pending)
-    }
-
     pub(super) fn dedicated_ready(&mut self, unit: u32, worker: WorkerId) {
         match self.dedicated.0.remove(&unit) {
             Some(then) => then(self, Ok(worker)),
-            None => drop(self.order(unit, UnitOrder::Stop)),
+            None => self.order(unit, UnitOrder::Stop),
         }
     }
 

@@ -33,7 +33,12 @@ impl Controller {
             HostOrder::DeploymentReport => return reply(Ok(self.deployment_report())),
             HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
             HostOrder::ListDeactivated => {
-                return reply(Ok(self.deactivated.serials().map(|serial| json!(self.here.place(serial))).collect()));
+                return reply(Ok(self
+                    .processes
+                    .deactivated
+                    .serials()
+                    .map(|serial| json!(self.here.place(serial)))
+                    .collect()));
             }
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
@@ -76,7 +81,7 @@ impl Controller {
             let Some(record) = self
                 .records
                 .get(serial)
-                .filter(|_| !self.evacuation.moves.has(*serial) && !self.deactivated.contains(*serial))
+                .filter(|_| !self.evacuation.moves.has(*serial) && !self.processes.deactivated.contains(*serial))
             else {
                 continue;
             };
@@ -105,7 +110,7 @@ impl Controller {
             draining: self.evacuation.is_draining(),
             moved: self.evacuation.drained_names(),
             moving,
-            deactivated: self.deactivated.count(),
+            deactivated: self.processes.deactivated.count(),
             nameless: self.records.len() - named.len(),
             anew: anew.len(),
             anew_names: anew.into_iter().take(DRAIN_NAMES_SHOWN).collect(),
@@ -137,7 +142,7 @@ impl Controller {
     /// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.
     fn blocked_move(&self, serial: Serial) -> Option<(String, String)> {
         let record = self.records.get(&serial).filter(|_| self.evacuation.moves.is_blocked(serial))?;
-        let unsaved = self.processes.workers.get(&record.worker)?.protects(serial, &record.type_name)?;
+        let unsaved = self.processes.protection_of(serial, record)?;
         Some((record.label(serial).to_string(), format!("{}. {}", stops::describe(unsaved), stops::REMEDY)))
     }
 

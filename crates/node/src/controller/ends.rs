@@ -75,7 +75,7 @@ impl Controller {
         }
         match record.name.clone() {
             Some(name) => {
-                match self.end_deactivation(process, serial) {
+                match self.processes.end_deactivation(process, serial) {
                     Some(release) => {
                         self.parts.router.release(serial);
                         self.parts.metrics.store.actors_archived.add(u64::from(release == Release::Archive));
@@ -183,12 +183,12 @@ impl Controller {
         };
         for (serial, record) in lost {
             self.evacuation.ended(serial);
-            self.deployments.broadcast(&RolloutEvent::ActorSettled(serial));
+            self.deployments.broadcast(&[RolloutEvent::ActorSettled(serial)]);
             let place = self.here.place(serial);
             if !gone(record.parent, self) {
                 self.child_exited(record.parent, record.address(place), cause.clone());
             }
-            let was_deactivated = self.end_deactivation(process, serial).is_some();
+            let was_deactivated = self.processes.end_deactivation(process, serial).is_some();
             match (&record.name, record.troupe()) {
                 (Some(name), _) if was_deactivated => self.on_name(record.released(name, Release::Dormant)),
                 (Some(name), _)

@@ -139,9 +139,10 @@ impl Controller {
         let rows = self.processes.units.iter().map(|(id, unit)| {
             let worker = unit.worker.and_then(|worker| self.processes.workers.get(&worker));
             let refused = self
+                .processes
                 .refused_build(|process, _| Some(process) == unit.worker)
                 .map(|why| format!("its build is refused: {why}"));
-            let is_withheld = self.withheld().any(|(process, ..)| Some(process) == unit.worker);
+            let is_withheld = self.processes.withheld().any(|(process, ..)| Some(process) == unit.worker);
             WorkerRow {
                 review: is_withheld.then_some(if refused.is_some() {
                     BuildReview::Refused
@@ -166,7 +167,7 @@ impl Controller {
     }
 
     pub(super) fn type_list(&self) -> Vec<TypeRow> {
-        let rows = self.types.infos().into_iter().map(|info| TypeRow {
+        let rows = self.processes.types.infos().into_iter().map(|info| TypeRow {
             type_name: info.name,
             takes: info.messages.into_iter().map(|message| message.name).collect(),
             requires: info.policy.requires,
@@ -209,7 +210,7 @@ impl Controller {
         let waiting_for = match has_started {
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))
-                .or_else(|| self.awaited_build())
+                .or_else(|| self.processes.awaited_build())
                 .or(replica),
             false if !self.parts.convention.is_ready() => workers.or_else(|| Some("cluster membership".to_owned())),
             false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),

@@ -65,7 +65,7 @@ use event::{Continuation, ControllerEvent};
 pub(crate) use handle::ControllerHandle;
 use here::Here;
 pub(crate) use odeon_cluster::names::Placement;
-use odeon_cluster::{capability::Map, evacuation::Evacuation, names::NameEvent, tiers::Deactivated};
+use odeon_cluster::{capability::Map, evacuation::Evacuation, names::NameEvent};
 use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
     DeadLetter, Serial, WorkerId,
@@ -136,11 +136,11 @@ pub(crate) struct Controller {
     can: Map,
     processes: processes::ProcessTable,
     remote_clients: remote::RemoteClients,
-    types: types::Types,
+
     shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
-    deactivated: Deactivated,
+
     deployments: deployments::Deployments,
     evacuation: Evacuation,
     move_traffic: moves::MoveTraffic,
@@ -211,11 +211,11 @@ impl Controller {
             own,
             processes: processes::ProcessTable::default(),
             remote_clients: remote::RemoteClients::default(),
-            types: types::Types::default(),
+
             shapes: shapes::KeptShapes::default(),
             records: Records::default(),
             names: names::HostNames::default(),
-            deactivated: Deactivated::default(),
+
             evacuation: Evacuation::default(),
             move_traffic: moves::MoveTraffic::default(),
             rebalancing: rebalance::Rebalancing::default(),
@@ -295,7 +295,7 @@ impl Controller {
             RouterEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
             RouterEvent::CameBack { frame, missed } => {
                 let letter = DeadLetter { missed, ..DeadLetter::of_frame(&frame, &self.parts.config.name) };
-                self.dead_letters.publish(&self.types.with_message_name(letter));
+                self.dead_letters.publish(&self.processes.types.with_message_name(letter));
             }
             RouterEvent::AnswersDropped { node } => {
                 let host = self.parts.convention.host_name(node);
@@ -366,11 +366,13 @@ impl Controller {
             ToAgent::Capabilities(capabilities) => self.on_capabilities(process, capabilities),
             ToAgent::Load { actors, waiting } => self.processes.load_reported(process, actors, waiting),
             ToAgent::Counts(counts) => self.processes.counts_reported(process, &counts),
-            ToAgent::Listed { request, actors } => self.on_listed(process, request, actors),
+            ToAgent::Listed { request, actors } => {
+                self.listings.answered(request, process, self.processes.listed(process, actors))
+            }
             ToAgent::ListenDeadLetters { listen } => self.dead_letters.listen(process, listen),
             ToAgent::DeadLetter(letter) => {
                 let letter = DeadLetter { host: self.parts.config.name.clone(), ..letter.bounded() };
-                self.dead_letters.publish(&self.types.with_message_name(letter));
+                self.dead_letters.publish(&self.processes.types.with_message_name(letter));
             }
             ToAgent::Listening => self.processes.log_serving(&self.listeners, process),
             ToAgent::WatchHosts => self.on_watch_hosts(process),

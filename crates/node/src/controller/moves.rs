@@ -67,14 +67,8 @@ impl Controller {
     }
 
     fn poll_moves(&mut self) {
-        let is_protected = |serial, record: &ActorRecord| {
-            self.processes
-                .workers
-                .get(&record.worker)
-                .is_some_and(|worker| worker.protects(serial, &record.type_name).is_some())
-        };
         let progress_of = |serial, name: &str| match self.records.get(&serial) {
-            Some(record) if is_protected(serial, record) => MoveProgress::Unsaved,
+            Some(record) if self.processes.protection_of(serial, record).is_some() => MoveProgress::Unsaved,
             Some(_) => MoveProgress::Running,
             None if self.names.is_busy(name) => MoveProgress::HandingOver,
             None => MoveProgress::Finished,
@@ -86,13 +80,16 @@ impl Controller {
                         name = &*name,
                         "killing an actor that did not stop in time for its move; it resumes from its last save"
                     );
-                    self.report_killed(serial);
+                    // A worker of an earlier release does not report this loss itself.
+                    if let Some(record) = self.records.get(&serial) {
+                        self.report_lost_changes(&self.processes.unsaved_like(record));
+                    }
                     self.signal(serial, &Signal::Kill);
                 }
                 MoveAction::Finished(name, downtime) => {
                     self.parts.metrics.names_moved.add(1);
                     if self.evacuation.moves.pending() == 0 {
-                        self.deployments.broadcast(&RolloutEvent::MovesFinished);
+                        self.deployments.broadcast(&[RolloutEvent::MovesFinished]);
                     }
                     let worker = self.records.of_name(&name).next().map(|(_, record)| record.worker);
                     if let Some((worker, downtime)) = worker.zip(downtime) {
@@ -117,7 +114,7 @@ impl Controller {
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
         let knows_next = self.processes.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
         // Rebalancing moves a deactivated actor like an active one, because a dormant name would count for no host.
-        let becomes_dormant = self.deactivated.contains(serial) && plan.kind != MoveKind::Optional;
+        let becomes_dormant = self.processes.deactivated.contains(serial) && plan.kind != MoveKind::Optional;
         let kind = if becomes_dormant { MoveKind::Release } else { plan.kind };
         let signal = match kind {
             MoveKind::Release | MoveKind::Optional => Signal::NextIfFree,
@@ -127,7 +124,7 @@ impl Controller {
         let to = match plan.to.filter(|to| *to == self.here.node) {
             _ if becomes_dormant => self.here.node,
             // A move to another version on this host waits until that version's worker is running.
-            Some(here) => self.runs_type(&record.type_name).then_some(here)?,
+            Some(here) => self.processes.runs_type(&record.type_name).then_some(here)?,
             None => self.next_host(serial, plan.to, hosts).ok()?,
         };
         if serial.is_troupe() {

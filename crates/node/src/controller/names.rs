@@ -10,6 +10,8 @@ use odeon_convention::{CallError, ProposeError};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     control::{FromAgent, Placed, Policy, Refusal, Spec},
+    level::TIERS_LEVEL,
+    limits::EPOCHS_PER_GRANT,
     peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
 };
@@ -112,7 +114,7 @@ impl Controller {
                 KnownName::Recorded(record) => Some(*record),
                 KnownName::Archived => {
                     let spec = names::by_key(&name)?;
-                    let policy = controller.types.policy_of(&spec);
+                    let policy = controller.processes.types.policy_of(&spec);
                     Some(NameRecord { host: controller.here.node, ..archived_record(name, spec, policy) })
                 }
             });
@@ -224,7 +226,10 @@ impl Controller {
                 (WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 }, "the worker has just exited");
             return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(Refusal::new(Reason::WorkerLost, why)) });
         };
-        let spare_epochs = self.spare_epochs(&bid.declaration, worker);
+        // The grant reserves epochs for reactivations.
+        let may_deactivate =
+            self.processes.may_deactivate(worker, &bid.declaration) && self.parts.convention.supports(TIERS_LEVEL);
+        let spare_epochs = if may_deactivate { EPOCHS_PER_GRANT - 1 } else { 0 };
         let (seat, convention) = (WorkerPlace { worker, serial, spare_epochs }, self.parts.convention.clone());
         let generation = convention.lease().borrow().generation;
         let claim = Claim {
@@ -333,11 +338,11 @@ impl names::NameContext for Controller {
     }
 
     fn runs(&self, type_name: &str) -> bool {
-        self.runs_type(type_name)
+        self.processes.runs_type(type_name)
     }
 
     fn awaits(&self, type_name: &str) -> bool {
-        self.awaits_type(type_name)
+        self.processes.awaits_type(type_name)
     }
 
     fn fits(&self, spec: &Spec) -> Result<(), Refusal> {
@@ -345,11 +350,11 @@ impl names::NameContext for Controller {
     }
 
     fn policy(&self, spec: &Spec) -> Policy {
-        self.types.policy_of(spec)
+        self.processes.types.policy_of(spec)
     }
 
     fn knows_no_policy(&self, spec: &Spec) -> bool {
-        self.types.lacks_policy(spec)
+        self.processes.types.lacks_policy(spec)
     }
 
     fn is_stopping(&self) -> bool {

@@ -79,7 +79,7 @@ impl Controller {
             HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
-                places.retain(|place| self.here.contains(*place) && self.deactivated.contains(place.serial));
+                places.retain(|place| self.here.contains(*place) && self.processes.deactivated.contains(place.serial));
                 reply(Ok(json!(places)));
             }
             HostQuery::Actors(query) => self.select_own_actors(query, reply),
@@ -118,10 +118,10 @@ impl Controller {
     }
 
     fn describe_own_types(&self, name: Option<String>, reply: AdminReply) {
-        let mut infos = self.types.infos();
+        let mut infos = self.processes.types.infos();
         infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
         let outlines = infos.iter().filter_map(|info| {
-            let process = self.types.workers(&info.name).next()?;
+            let process = self.processes.types.workers(&info.name).next()?;
             let durable = self.processes.workers.get(&process)?.durable.contains(&info.name);
             Some((process, outline(info, durable, |fingerprint| self.shapes.get(fingerprint))))
         });

@@ -110,7 +110,7 @@ impl Controller {
                 );
             }
             PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.processes.worker_infos(&self.listeners)))),
-            PeerRequest::Types => drop(reply.send(PeerReply::Types(self.types.infos()))),
+            PeerRequest::Types => drop(reply.send(PeerReply::Types(self.processes.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
             PeerRequest::Troupe { troupe, grow, used } => {
                 self.troupe_for_peer(troupe, grow, &used, Box::new(move |answer| drop(reply.send(answer))));
@@ -127,7 +127,7 @@ impl Controller {
             }
             PeerRequest::DeadLetters(letters) => {
                 for letter in letters {
-                    self.dead_letters.publish_locally(&self.types.with_message_name(letter.bounded()));
+                    self.dead_letters.publish_locally(&self.processes.types.with_message_name(letter.bounded()));
                 }
                 done(reply);
             }
@@ -165,7 +165,7 @@ impl Controller {
         }
         let answer = self.undo_if_late(&spec, answer);
         // The creator's host may never have run the type, and so may not know that it is a troupe.
-        if !spec.parent.serial.is_troupe() && self.types.wants_troupe(&spec) {
+        if !spec.parent.serial.is_troupe() && self.processes.types.wants_troupe(&spec) {
             return self.create_troupe(spec, answer);
         }
         self.place_here(spec, answer);

@@ -32,7 +32,7 @@ impl Controller {
                 is_failing.then(|| host::failing_worker(name, &unit.launch.name, unit.starts, &unit.last_crash)),
             );
         }
-        found.extend(self.refused_build(|_, _| true).map(|why| host::refused_build(name, &why)));
+        found.extend(self.processes.refused_build(|_, _| true).map(|why| host::refused_build(name, &why)));
         found.extend(self.processes.unsaved().iter().map(|of| host::unsaved(name, of, now)));
         let losses = self.parts.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
         found.extend(losses.iter().map(host::lost_changes));

@@ -78,8 +78,9 @@ fn is_uneven(controller: &Controller) -> bool {
 /// Combines the workers' lists with the deactivated actors, and leaves out those that are pinned or already leaving.
 fn survey_of(controller: &Controller, listed: Vec<(Serial, u64)>) -> Survey {
     let (hosts, mut survey, mut kinds) = (controller.hosts(), Survey::default(), BTreeMap::new());
-    let deactivated = controller.deactivated.oldest_first().take(MOVABLE_LISTED_MAX).map(|serial| (serial, None));
-    let active = listed.into_iter().filter(|(serial, _)| !controller.deactivated.contains(*serial));
+    let deactivated =
+        controller.processes.deactivated.oldest_first().take(MOVABLE_LISTED_MAX).map(|serial| (serial, None));
+    let active = listed.into_iter().filter(|(serial, _)| !controller.processes.deactivated.contains(*serial));
     for (serial, handled) in deactivated.chain(active.map(|(serial, handled)| (serial, Some(handled)))) {
         let is_free = |record: &&ActorRecord| {
             record.on.is_none() && record.stops == StopCause::No && !controller.evacuation.moves.has(serial)

@@ -26,11 +26,11 @@ impl Controller {
     pub(super) fn on_load_state(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
         let router = self.parts.router.clone();
         let loaded = move |result| router.control(process, &FromAgent::StateLoaded { request, result });
-        if let Err(why) = self.check_load(process, &name, epoch) {
+        if let Err(why) = self.processes.check_load(&self.records, process, &name, epoch) {
             return loaded(Err(why));
         }
         let metrics = self.parts.metrics.clone();
-        let awaits_review = self.deployments.gate.is_undecided(process).then(|| (self.events.clone(), name.clone()));
+        let awaits_review = self.processes.gate.is_undecided(process).then(|| (self.events.clone(), name.clone()));
         let reply = move |outcome| {
             let state = match outcome {
                 Ok(StateOutcome::Loaded(state)) => state,
@@ -46,17 +46,12 @@ impl Controller {
     }
 
     fn after_review(&self, process: WorkerId, (name, epoch): (Arc<str>, u64), then: CheckedLoad) {
-        match self.check_load(process, &name, epoch) {
-            Ok(()) if self.deployments.gate.is_undecided(process) => {
+        match self.processes.check_load(&self.records, process, &name, epoch) {
+            Ok(()) if self.processes.gate.is_undecided(process) => {
                 self.later(REVIEW_POLL, move |controller| controller.after_review(process, (name, epoch), then));
             }
             checked => then(checked),
         }
-    }
-
-    fn check_load(&self, process: WorkerId, name: &str, epoch: u64) -> Result<(), Refusal> {
-        self.records.check_holder(process, name, epoch)?;
-        self.refused_load(process, name).map_or(Ok(()), Err)
     }
 
     /// Handles a save that the router has not passed on by itself, for example because its actor is starting or stopping.
@@ -78,8 +73,8 @@ impl Controller {
         let exported = declaration.as_deref().and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
         // An older export has no declarations. A name that starts by its key needs only its type's policy.
         let derived = || {
-            let spec = by_key(&name).filter(|spec| !self.types.lacks_policy(spec))?;
-            let policy = self.types.policy_of(&spec);
+            let spec = by_key(&name).filter(|spec| !self.processes.types.lacks_policy(spec))?;
+            let policy = self.processes.types.policy_of(&spec);
             let Spec { type_name, args, codec, on, parent, .. } = spec;
             Some(Declaration { type_name, args, codec, policy, on, parent })
         };

@@ -1,13 +1,11 @@
 //! Connects [`odeon_cluster::tiers`] to this host's workers: deactivation, reactivation, and the release of deactivated actors.
 
 use super::{Controller, admin::AdminReply};
-use odeon_cluster::{directory::Declaration, tiers::Release};
+use odeon_cluster::tiers::Release;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Serial, WorkerId,
     control::{FromAgent, Signal},
-    level::TIERS_LEVEL,
-    limits::EPOCHS_PER_GRANT,
     state::SaveId,
 };
 use odeon_sys::{clock::now, task::boxed};
@@ -19,24 +17,9 @@ use tokio::time::Instant;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Controller {
-    /// Returns how many epochs a grant should reserve for reactivations.
-    ///
-    /// An idle actor with a parent or a dedicated process stops instead, because the parent is notified and the process exits.
-    pub(super) fn spare_epochs(&self, declaration: &Declaration, worker: WorkerId) -> u8 {
-        let is_idle_type = |name: &String| **name == *declaration.type_name;
-        let sets_idle =
-            self.processes.workers.get(&worker).is_some_and(|worker| worker.idle_types.iter().any(is_idle_type));
-        let is_plain = declaration.parent.is_none() && !declaration.policy.own_process;
-        if sets_idle && is_plain && self.parts.convention.supports(TIERS_LEVEL) { EPOCHS_PER_GRANT - 1 } else { 0 }
-    }
-
     pub(super) fn on_deactivated(&mut self, process: WorkerId, serial: Serial) {
         let is_named = self.records.in_process(process, serial).is_some_and(|record| record.name.is_some());
-        if is_named
-            && let Some(worker) = self.processes.workers.get_mut(&process)
-            && self.deactivated.insert(serial, now())
-        {
-            worker.deactivated += 1;
+        if is_named && self.processes.deactivate(process, serial, now()) {
             self.archive_due();
         }
     }
@@ -46,7 +29,7 @@ impl Controller {
         let Some(name) = record.and_then(|record| record.name.clone()) else {
             return self.parts.router.control(process, &FromAgent::Reloaded { serial, state: None });
         };
-        self.end_deactivation(process, serial);
+        self.processes.end_deactivation(process, serial);
         let (states, router, metrics) =
             (self.parts.states.clone(), self.parts.router.clone(), self.parts.metrics.clone());
         tokio::spawn(boxed(async move {
@@ -57,26 +40,19 @@ impl Controller {
         }));
     }
 
-    /// Forgets that an actor is deactivated. Returns `None` if it was not.
-    pub(super) fn end_deactivation(&mut self, process: WorkerId, serial: Serial) -> Option<Release> {
-        let release = self.deactivated.remove(serial)?;
-        if let Some(worker) = self.processes.workers.get_mut(&process) {
-            worker.deactivated -= 1;
-        }
-        Some(release)
-    }
-
     /// Tells the actors that have been deactivated for too long, or that are too many, to stop.
     pub(super) fn archive_due(&mut self) {
-        for serial in self.deactivated.take_due(self.parts.config.tiers, self.names.pending_reports(), now()) {
+        for serial in self.processes.deactivated.take_due(self.parts.config.tiers, self.names.pending_reports(), now())
+        {
             self.signal(serial, &Signal::Release);
         }
-        self.parts.metrics.actors_deactivated.set(self.deactivated.count() as u64);
+        self.parts.metrics.actors_deactivated.set(self.processes.deactivated.count() as u64);
     }
 
     /// Makes a name dormant if its actor is deactivated, and replies once the name directory knows that.
     pub(super) fn release_deactivated(&mut self, name: Arc<str>, since: Instant, reply: AdminReply) {
-        let serial = self.names.held(&name).filter(|serial| self.deactivated.begin_release(*serial, Release::Dormant));
+        let serial =
+            self.names.held(&name).filter(|serial| self.processes.deactivated.begin_release(*serial, Release::Dormant));
         if let Some(serial) = serial {
             self.signal(serial, &Signal::Release);
         }

@@ -62,7 +62,7 @@ fn split_for_rollout(controller: &Controller, named: &[Serial]) -> (Vec<Serial>,
             let may_decline = controller.processes.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
             may_decline && record.parent.is_none() && record.is_durable(&controller.processes.workers)
         };
-        let record = controller.records.get(serial).filter(|_| !controller.deactivated.contains(*serial));
+        let record = controller.records.get(serial).filter(|_| !controller.processes.deactivated.contains(*serial));
         record.filter(may_be_released).is_none_or(|record| {
             let count = counts.entry(&record.type_name).or_default();
             *count += 1;
@@ -91,7 +91,7 @@ impl Controller {
                     let records = self.parts.schemas.records().for_deployed(schema, generation);
                     self.parts.schemas.add(records);
                 }
-                self.deployments.gate.outdate();
+                self.processes.gate.outdate();
                 let version = launch.version.as_ref().map(|version| version.number);
                 info!(deployment = name, version, "version activated");
                 self.processes
@@ -105,14 +105,14 @@ impl Controller {
                 for unit in self.processes.units.values_mut().filter(|unit| unit.first == id) {
                     unit.service = Service::Retired;
                     if let Some(worker) = unit.worker {
-                        self.types.remove(worker);
+                        self.processes.types.remove(worker);
                         self.parts.router.control(worker, &FromAgent::Retire);
                     }
                 }
             }
             RolloutAction::Stop(id) | RolloutAction::Kill(id) => {
                 let order = if action == RolloutAction::Stop(id) { UnitOrder::Stop } else { UnitOrder::Kill };
-                family_of(&self.processes.units, id).into_iter().for_each(|(unit, _)| _ = self.order(unit, order));
+                family_of(&self.processes.units, id).into_iter().for_each(|(unit, _)| self.order(unit, order));
             }
             RolloutAction::Evacuate(id, order) => {
                 let census = self.evacuate(name, id, order);
@@ -137,7 +137,9 @@ impl Controller {
         if order.is_abandoned
             || self.parts.convention.directory(|directory| self.deployments.is_discarding(directory, name))
         {
-            self.discard_unsaved(processes.clone());
+            // Let the actors move without the changes that they cannot save.
+            let protected = processes.iter().copied().filter(|process| self.processes.is_protected(*process));
+            self.tell_discard(&Vec::from_iter(protected), Discard::All);
         }
         let Some(rollout) = self.deployments.by_name.get(name).map(|deployment| &deployment.rollout) else {
             return Census::default();
@@ -172,10 +174,7 @@ impl Controller {
         self.end_anonymous(is_own, order.anonymous_until);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
-        let has_unsaved = processes
-            .iter()
-            .filter_map(|process| self.processes.workers.get(process))
-            .any(|worker| worker.protected().is_some());
+        let has_unsaved = processes.iter().any(|process| self.processes.is_protected(*process));
         Census { names: named.len(), starting, is_awaited, has_unsaved }
     }
 
@@ -238,7 +237,7 @@ impl Controller {
             old.push(unit);
         }
         let is_embedded = |worker| self.processes.unit_of(worker).is_none();
-        if let Some(own) = new.types.iter().find(|own| self.types.workers(own).any(is_embedded)) {
+        if let Some(own) = new.types.iter().find(|own| self.processes.types.workers(own).any(is_embedded)) {
             return Err(format!("the type {own} is provided by a worker inside the agent, which cannot be replaced"));
         }
         let replaced =
@@ -253,7 +252,7 @@ impl Controller {
             notes.push(format!("anonymous actors cannot move, so {count} of them will be stopped after {wait}"));
         }
         // A refused build has not saved the stored states, so a comparison with it would prove nothing.
-        old.retain(|unit| self.withheld().all(|(process, ..)| Some(process) != unit.worker));
+        old.retain(|unit| self.processes.withheld().all(|(process, ..)| Some(process) != unit.worker));
         let reviewed = |unit: &WorkerUnit| Reviewed {
             worker: process(unit).map(|(id, _)| id),
             types: process(unit).map(|(_, worker)| worker.types.clone()).unwrap_or_default(),
@@ -271,7 +270,7 @@ impl Controller {
             old: old.into_iter().map(reviewed).collect(),
             notes,
             // A `--worker` may still have the permission of an earlier command.
-            unsaved: self.set_discard(&workers, None, Discard::Nothing),
+            unsaved: self.check_workers(&workers, None, Some(Discard::Nothing)),
             discards_unsaved: self
                 .parts
                 .convention

@@ -1,16 +1,12 @@
 //! Connects the [`BuildGate`](odeon_cluster::rollout::start::BuildGate) to the workers that no deployment has started.
 
-use crate::{controller::Controller, deployments::schemas::WorkerReview, observe::events::event};
-use odeon_cluster::rollout::{
-    WorkerSchema,
-    start::{Admission, Verdict},
+use crate::{
+    controller::{Controller, processes::with_remedy},
+    deployments::schemas::WorkerReview,
+    observe::events::event,
 };
-use odeon_protocol::{
-    Reason, WorkerId,
-    api::EventKind,
-    control::{FromAgent, Refusal},
-    deployment::ShapeSample,
-};
+use odeon_cluster::rollout::{WorkerSchema, start::Verdict};
+use odeon_protocol::{WorkerId, api::EventKind, control::FromAgent, deployment::ShapeSample};
 use odeon_sys::clock::unix_now;
 use std::time::Duration;
 use tracing::{error, warn};
@@ -20,40 +16,33 @@ pub(in crate::controller) const GATE_REQUEST: u64 = 0;
 /// The delay before a postponed review is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-fn with_remedy(why: &str) -> String {
-    format!(
-        "{why}. No state was changed. Start a corrected build or the previous one, or accept the loss by restarting the \
-         agent with --allow-data-loss or ODEON_ALLOW_DATA_LOSS=1"
-    )
-}
-
 impl Controller {
     /// Begins the review of a process that has listed its durable types.
     pub(in crate::controller) fn review_process(&mut self, process: WorkerId) {
-        let worker = self.processes.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let worker = self.processes.workers.get(&process).filter(|_| self.processes.gate.awaits_description(process));
         let Some(worker) = worker else { return };
         if !worker.durable.is_empty() || worker.types.iter().any(|info| self.parts.schemas.records().has(&info.name)) {
             return self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
         }
-        self.deployments.gate.release(process);
+        self.processes.gate.release(process);
         self.offer_process(process);
     }
 
     pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
-        let worker = self.processes.workers.get(&process).filter(|_| self.deployments.gate.awaits_description(process));
+        let worker = self.processes.workers.get(&process).filter(|_| self.processes.gate.awaits_description(process));
         let Some(worker) = worker else { return };
-        if let Some(review) = self.deployments.gate.described(process, WorkerSchema::new(samples, &worker.types)) {
+        if let Some(review) = self.processes.gate.described(process, WorkerSchema::new(samples, &worker.types)) {
             self.run_review(review, false);
         }
         self.offer_process(process);
     }
 
     fn run_review(&self, number: u64, is_retry: bool) {
-        let Some(build) = self.deployments.gate.schema(number) else { return };
+        let Some(build) = self.processes.gate.schema(number) else { return };
         let (file, allow_data_loss) = (self.parts.schemas.clone(), self.parts.config.allow_data_loss);
         let review = WorkerReview { cluster: self.observer(), file, build, allow_data_loss };
         self.begin(self.parts.stop.clone().run_until_cancelled_owned(review.run()), move |controller, result| {
-            let refused = match result.filter(|_| controller.deployments.gate.schema(number).is_some()) {
+            let refused = match result.filter(|_| controller.processes.gate.schema(number).is_some()) {
                 None => return,
                 Some(Ok(verdict)) => {
                     controller.report_verdict(&verdict);
@@ -68,7 +57,7 @@ impl Controller {
                     None
                 }
             };
-            let processes = controller.deployments.gate.reviewed(number, refused);
+            let processes = controller.processes.gate.reviewed(number, refused);
             processes.into_iter().for_each(|process| controller.offer_process(process));
         });
     }
@@ -83,34 +72,5 @@ impl Controller {
             warn!("a worker's build changes stored data: {problem}");
             log.record(event(EventKind::SchemaChanged, host, problem));
         }
-    }
-
-    /// Returns the process, the type and the admission of everything that the gate holds back.
-    pub(in crate::controller) fn withheld(&self) -> impl Iterator<Item = (WorkerId, &str, Admission<'_>)> {
-        let workers = self.processes.workers.iter().filter(|(_, worker)| !worker.dedicated && worker.takes_actors());
-        let types = workers.flat_map(|(process, worker)| worker.types.iter().map(|info| (*process, &*info.name)));
-        types
-            .map(|(process, name)| (process, name, self.deployments.gate.admission(process, name)))
-            .filter(|(.., admission)| *admission != Admission::Open)
-    }
-
-    /// Returns why the first of the selected types of this host's processes is refused.
-    pub(in crate::controller) fn refused_build(&self, is_selected: impl Fn(WorkerId, &str) -> bool) -> Option<String> {
-        self.withheld().find_map(|(process, name, admission)| match admission {
-            Admission::Refused(why) if is_selected(process, name) => Some(with_remedy(why)),
-            _ => None,
-        })
-    }
-
-    /// Returns why a host with a refused build is not ready.
-    pub(in crate::controller) fn awaited_build(&self) -> Option<String> {
-        self.refused_build(|_, _| true).map(|why| format!("the build of a worker is refused: {why}"))
-    }
-
-    /// Returns why an actor must not get its state, although it was placed in this process before the verdict.
-    pub(in crate::controller) fn refused_load(&self, process: WorkerId, name: &str) -> Option<Refusal> {
-        let (_, record) = self.records.of_name(name).next()?;
-        let Admission::Refused(why) = self.deployments.gate.admission(process, &record.type_name) else { return None };
-        Some(Refusal::new(Reason::StartFailed, with_remedy(why)))
     }
 }

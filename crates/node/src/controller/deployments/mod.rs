@@ -23,7 +23,7 @@ use odeon_cluster::{
     directory::{Command, Directory, Role},
     evacuation::BLOCKED_AFTER,
     names::NameContext,
-    rollout::{DeployDuty, Failure, HostRollout, RolloutEvent, start::BuildGate},
+    rollout::{DeployDuty, Failure, HostRollout, RolloutEvent},
 };
 use odeon_protocol::{
     ExitCause, FailureDetail, Reason, Serial, WorkerId,
@@ -46,7 +46,7 @@ pub(super) struct Deployments {
     /// What the agent is waiting for before it is ready.
     pub(super) awaited: Option<String>,
     pub(super) questions: WorkerQuestions,
-    pub(super) gate: BuildGate,
+
     fetches: Fetches,
     by_name: BTreeMap<String, Deployment>,
     /// The deployments whose last command had `--discard-unsaved`, with the number of its rollout. An undeploy has no number.
@@ -81,7 +81,7 @@ impl Deployments {
         Self {
             awaited,
             questions: WorkerQuestions::default(),
-            gate: BuildGate::default(),
+
             fetches,
             by_name: BTreeMap::new(),
             discarding: BTreeMap::new(),
@@ -108,9 +108,11 @@ impl Deployments {
             || directory.running_entry(name).is_some_and(|entry| entry.terms.force)
     }
 
-    /// Passes an event to every deployment. Only the one that has the unit or the actor reacts to it.
-    pub(super) fn broadcast(&mut self, event: &RolloutEvent) {
-        self.by_name.values_mut().for_each(|deployment| deployment.rollout.handle(now(), event.clone()));
+    /// Passes events to every deployment. Only the one that has the unit or the actor reacts to them.
+    pub(super) fn broadcast(&mut self, events: &[RolloutEvent]) {
+        for event in events {
+            self.by_name.values_mut().for_each(|deployment| deployment.rollout.handle(now(), event.clone()));
+        }
     }
 
     /// Returns how the current version of a deployment has failed on this host.

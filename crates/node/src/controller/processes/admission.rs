@@ -4,12 +4,9 @@ use super::{EMBEDDED, UnitState, WorkerProcess};
 use crate::{
     controller::{Controller, types::Types},
     observe::events::event,
-    workers::{AdmissionError, Build, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello},
+    workers::{AdmissionError, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello, UnitOrder},
 };
-use odeon_cluster::{
-    names::NameEvent,
-    rollout::{ProcessState, start::Admission},
-};
+use odeon_cluster::{names::NameEvent, rollout::ProcessState};
 use odeon_protocol::{
     WorkerId,
     api::EventKind,
@@ -75,7 +72,7 @@ impl Controller {
         }
         let is_deployed = |unit| self.processes.units.get(&unit).is_some_and(|unit| unit.launch.version.is_some());
         if keeps_states && self.processes.workers.get(&id).is_some_and(|worker| !is_deployed(worker.unit)) {
-            self.deployments.gate.hold(id);
+            self.processes.gate.hold(id);
         }
         let welcome = Welcome {
             convention: self.parts.convention.id(),
@@ -99,7 +96,8 @@ impl Controller {
             .checked()
             .map_err(AdmissionError::InvalidProcessCount)?
             .on_host(self.parts.cores as usize);
-        self.resize_siblings(id, processes)?;
+        let surplus = self.processes.resize_siblings(&self.parts.kit, id, processes)?;
+        surplus.into_iter().for_each(|unit| self.order(unit, UnitOrder::Stop));
         let unit = self.processes.units.get_mut(&id).ok_or(AdmissionError::Exited)?;
         unit.build = match (&unit.launch.version, program.built) {
             (Some(_), _) => DEPLOYED_BUILD,
@@ -119,9 +117,11 @@ impl Controller {
         let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
         self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));
         let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
-        self.tell_clock(id);
+        if worker.has_workflows {
+            self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
+        }
         self.tell_lease(id, *self.parts.convention.lease().borrow());
-        self.process_changed(unit, ProcessState::Running);
+        self.deployments.broadcast(&self.processes.process_changed(unit, ProcessState::Running));
         if let Some(unit) = self.processes.units.get_mut(&unit) {
             (unit.state, unit.why) = (UnitState::Running, None);
             unit.crashes.started(now());
@@ -131,7 +131,7 @@ impl Controller {
             self.capabilities_changed();
             return self.dedicated_ready(unit, id);
         }
-        self.types.declare(&types);
+        self.processes.types.declare(&types);
         self.offer_process(id);
         self.reconcile_deployments();
     }
@@ -148,30 +148,16 @@ impl Controller {
 
     /// Gives all workers the time of day that this host has chosen.
     pub(in crate::controller) fn on_clock(&self) {
-        self.processes.workers.keys().for_each(|id| self.tell_clock(*id));
-    }
-
-    fn tell_clock(&self, id: WorkerId) {
-        if self.processes.workers.get(&id).is_some_and(|worker| worker.admitted && worker.has_workflows) {
-            self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
+        for (id, _) in self.processes.workers.iter().filter(|(_, worker)| worker.admitted && worker.has_workflows) {
+            self.parts.router.control(*id, &FromAgent::Clock(self.parts.workflows.clock()));
         }
     }
 
     /// Makes these processes available for new actors of their types.
     pub(super) fn offer_types(&mut self, processes: &[WorkerId]) {
-        let gate = &self.deployments.gate;
-        // Siblings take actors together (SI-1).
-        if processes.iter().any(|id| gate.awaits_description(*id)) {
+        if !self.processes.offer_types(processes) {
             return;
         }
-        for (id, worker) in processes.iter().filter_map(|id| Some((*id, self.processes.workers.get(id)?))) {
-            let build = self.processes.units.get(&worker.unit).map_or_else(Build::default, |unit| unit.build);
-            let mut types = worker.types.clone();
-            types.retain(|info| gate.admission(id, &info.name) == Admission::Open);
-            self.types.remove(id);
-            self.types.add((id, build), &types);
-        }
-        self.processes.warn_of_outdated(&self.types);
         self.capabilities_changed();
         self.report_registered();
         self.on_name(NameEvent::WorkersChanged);
@@ -198,7 +184,7 @@ impl Controller {
 
     /// Publishes this host's capabilities, actor types and draining status.
     pub(in crate::controller) fn publish_facts(&self) {
-        let types = if self.evacuation.shutdown.is_some() { Default::default() } else { self.types.names() };
+        let types = if self.evacuation.shutdown.is_some() { Default::default() } else { self.processes.types.names() };
         self.parts.convention.set_capabilities(self.capabilities().clone());
         self.parts.convention.set_types(types);
         self.parts.convention.set_draining(self.evacuation.is_draining());

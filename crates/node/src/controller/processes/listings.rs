@@ -31,7 +31,7 @@ impl ActorListings {
         (self.last_request, list)
     }
 
-    pub(super) fn answered(&mut self, request: u64, process: WorkerId, actors: Actors) {
+    pub(in crate::controller) fn answered(&mut self, request: u64, process: WorkerId, actors: Actors) {
         if let Some(listing) = self.open.get_mut(&request) {
             listing.missing.retain(|worker| *worker != process);
             listing.found.extend(actors);

@@ -5,10 +5,10 @@ use crate::{controller::Controller, workers::UnitOrder};
 use odeon_protocol::{
     WorkerId,
     control::{ActorInfo, FromAgent},
-    limits::{ACTORS_LISTED_MAX, STOP_GRACE},
+    limits::STOP_GRACE,
 };
 use tokio::sync::oneshot;
-use tracing::{info, warn};
+use tracing::info;
 
 impl Controller {
     /// Asks every worker for its actors.
@@ -19,19 +19,6 @@ impl Controller {
         missing.iter().for_each(|worker| self.parts.router.control(*worker, &FromAgent::List { request }));
         self.later(LIST_WAIT, move |controller| controller.listings.finish(request));
         answer
-    }
-
-    pub(in crate::controller) fn on_listed(&mut self, process: WorkerId, request: u64, actors: Vec<ActorInfo>) {
-        if let Some(worker) = self.processes.workers.get_mut(&process) {
-            if actors.len() < ACTORS_LISTED_MAX {
-                worker.reported = actors.len() as u64;
-            } else {
-                warn!(worker = worker.name, "listing only the worker's first {ACTORS_LISTED_MAX} actors");
-            }
-        }
-        let shown = self.processes.shown_id(process);
-        let active = actors.into_iter().filter(|actor| !self.deactivated.contains(actor.serial));
-        self.listings.answered(request, process, active.map(|actor| (shown, actor)).collect());
     }
 
     /// Stops every unit. Each global name is released when its actor exits.

@@ -41,7 +41,7 @@ impl Controller {
                     warn!(worker = worker.name, %process, "link closed: {why}");
                 }
                 // It may still be cleaning up. It is killed after a short wait, because a process without a link is useless.
-                self.types.remove(process);
+                self.processes.types.remove(process);
                 self.later(LINK_WAIT, move |controller| controller.kill_unlinked(unit, process));
             }
         }
@@ -52,7 +52,7 @@ impl Controller {
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         if !std::mem::replace(&mut worker.stopping, true) {
             // Place no more actors there.
-            self.types.remove(process);
+            self.processes.types.remove(process);
             self.publish_facts();
         }
     }
@@ -99,9 +99,9 @@ impl Controller {
     fn worker_lost(&mut self, process: WorkerId, cause: &ExitCause) {
         let Some(worker) = self.processes.workers.remove(&process) else { return };
         self.report_lost_changes(&worker.unsaved);
-        self.deployments.gate.release(process);
+        self.processes.gate.release(process);
         self.processes.messages.end(process, (&worker.name, worker.pid), worker.reported_counts);
-        self.types.remove(process);
+        self.processes.types.remove(process);
         self.processes.count_processes(&self.parts.metrics);
         self.parts.metrics.activity.lock().forget_worker(process);
         self.listings.forget(process);
@@ -115,15 +115,15 @@ impl Controller {
 
     /// Kills the workers whose named actors have not paused since `pause_at`, because this host may no longer run those actors.
     pub(in crate::controller) fn kill_unpaused(&mut self, pause_at: Time) {
-        let rests = |worker: &WorkerId| {
+        let has_paused = |worker: &WorkerId| {
             self.processes.workers.get(worker).is_some_and(|worker| worker.paused_since == Some(pause_at))
         };
-        let (resting, restless): (BTreeSet<_>, BTreeSet<_>) =
-            self.records.workers_with_names().into_iter().partition(rests);
-        if !resting.is_empty() {
-            warn!(workers = resting.len(), "the lease was not renewed in time; named actors are paused");
+        let (paused, running): (BTreeSet<_>, BTreeSet<_>) =
+            self.records.workers_with_names().into_iter().partition(has_paused);
+        if !paused.is_empty() {
+            warn!(workers = paused.len(), "the lease was not renewed in time; named actors are paused");
         }
-        self.kill_workers(restless, "the lease was not renewed in time, and its named actors did not pause");
+        self.kill_workers(running, "the lease was not renewed in time, and its named actors did not pause");
     }
 
     /// Kills all named actors, because this host has lost their names.
@@ -148,7 +148,7 @@ impl Controller {
             let name = self.processes.workers.get(&worker).map_or("", |worker| &worker.name);
             warn!(%worker, name, "killing a worker: {why}");
             match self.processes.unit_of(worker) {
-                Some(unit) => drop(self.order(unit, UnitOrder::Kill)),
+                Some(unit) => self.order(unit, UnitOrder::Kill),
                 // An embedded worker cannot be killed, so close its link.
                 None => self.parts.router.detach(worker),
             }

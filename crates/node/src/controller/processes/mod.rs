@@ -5,9 +5,14 @@ mod counts;
 mod listings;
 mod lists;
 mod loss;
-mod siblings;
+mod offers;
+mod orders;
 mod table;
+#[cfg(test)]
+pub(super) mod testing;
+mod tiers;
 mod units;
+mod unsaved;
 
 use super::deployments::Service;
 use crate::workers::{Build, UnitOrder, WorkerLaunch};
@@ -20,6 +25,7 @@ use odeon_protocol::{
     control::{Hello, TypeInfo, Value},
     state::UnsavedStates,
 };
+pub(super) use offers::with_remedy;
 use std::{sync::Arc, time::Duration};
 pub(super) use table::ProcessTable;
 use tokio::sync::mpsc;

@@ -6,11 +6,11 @@ use crate::{
     observe::metrics::Metrics,
     workers::{AdmissionError, Build, Kit, WorkerLaunch, listeners::Listeners},
 };
-use odeon_cluster::siblings::Siblings;
+use odeon_cluster::{rollout::start::BuildGate, siblings::Siblings, tiers::Deactivated};
 use odeon_protocol::{
     Serial, Time, WorkerId,
-    control::{FromAgent, Hello},
-    limits::{BLOCKS_MAX, CLIENTS_MAX},
+    control::{ActorInfo, FromAgent, Hello},
+    limits::{ACTORS_LISTED_MAX, BLOCKS_MAX, CLIENTS_MAX},
     peer::WorkerInfo,
     state::UnsavedStates,
 };
@@ -25,6 +25,12 @@ pub(in crate::controller) struct ProcessTable {
     pub(in crate::controller) siblings: BTreeMap<u32, Siblings>,
     pub(in crate::controller) workers: BTreeMap<WorkerId, WorkerProcess>,
     pub(in crate::controller) clients: BTreeMap<WorkerId, ClientProcess>,
+    /// The types that each worker takes new actors for.
+    pub(in crate::controller) types: Types,
+    /// Holds back the types of workers whose builds have not passed their review.
+    pub(in crate::controller) gate: BuildGate,
+    /// The deactivated actors of all workers. Each worker also counts its own.
+    pub(in crate::controller) deactivated: Deactivated,
     pub(super) messages: Messages,
     /// The next block of serial numbers that no process has had.
     next_block: u64,
@@ -37,6 +43,9 @@ impl Default for ProcessTable {
             siblings: BTreeMap::new(),
             workers: BTreeMap::new(),
             clients: BTreeMap::new(),
+            types: Types::default(),
+            gate: BuildGate::default(),
+            deactivated: Deactivated::default(),
             messages: Messages::default(),
             next_block: Serial::TROUPES + 1,
         }
@@ -92,19 +101,6 @@ impl ProcessTable {
     pub(in crate::controller) fn shown_id(&self, process: WorkerId) -> WorkerId {
         self.unit_of(process).map_or(process, WorkerId)
     }
-
-    /// Warns about workers whose new actors are now started by a newer build.
-    pub(in crate::controller) fn warn_of_outdated(&mut self, known: &Types) {
-        for unit in self.units.values_mut() {
-            let types = unit.worker.map(|worker| known.outdated(worker).join(", ")).unwrap_or_default();
-            let why = (!types.is_empty())
-                .then(|| format!("a newer build on this host starts the new actors of these types: {types}"));
-            if why != unit.outdated {
-                why.iter().for_each(|why| warn!(worker = unit.launch.name.clone(), pid = unit.pid, "{why}"));
-                unit.outdated = why;
-            }
-        }
-    }
 }
 
 /// Processes.
@@ -127,6 +123,27 @@ impl ProcessTable {
         if let Some(worker) = self.workers.get_mut(&process) {
             (worker.reported, worker.waiting) = (actors, waiting);
         }
+    }
+
+    /// Takes a worker's list of its actors. Returns the active ones, each with the id that `odeon workers` shows.
+    pub(in crate::controller) fn listed(
+        &mut self,
+        process: WorkerId,
+        actors: Vec<ActorInfo>,
+    ) -> Vec<(WorkerId, ActorInfo)> {
+        if let Some(worker) = self.workers.get_mut(&process) {
+            if actors.len() < ACTORS_LISTED_MAX {
+                worker.reported = actors.len() as u64;
+            } else {
+                warn!(worker = worker.name, "listing only the worker's first {ACTORS_LISTED_MAX} actors");
+            }
+        }
+        let shown = self.shown_id(process);
+        actors
+            .into_iter()
+            .filter(|actor| !self.deactivated.contains(actor.serial))
+            .map(|actor| (shown, actor))
+            .collect()
     }
 
     /// Records that the named actors of a process have paused because the lease expired at `pause_at`.
@@ -226,27 +243,8 @@ impl ProcessTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::WorkerCommand;
+    use crate::controller::processes::testing::{PROCESS, UNIT, hello, table};
     use odeon_protocol::control::Role;
-    use tokio::sync::mpsc;
-
-    const UNIT: u32 = 3;
-    const PROCESS: WorkerId = WorkerId(8);
-
-    fn hello(role: Role) -> Hello {
-        let (types, listeners, capabilities) = Default::default();
-        Hello { protocol: 1, version: String::new(), role, name: "w".into(), pid: 70, types, listeners, capabilities }
-    }
-
-    /// Returns a table with one unit, whose process has been admitted.
-    fn table() -> ProcessTable {
-        let (mut table, launch) = (ProcessTable::default(), WorkerCommand::parse("w").unwrap().into());
-        table.units.insert(UNIT, WorkerUnit::new(UNIT, launch, mpsc::channel(1).0, false));
-        table.unit_started(UNIT, PROCESS, 70, Build::default());
-        let worker = WorkerProcess::new(&hello(Role::Worker), (UNIT, 70, false), table.new_block());
-        table.workers.insert(PROCESS, worker);
-        table
-    }
 
     #[test]
     fn a_unit_is_found_by_every_id_that_a_release_has_shown() {

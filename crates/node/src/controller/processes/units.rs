@@ -1,64 +1,23 @@
-//! Worker executables that are kept running.
+//! Carries out the consequences when a unit gets an order, waits for its next launch, or ends.
 
-use super::{UnitState, WorkerUnit};
-use crate::{
-    controller::{Controller, deployments::Service},
-    workers::{self, Build, Kit, UnitOrder, WorkerLaunch},
-};
+use super::orders::{Backoff, Ordered};
+use crate::{controller::Controller, workers::UnitOrder};
 use odeon_cluster::{
     names::NameEvent,
-    rollout::{CrashLog, ProcessState, RolloutEvent},
+    rollout::{ProcessState, RolloutEvent},
 };
+use odeon_protocol::control::FromAgent;
 use odeon_sys::clock::now;
-use tokio::sync::mpsc;
-
-impl WorkerUnit {
-    /// Starts the task of a new unit, and returns the unit with its id.
-    pub(super) fn start(kit: &Kit, launch: WorkerLaunch, dedicated: bool) -> (u32, Self) {
-        // Units and processes share one sequence of ids, so that the id of one is never mistaken for the id of the other.
-        let id = kit.next_id().0;
-        (id, Self::new(id, launch.clone(), workers::start(kit, id, launch), dedicated))
-    }
-
-    pub(super) fn new(id: u32, launch: WorkerLaunch, orders: mpsc::Sender<UnitOrder>, dedicated: bool) -> Self {
-        Self {
-            first: id,
-            service: if launch.version.is_some() && !dedicated { Service::Staged } else { Service::Offered },
-            orders,
-            launch,
-            schema: None,
-            crashes: CrashLog::default(),
-            worker: None,
-            pid: 0,
-            starts: 0,
-            build: Build::default(),
-            state: UnitState::Starting,
-            why: None,
-            last_crash: String::new(),
-            outdated: None,
-            types: Vec::new(),
-            dedicated,
-        }
-    }
-}
 
 impl Controller {
     pub(in crate::controller) fn on_unit_waits(&mut self, unit: u32, why: Option<String>) {
-        self.process_changed(unit, why.clone().map_or(ProcessState::Starting, ProcessState::Crashed));
-        let Some(state) = self.processes.units.get_mut(&unit) else { return };
-        if let Some(why) = &why {
-            state.last_crash.clone_from(why);
-            state.crashes.crashed(now());
-        }
-        let first = state.first;
-        let did_not_start = state.state != UnitState::Running && why.is_some();
-        (state.state, state.worker, state.why) = (UnitState::Waiting, None, why);
-        if did_not_start {
-            // It is unknown when it will start.
-            state.types.clear();
-        }
-        let failed = state.dedicated.then(|| state.why.clone().unwrap_or_else(|| "it exited".to_owned()));
-        if let Some(why) = failed {
+        let state = why.clone().map_or(ProcessState::Starting, ProcessState::Crashed);
+        self.deployments.broadcast(&self.processes.process_changed(unit, state));
+        let Some(Backoff { first, did_not_start, dedicated_failure }) = self.processes.unit_waits(unit, why, now())
+        else {
+            return;
+        };
+        if let Some(why) = dedicated_failure {
             // Do not restart a dedicated process, because its creation has failed.
             self.order(unit, UnitOrder::Stop);
             self.dedicated_failed(unit, &why);
@@ -72,12 +31,9 @@ impl Controller {
     }
 
     pub(in crate::controller) fn on_unit_ended(&mut self, unit: u32) {
-        if let Some(WorkerUnit { first, .. }) = self.processes.units.remove(&unit)
-            && self.processes.siblings.get_mut(&first).is_some_and(|siblings| siblings.remove(unit))
-        {
-            self.processes.siblings.remove(&first);
+        if let Some(first) = self.processes.remove_unit(unit) {
             self.listeners.release(first);
-            self.deployments.broadcast(&RolloutEvent::Ended(first));
+            self.deployments.broadcast(&[RolloutEvent::Ended(first)]);
         }
         self.reconcile_deployments();
         self.dedicated_failed(unit, "it was stopped");
@@ -85,47 +41,36 @@ impl Controller {
         self.on_name(NameEvent::WorkersChanged);
     }
 
-    /// Sends an order to a unit. Returns `false` if the unit does not exist.
-    pub(in crate::controller) fn order(&mut self, unit: u32, order: UnitOrder) -> bool {
-        let Some(state) = self.processes.units.get_mut(&unit) else { return false };
-        // A stopping agent admits no processes, so a restarted worker would be restarted over and over. An earlier order to stop
-        // is final too.
-        let is_leaving =
-            self.stopping || self.processes.siblings.get(&state.first).is_some_and(|all| all.is_leaving(unit));
-        let order = if is_leaving && order == UnitOrder::Restart { UnitOrder::Stop } else { order };
-        let worker = state.worker.filter(|_| order != UnitOrder::Kill);
-        // If the queue is full, the unit already has enough orders.
-        let _ = state.orders.try_send(order);
-        match order {
-            UnitOrder::Stop => {
-                state.state = UnitState::Stopping;
-                self.processes.siblings.entry(state.first).and_modify(|siblings| siblings.leaves(unit));
-            }
-            UnitOrder::Restart => {
-                state.state = UnitState::Waiting;
-                self.process_changed(unit, ProcessState::Starting);
-            }
-            UnitOrder::Kill => {}
+    /// Sends an order to a unit, if it exists.
+    pub(in crate::controller) fn order(&mut self, unit: u32, order: UnitOrder) {
+        let Ordered { events, leaving } = self.processes.order(unit, order, self.stopping);
+        self.deployments.broadcast(&events);
+        if let Some(process) = leaving {
+            self.on_leaving(process);
         }
-        if let Some(worker) = worker {
-            self.on_leaving(worker);
-        }
+    }
+
+    /// Sends an order to a unit and to its siblings. Returns `false` if the unit does not exist.
+    pub(in crate::controller) fn order_siblings(&mut self, unit: u32, order: UnitOrder) -> bool {
+        let Some(first) = self.processes.units.get(&unit).map(|unit| unit.first) else { return false };
+        self.processes.siblings_of(first).into_iter().for_each(|unit| self.order(unit, order));
         true
+    }
+
+    /// Lets the processes of a worker serve and take actors, if the worker is offered and no sibling is awaited.
+    pub(in crate::controller) fn activate_siblings(&mut self, first: u32) {
+        let ready = self.processes.activate_siblings(first);
+        for process in ready.iter().filter(|process| process.was_staged) {
+            self.parts.router.control(process.id, &FromAgent::Serve);
+        }
+        if !ready.is_empty() {
+            self.offer_types(&Vec::from_iter(ready.iter().map(|process| process.id)));
+        }
     }
 
     /// Publishes whether every configured worker is running, or what the agent is waiting for.
     pub(in crate::controller) fn report_registered(&self) {
-        let is_missing =
-            |unit: &&WorkerUnit| unit.is_offered() && matches!(unit.state, UnitState::Starting | UnitState::Waiting);
-        let missing = self.processes.units.values().find(is_missing);
-        let waiting = missing.map(|unit| match &unit.why {
-            Some(why) => format!("worker {}: {why}", unit.launch.program().display()),
-            None => format!("worker {} (starting)", unit.launch.program().display()),
-        });
-        let waiting = waiting.or_else(|| self.deployments.awaited.clone()).or_else(|| {
-            let (_, type_name, _) = self.withheld().next()?;
-            self.awaited_build().or_else(|| Some(format!("the review of the stored states of {type_name}")))
-        });
+        let waiting = self.processes.awaited(self.deployments.awaited.as_deref());
         self.parts.registered.send_if_modified(|state| {
             let changed = *state != waiting;
             state.clone_from(&waiting);

@@ -71,7 +71,7 @@ impl Controller {
     /// Creates an anonymous troupe. Replies once the first member is placed, after a short wait for the other idle members.
     pub(super) fn create_troupe(&mut self, spec: Spec, reply: CreationReply) {
         let serial = self.troupes.kept.next_id();
-        let policy = self.types.policy_of(&spec);
+        let policy = self.processes.types.policy_of(&spec);
         self.troupes.kept.keep(self.here.place(serial), spec, &policy, None);
         let place = self.here.place(serial);
         let host = self.parts.config.name.clone();
