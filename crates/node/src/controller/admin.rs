@@ -166,7 +166,9 @@ impl Controller {
             OperatorCommand::Tokens => reply(Ok(json!(service.token_list()))),
             OperatorCommand::RevokeToken { id } => self.answer(reply, service.revoke_token(id)),
             OperatorCommand::ChangeCapabilities { set, unset } => reply(self.capability_change(&set, unset)),
-            OperatorCommand::Capabilities => reply(Ok(self.capability_list())),
+            OperatorCommand::Capabilities => {
+                reply(Ok(json!(self.capabilities.rows(&self.parts.interpreters.capabilities()))))
+            }
             OperatorCommand::LogLevel { level } => {
                 self.parts.log_level.send_replace(level.clone());
                 reply(Ok(json!(LogLevelReply { level })));

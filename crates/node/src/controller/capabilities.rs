@@ -4,12 +4,13 @@
 //! - **K-2.** The latest change wins: a new configuration discards the runtime values of the keys that it changes.
 //! - **K-3.** Every change is atomic.
 
-use super::{Controller, lists::fact};
+use super::{Controller, types::Types};
+use crate::config::AgentConfig;
 use odeon_cluster::capability::{self, CapabilityError, Map};
 use odeon_protocol::{
     Reason,
     api::CapabilityRow,
-    control::{Refusal, Value},
+    control::{Refusal, Spec, Value},
     limits::CAPABILITIES_MAX,
 };
 use serde_json::json;
@@ -21,18 +22,18 @@ pub(super) type Changes = BTreeMap<String, Option<Value>>;
 
 /// The configured capabilities and those set at runtime. The capabilities that workers declare are not stored here.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Own {
+struct Own {
     configured: Map,
     set: Changes,
 }
 
 impl Own {
-    pub(super) fn new(configured: Map) -> Self {
+    fn new(configured: Map) -> Self {
         Self { configured, set: Changes::new() }
     }
 
     /// Returns the capabilities before any worker has declared its own.
-    pub(super) fn without_workers(&self) -> Map {
+    fn without_workers(&self) -> Map {
         self.over(&Map::new()).unwrap_or_default()
     }
 
@@ -78,37 +79,93 @@ impl Own {
     }
 }
 
-impl Controller {
-    /// Returns this host's effective capabilities.
-    pub(super) fn capabilities(&self) -> &Map {
-        &self.can
+/// This host's effective capabilities, and their sources.
+pub(super) struct HostCapabilities {
+    own: Own,
+    effective: Map,
+}
+
+impl HostCapabilities {
+    pub(super) fn new(configured: Map) -> Self {
+        let own = Own::new(configured);
+        Self { effective: own.without_workers(), own }
     }
 
+    pub(super) const fn effective(&self) -> &Map {
+        &self.effective
+    }
+
+    /// Recomputes the effective capabilities from those that workers declare. Returns whether they have changed.
+    fn update(&mut self, declared: &Map) -> bool {
+        let now = self.own.over(declared).unwrap_or_else(|error| {
+            warn!(%error, "ignoring the capabilities that workers declare");
+            self.own.without_workers()
+        });
+        std::mem::replace(&mut self.effective, now) != self.effective
+    }
+
+    /// Takes a reloaded configuration, which has effect after the next `update`.
+    fn configure(&mut self, configured: Map) -> Result<(), CapabilityError> {
+        let new = self.own.configured_as(configured);
+        new.over(&Map::new())?;
+        self.own = new;
+        Ok(())
+    }
+
+    /// Takes an operator's changes, which have effect after the next `update`.
+    fn change(&mut self, declared: &Map, changes: Changes) -> Result<(), Refusal> {
+        if let Some((key, _)) =
+            changes.iter().find(|(key, value)| value.is_none() && !self.effective.contains_key(*key))
+        {
+            let text = format!("{key:?}: this host has no such capability. See `odeon capability list`");
+            return Err(Refusal::new(Reason::NoSuchActor, text));
+        }
+        self.own =
+            self.own.changed(declared, changes).map_err(|error| Refusal::new(Reason::TooBig, error.to_string()))?;
+        Ok(())
+    }
+
+    /// Returns the rows of `odeon capability list`. `found` holds the capabilities of the interpreters.
+    pub(super) fn rows(&self, found: &Map) -> Vec<CapabilityRow> {
+        let row = |(key, value): (&String, &Value)| CapabilityRow {
+            key: key.clone(),
+            value: fact(value),
+            from: self.own.source(key, found).to_owned(),
+        };
+        self.effective.iter().map(row).collect()
+    }
+
+    /// Checks that this host may run the actor.
+    pub(super) fn check(&self, spec: &Spec, types: &Types, config: &AgentConfig) -> Result<(), Refusal> {
+        let requires = types.requires_of(spec)?;
+        let lacks = if config.witness { Some("it is a witness".to_owned()) } else { requires.explain(&self.effective) };
+        match lacks {
+            Some(why) => {
+                Err(Refusal::new(Reason::NoHost, format!("host {} cannot run {}: {why}", config.name, spec.type_name)))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl Controller {
     /// Recomputes and publishes the capabilities, and stops the actors whose requirements are no longer met.
     pub(super) fn capabilities_changed(&mut self) {
-        let now = self
-            .own
-            .over(&self.processes.declared_capabilities(self.parts.interpreters.capabilities()))
-            .unwrap_or_else(|error| {
-                warn!(%error, "ignoring the capabilities that workers declare");
-                self.own.without_workers()
-            });
-        let before = std::mem::replace(&mut self.can, now);
+        let declared = self.processes.declared_capabilities(self.parts.interpreters.capabilities());
+        let has_changed = self.capabilities.update(&declared);
         self.publish_facts();
-        if self.can != before {
+        if has_changed {
             self.end_unfit();
         }
     }
 
     /// Applies the capabilities of a reloaded configuration.
     pub(crate) fn configure_capabilities(&mut self, configured: Map) {
-        let new = self.own.configured_as(configured);
-        if let Err(error) = new.over(&Map::new()) {
+        if let Err(error) = self.capabilities.configure(configured) {
             return warn!(%error, "failed to apply the configured capabilities. Unset some that were set at runtime");
         }
-        self.own = new;
         self.capabilities_changed();
-        info!(count = self.can.len(), "applied the configured capabilities");
+        info!(count = self.capabilities.effective.len(), "applied the configured capabilities");
     }
 
     /// Handles `odeon capability set | unset`. The changes last until the agent restarts.
@@ -117,25 +174,20 @@ impl Controller {
         set: &[String],
         unset: Vec<String>,
     ) -> Result<serde_json::Value, Refusal> {
-        let changes = changes_of(set, unset)?;
-        if let Some((key, _)) = changes.iter().find(|(key, value)| value.is_none() && !self.can.contains_key(*key)) {
-            let text = format!("{key:?}: this host has no such capability. See `odeon capability list`");
-            return Err(Refusal::new(Reason::NoSuchActor, text));
-        }
-        let new =
-            self.own.changed(&self.processes.declared_capabilities(self.parts.interpreters.capabilities()), changes);
-        self.own = new.map_err(|error| Refusal::new(Reason::TooBig, error.to_string()))?;
+        let declared = self.processes.declared_capabilities(self.parts.interpreters.capabilities());
+        self.capabilities.change(&declared, changes_of(set, unset)?)?;
         self.capabilities_changed();
-        Ok(self.capability_list())
+        Ok(json!(self.capabilities.rows(&self.parts.interpreters.capabilities())))
     }
+}
 
-    /// `odeon capability list`
-    pub(super) fn capability_list(&self) -> serde_json::Value {
-        let found = self.parts.interpreters.capabilities();
-        let entry = |(key, value): (&String, &Value)| {
-            json!(CapabilityRow { key: key.clone(), value: fact(value), from: self.own.source(key, &found).to_owned() })
-        };
-        self.can.iter().map(entry).collect()
+/// Converts the value of a capability to JSON.
+pub(super) fn fact(value: &Value) -> serde_json::Value {
+    match value {
+        Value::Bool(value) => json!(value),
+        Value::Micros(micros) if micros % 1_000_000 == 0 => json!(micros / 1_000_000),
+        Value::Micros(micros) => json!(*micros as f64 / 1e6),
+        Value::Text(text) => json!(text),
     }
 }
 
@@ -214,5 +266,15 @@ mod tests {
         assert!(own.changed(&Map::new(), changes(&["gpu"], &[])).is_err());
         let own = own.changed(&Map::new(), changes(&[], &["k0"])).unwrap();
         assert!(own.changed(&Map::new(), changes(&["gpu"], &[])).is_ok());
+    }
+
+    #[test]
+    fn only_an_effective_capability_can_be_unset() {
+        let (mut host, declared) = (HostCapabilities::new(map(&["gpu=2"])), map(&["probe"]));
+        assert_eq!(host.change(&declared, changes(&[], &["probe"])).unwrap_err().reason, Reason::NoSuchActor);
+        assert!(host.update(&declared) && !host.update(&declared), "a change is reported once");
+        assert_eq!(host.change(&declared, changes(&[], &["probe"])), Ok(()));
+        assert!(host.update(&declared));
+        assert_eq!(*host.effective(), map(&["gpu=2"]));
     }
 }

@@ -123,8 +123,8 @@ impl Controller {
         } else if !self.processes.types.are(&own.types) {
             own.types = self.processes.types.names();
         }
-        if own.capabilities != *self.capabilities() {
-            own.capabilities.clone_from(self.capabilities());
+        if own.capabilities != *self.capabilities.effective() {
+            own.capabilities.clone_from(self.capabilities.effective());
         }
     }
 }

@@ -97,23 +97,9 @@ impl Controller {
         );
     }
 
-    /// Whether this host may run the actor.
-    pub(super) fn check_here(&self, spec: &Spec) -> Result<(), Refusal> {
-        let config = &self.parts.config;
-        let requires = self.processes.types.requires_of(spec)?;
-        let lacks =
-            if config.witness { Some("it is a witness".to_owned()) } else { requires.explain(self.capabilities()) };
-        match lacks {
-            Some(why) => {
-                Err(Refusal::new(Reason::NoHost, format!("host {} cannot run {}: {why}", config.name, spec.type_name)))
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Places an anonymous actor or a troupe member on this host.
     pub(super) fn place_here(&mut self, spec: Spec, reply: CreationReply) {
-        if let Err(why) = self.check_here(&spec) {
+        if let Err(why) = self.capabilities.check(&spec, &self.processes.types, &self.parts.config) {
             return reply(Err(why));
         }
         let policy = self.processes.types.policy_of(&spec);
@@ -136,7 +122,7 @@ impl Controller {
 
     fn start_unnamed(&mut self, spec: &Spec, policy: Policy, worker: WorkerId) -> Result<Placement, Refusal> {
         // Check again, because starting a dedicated process may have taken a while.
-        self.check_here(spec)?;
+        self.capabilities.check(spec, &self.processes.types, &self.parts.config)?;
         if self.is_dead(spec.parent.node, spec.parent.boot) {
             return Err(Refusal::new(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
         }

@@ -1,6 +1,6 @@
 //! Describes this agent's view of the cluster: its status, hosts, actors, workers and types.
 
-use super::{Controller, admin::AdminReply};
+use super::{Controller, admin::AdminReply, capabilities::fact};
 use crate::doctor;
 use odeon_cluster::Liveness;
 use odeon_convention::{CALL_WAIT, HostState};
@@ -10,12 +10,12 @@ use odeon_protocol::{
         ActorRow, BuildReview, DatabaseStatus, Health, HostRow, Page, StateStore, Status, StoreStatus, TypeRow,
         WorkerRow,
     },
-    control::{ActorInfo, Refusal, Value as Fact},
+    control::{ActorInfo, Refusal},
     peer::{PeerReply, PeerRequest},
     warnings::WithWarnings,
 };
 use odeon_sys::task::boxed;
-use serde_json::{Value, json};
+
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 /// A host that gossip believes to be down gets only this long to list its actors.
@@ -80,7 +80,7 @@ impl Controller {
         let missing = self.parts.convention.missing_links();
         let rows = members.into_iter().map(|host| {
             let ((actors, workers), capabilities) = if host.node == self.here.node {
-                (self.processes.own_load(), self.capabilities().clone())
+                (self.processes.own_load(), self.capabilities.effective().clone())
             } else if matches!(host.state, HostState::Down | HostState::Left) {
                 // Its last report is out of date.
                 ((0, 0), host.capabilities)
@@ -216,15 +216,6 @@ impl Controller {
             false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),
         };
         Health { ready: waiting_for.is_none(), waiting_for, missing_links: self.parts.convention.missing_links() }
-    }
-}
-
-pub(super) fn fact(value: &Fact) -> Value {
-    match value {
-        Fact::Bool(value) => json!(value),
-        Fact::Micros(micros) if micros % 1_000_000 == 0 => json!(micros / 1_000_000),
-        Fact::Micros(micros) => json!(*micros as f64 / 1e6),
-        Fact::Text(text) => json!(text),
     }
 }
 

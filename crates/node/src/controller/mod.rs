@@ -65,7 +65,7 @@ use event::{Continuation, ControllerEvent};
 pub(crate) use handle::ControllerHandle;
 use here::Here;
 pub(crate) use odeon_cluster::names::Placement;
-use odeon_cluster::{capability::Map, evacuation::Evacuation, names::NameEvent};
+use odeon_cluster::{evacuation::Evacuation, names::NameEvent};
 use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
     DeadLetter, Serial, WorkerId,
@@ -131,9 +131,7 @@ pub(crate) struct Controller {
     here: Here,
     events: Arc<Queue<ControllerEvent>>,
     listeners: Listeners,
-    own: capabilities::Own,
-    /// This host's effective capabilities.
-    can: Map,
+    capabilities: capabilities::HostCapabilities,
     processes: processes::ProcessTable,
     remote_clients: remote::RemoteClients,
 
@@ -179,7 +177,7 @@ impl Controller {
         let events = handle.events.clone();
         let listeners = Listeners::new(parts.config.worker_listen.clone(), parts.config.worker_host);
         let watched = watch::Watched::new(&parts.convention);
-        let own = capabilities::Own::new(parts.config.capabilities.clone());
+        let capabilities = capabilities::HostCapabilities::new(parts.config.capabilities.clone());
         let deployments = deployments::Deployments::start(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
@@ -207,8 +205,7 @@ impl Controller {
             here,
             events,
             listeners,
-            can: own.without_workers(),
-            own,
+            capabilities,
             processes: processes::ProcessTable::default(),
             remote_clients: remote::RemoteClients::default(),
 

@@ -346,7 +346,7 @@ impl names::NameContext for Controller {
     }
 
     fn fits(&self, spec: &Spec) -> Result<(), Refusal> {
-        self.check_here(spec)
+        self.capabilities.check(spec, &self.processes.types, &self.parts.config)
     }
 
     fn policy(&self, spec: &Spec) -> Policy {

@@ -20,7 +20,7 @@ impl Controller {
         if self.stopping {
             return;
         }
-        let unfit = unfit(self.records.iter(), self.capabilities());
+        let unfit = unfit(self.records.iter(), self.capabilities.effective());
         if unfit.is_empty() {
             return;
         }

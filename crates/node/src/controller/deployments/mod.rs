@@ -166,7 +166,7 @@ impl Controller {
             let duty = if self.parts.config.witness {
                 DeployDuty::default()
             } else {
-                DeployDuty::of(&directory, &name, me, self.capabilities())
+                DeployDuty::of(&directory, &name, me, self.capabilities.effective())
             };
             while let Some(deployment) = self.deployments.by_name.get_mut(&name) {
                 let actions = deployment.rollout.reconcile(now(), duty.clone(), |build| fetches.get(build));

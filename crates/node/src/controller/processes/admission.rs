@@ -83,7 +83,7 @@ impl Controller {
             block,
             placed_block,
             listeners,
-            capabilities: self.capabilities().clone().into_iter().collect(),
+            capabilities: self.capabilities.effective().clone().into_iter().collect(),
             dedicated,
         };
         Ok(HelloAnswer { welcome: Box::new(welcome), name: hello.name, descriptors, is_staged })
@@ -185,7 +185,7 @@ impl Controller {
     /// Publishes this host's capabilities, actor types and draining status.
     pub(in crate::controller) fn publish_facts(&self) {
         let types = if self.evacuation.shutdown.is_some() { Default::default() } else { self.processes.types.names() };
-        self.parts.convention.set_capabilities(self.capabilities().clone());
+        self.parts.convention.set_capabilities(self.capabilities.effective().clone());
         self.parts.convention.set_types(types);
         self.parts.convention.set_draining(self.evacuation.is_draining());
     }
