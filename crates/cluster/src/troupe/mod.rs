@@ -2,9 +2,13 @@
 
 #[cfg(feature = "agent")]
 mod keeper;
+#[cfg(feature = "agent")]
+mod lookups;
 
 #[cfg(feature = "agent")]
 pub use keeper::{Growth, Keeper, KeptTroupe, START_BACKOFF};
+#[cfg(feature = "agent")]
+pub use lookups::{IDLE_MEMBERS_WAIT, Lookup, LookupOutcome, Lookups};
 
 use crate::placement::mix;
 use odeon_protocol::{Direct, NodeId, Time, control::Troupe};

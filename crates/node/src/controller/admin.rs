@@ -141,7 +141,7 @@ impl Controller {
                 let name = convention.directory(|directory| directory.stored_name(&name)).unwrap_or(name);
                 self.answer(reply, self.parts.workflows.clone().intervene(name, intervention));
             }
-            OperatorCommand::Troupes => reply(Ok(json!(self.troupe_list()))),
+            OperatorCommand::Troupes => reply(Ok(json!(self.troupes.rows()))),
             OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),
             OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
             OperatorCommand::Types => reply(Ok(json!(self.type_list()))),

@@ -1,6 +1,6 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, placer::HostRequest};
+use super::{ActorRecord, Controller, CreationReply, Placement, placer::HostRequest, troupes::TroupeEvent};
 use crate::workers::UnitOrder;
 use odeon_cluster::{
     names::{NameEvent, wait_of},
@@ -23,8 +23,13 @@ const HOSTS_TRIED: usize = 4;
 /// Extra time for the round trip of a request to another host.
 const ANSWER_SLACK: Duration = Duration::from_secs(2);
 
-/// Chooses another host.
-type Again = fn(&mut Controller, Spec, BTreeSet<NodeId>, CreationReply);
+/// The kind of an actor without a global name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unnamed {
+    Anonymous,
+    /// A member of a troupe of this host. It prefers this host, unless the troupe is spread.
+    Member,
+}
 
 /// Called with the worker for an actor, or with the reason why there is none.
 type WithWorker = Box<dyn FnOnce(&mut Controller, Result<WorkerId, Refusal>) + Send>;
@@ -44,35 +49,32 @@ impl Controller {
         }
         let reply = self.track_remote_child(&spec, reply);
         if self.processes.types.wants_troupe(&spec) {
-            return self.create_troupe(spec, reply);
+            let policy = self.processes.types.policy_of(&spec);
+            return self.on_troupe(TroupeEvent::Create { spec: Box::new(spec), policy, reply });
         }
         match spec.global_name.clone() {
             Some(name) => self.on_name(NameEvent::Create { name, spec, reply }),
-            None => self.place_unnamed(spec, BTreeSet::new(), reply),
+            None => self.place_unnamed(Unnamed::Anonymous, spec, BTreeSet::new(), reply),
         }
     }
 
-    /// Places an anonymous actor on the best host. `not` holds the hosts that refused it.
-    fn place_unnamed(&mut self, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
-        let wish = HostRequest::new(spec, not);
+    /// Places an anonymous actor or a troupe member on the best host. `not` holds the hosts that refused it.
+    pub(super) fn place_unnamed(&mut self, kind: Unnamed, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
+        let prefers_here = kind == Unnamed::Member && !self.troupes.is_spread(spec.parent.serial);
+        let wish = HostRequest { own: prefers_here.then_some(self.here.node), ..HostRequest::new(spec, not) };
         self.choose_host(
             wish,
             Box::new(move |controller, chosen| match chosen {
                 Ok((host, wish)) if host == controller.here.node => controller.place_here(wish.spec, reply),
-                Ok((host, wish)) => controller.place_on(host, (wish.spec, wish.not), reply, Self::place_unnamed),
+                Ok((host, wish)) => controller.place_on(host, kind, wish, reply),
                 Err(why) => reply(Err(why)),
             }),
         );
     }
 
-    /// Asks another host to place an actor. If that host refuses, `again` chooses another one.
-    pub(super) fn place_on(
-        &self,
-        host: NodeId,
-        (spec, not): (Spec, BTreeSet<NodeId>),
-        reply: CreationReply,
-        again: Again,
-    ) {
+    /// Asks another host to place an actor. If that host refuses, another one is chosen.
+    fn place_on(&self, host: NodeId, kind: Unnamed, wish: HostRequest, reply: CreationReply) {
+        let HostRequest { spec, not, .. } = wish;
         let request = PeerRequest::Place { spec: Box::new(spec.clone()), intent: Intent::Create };
         self.call(
             host,
@@ -82,7 +84,7 @@ impl Controller {
                 Ok(PeerReply::Placed { placed, place, epoch }) => reply(Ok(Placement { placed, place, epoch })),
                 Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => {
                     match may_try_another(&why) && not.len() < HOSTS_TRIED {
-                        true => again(controller, spec, with(not, host), reply),
+                        true => controller.place_unnamed(kind, spec, with(not, host), reply),
                         false => reply(Err(why)),
                     }
                 }
@@ -90,7 +92,7 @@ impl Controller {
                     reply(Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))))
                 }
                 Err(error) if !error.may_have_run() && not.len() < HOSTS_TRIED => {
-                    again(controller, spec, with(not, host), reply);
+                    controller.place_unnamed(kind, spec, with(not, host), reply);
                 }
                 Err(error) => reply(Err(error.into())),
             }),

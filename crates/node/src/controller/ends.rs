@@ -1,6 +1,6 @@
 //! Tracks the lifecycle of actors as they start, stop, exit or are lost with their worker.
 
-use super::{ActorRecord, Controller, StopCause, deployments::failure_of};
+use super::{ActorRecord, Controller, StopCause, deployments::failure_of, troupes::TroupeEvent};
 use odeon_cluster::{
     names::{NameEvent, RestartCause, allows},
     rollout::RolloutEvent,
@@ -31,7 +31,7 @@ impl Controller {
         }
     }
 
-    pub(super) fn on_stopping(&mut self, process: WorkerId, serial: Serial, failed: Option<&str>) {
+    pub(super) fn on_stopping(&mut self, process: WorkerId, serial: Serial, failed: Option<String>) {
         let process_stops = self.stopping || self.processes.workers.get(&process).is_some_and(|worker| worker.stopping);
         let Some(record) = self.records.get_mut(&serial).filter(|record| record.worker == process) else { return };
         record.stops = match self.evacuation.moves.stopping(serial, now()) {
@@ -45,8 +45,10 @@ impl Controller {
         }
         if let Some(troupe) = troupe {
             // The member's unhandled messages are returned next, and they trigger the creation of another member.
-            failed.into_iter().for_each(|why| self.member_failed(troupe, why));
-            self.member_ended(troupe, self.here.place(serial));
+            if let Some(why) = failed {
+                self.on_troupe(TroupeEvent::MemberFailed { troupe, why });
+            }
+            self.on_troupe(TroupeEvent::MemberEnded { troupe, member: self.here.place(serial) });
         }
     }
 
@@ -103,7 +105,7 @@ impl Controller {
             }
             None => {
                 if let Some(troupe) = record.troupe() {
-                    self.member_ended(troupe, place);
+                    self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
                 self.release_dedicated(record.worker);
                 self.child_exited(record.parent, record.address(place), cause);
@@ -197,7 +199,7 @@ impl Controller {
                     self.on_name(record.stopped(name));
                 }
                 (Some(_), _) => self.name_again(&record, RestartCause::Loss),
-                (None, Some(troupe)) => self.member_ended(troupe, place),
+                (None, Some(troupe)) => self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place }),
                 (None, None) => {}
             }
         }
@@ -212,7 +214,7 @@ impl Controller {
     pub(super) fn end_behind(&mut self, behind: (Direct, u32), target: &Address, kill: bool) {
         let body = encode(&if kill { Signal::Kill } else { Signal::Stop });
         match target {
-            Address::Direct(place) if self.is_troupe_here(*place) => self.end_troupe(*place, kill),
+            Address::Direct(place) if self.troupes.keeps(*place) => self.end_troupe(*place, kill),
             Address::Direct(place) => self.parts.router.signal_behind(behind, (*place, None), &body),
             Address::Named { name, .. } => self.parts.router.signal_behind(behind, (Direct::NONE, Some(name)), &body),
             Address::Troupe(troupe) => self.end_troupe(*troupe, kill),

@@ -191,6 +191,7 @@ impl Controller {
         let version = concat!("started with Odeon ", env!("CARGO_PKG_VERSION"));
         parts.event_log.record(crate::observe::events::event(EventKind::AgentStarted, &parts.config.name, version));
         let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
+        let troupes = troupes::Troupes::new(here, parts.config.name.clone());
         let mut controller = Self {
             topics: HostTopics::new(&parts.convention, &parts.router),
             operator: OperatorService {
@@ -217,7 +218,7 @@ impl Controller {
             move_traffic: moves::MoveTraffic::default(),
             rebalancing: rebalance::Rebalancing::default(),
             deployments,
-            troupes: troupes::Troupes::default(),
+            troupes,
             dedicated: create::Dedicated::default(),
             placer: placer::Placer::default(),
             children: children::Children::default(),
@@ -289,7 +290,10 @@ impl Controller {
             RouterEvent::TroupeMissed { troupe } | RouterEvent::TroupeBusy { troupe } => {
                 self.refresh_troupe(troupe, true)
             }
-            RouterEvent::TroupeSignal { troupe, body } => self.on_troupe_signal(troupe, &body),
+            RouterEvent::TroupeSignal { troupe, body } => match decode(&body) {
+                Ok(signal) => self.end_troupe(troupe, matches!(signal, Signal::Kill)),
+                Err(error) => warn!(%troupe, "failed to decode a signal for the troupe: {error}"),
+            },
             RouterEvent::CameBack { frame, missed } => {
                 let letter = DeadLetter { missed, ..DeadLetter::of_frame(&frame, &self.parts.config.name) };
                 self.dead_letters.publish(&self.processes.types.with_message_name(letter));
@@ -353,7 +357,7 @@ impl Controller {
             ToAgent::Find { request, name } => self.on_find(process, request, &name),
             ToAgent::Lease { request } => self.processes.lease_block(&self.parts.router, process, request),
             ToAgent::Started { serial } => self.on_started(process, serial),
-            ToAgent::Stopping { serial, failed } => self.on_stopping(process, serial, failed.as_deref()),
+            ToAgent::Stopping { serial, failed } => self.on_stopping(process, serial, failed),
             ToAgent::Ended { serial, cause, not_found, told_to_stop } => {
                 self.on_ended(process, serial, cause, ends::ActorEnding { not_found, told_to_stop });
             }

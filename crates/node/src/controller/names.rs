@@ -1,6 +1,6 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest};
+use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest, troupes::TroupeEvent};
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
@@ -197,7 +197,7 @@ impl Controller {
             }
             NameAction::DropSignals { name } => self.parts.router.drop_signals(&name),
             NameAction::Hold { name, epoch, serial } => self.parts.router.stopping(&name, epoch, serial),
-            NameAction::Resize { serial, size } => self.resize_troupe(serial, size),
+            NameAction::Resize { serial, size } => self.on_troupe(TroupeEvent::Resize { serial, size }),
             NameAction::LookAgain { name } => self.watched.news(&name),
         }
     }
@@ -217,7 +217,7 @@ impl Controller {
     fn claim_for(&mut self, bid: Bid, worker: WorkerId) {
         let is_troupe = bid.declaration.policy.troupe.is_some();
         let serial = if is_troupe {
-            Some(self.troupes.kept.next_id())
+            Some(self.troupes.next_serial())
         } else {
             self.processes.next_serial(&self.parts.router, worker)
         };

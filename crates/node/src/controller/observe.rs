@@ -45,7 +45,7 @@ impl Controller {
         let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX) && observer.all_hosts_answer();
         match list {
             ListKind::Hosts => reply(Ok(json!(query.select(self.host_list())))),
-            ListKind::Troupes => reply(Ok(json!(query.select(self.troupe_list())))),
+            ListKind::Troupes => reply(Ok(json!(query.select(self.troupes.rows())))),
             ListKind::Types => reply(Ok(json!(query.select(self.type_list())))),
             ListKind::AllTroupes => self.answer(reply, observer.union::<TroupeRow>(HostQuery::Troupes, query)),
             ListKind::AllTypes => self.answer(reply, observer.union::<TypeRow>(HostQuery::Types, query)),
@@ -76,7 +76,7 @@ impl Controller {
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
             HostQuery::Problems => reply(Ok(json!(self.own_problems()))),
             HostQuery::WakeErrors => reply(Ok(json!(self.parts.workflows.wake_errors()))),
-            HostQuery::Troupes => reply(Ok(json!(self.troupe_list()))),
+            HostQuery::Troupes => reply(Ok(json!(self.troupes.rows()))),
             HostQuery::Types => reply(Ok(json!(self.type_list()))),
             HostQuery::Deactivated(mut places) => {
                 places.retain(|place| self.here.contains(*place) && self.processes.deactivated.contains(place.serial));

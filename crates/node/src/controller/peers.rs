@@ -1,6 +1,6 @@
 //! Handles requests from other agents, and connects the controller to the convention (cluster).
 
-use super::{Controller, CreationReply, Placement, undo_creation};
+use super::{Controller, CreationReply, Placement, troupes::TroupeEvent, undo_creation};
 use crate::{
     controller::event::ControllerEvent,
     workers::{Kit, ProcessGreeting, UnitOrder},
@@ -113,13 +113,14 @@ impl Controller {
             PeerRequest::Types => drop(reply.send(PeerReply::Types(self.processes.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
             PeerRequest::Troupe { troupe, grow, used } => {
-                self.troupe_for_peer(troupe, grow, &used, Box::new(move |answer| drop(reply.send(answer))));
+                let reply = Box::new(move |answer| drop(reply.send(answer)));
+                self.on_troupe(TroupeEvent::PeerAsks { troupe, grow, used, reply });
             }
             PeerRequest::TroupeMembers(troupe) => {
                 let answer = |members| PeerReply::Troupe { members, room: false };
                 let send =
                     move |members: Result<_, _>| drop(reply.send(members.map_or_else(PeerReply::Refused, answer)));
-                self.own_troupe_members(troupe, Box::new(send));
+                self.on_troupe(TroupeEvent::ListMembers { troupe, reply: Box::new(send) });
             }
             PeerRequest::Lost { boot, blocks } => {
                 self.peer_blocks_lost(from, boot, blocks);
@@ -166,7 +167,8 @@ impl Controller {
         let answer = self.undo_if_late(&spec, answer);
         // The creator's host may never have run the type, and so may not know that it is a troupe.
         if !spec.parent.serial.is_troupe() && self.processes.types.wants_troupe(&spec) {
-            return self.create_troupe(spec, answer);
+            let policy = self.processes.types.policy_of(&spec);
+            return self.on_troupe(TroupeEvent::Create { spec: Box::new(spec), policy, reply: answer });
         }
         self.place_here(spec, answer);
     }
@@ -231,7 +233,9 @@ impl Controller {
         let (me, boot) = (self.here.node, self.here.boot);
         let client = self.processes.clients.get(&process).map(|client| client.has_children);
         if client.unwrap_or(true) {
-            self.orphaned(|parent| parent.node == me && parent.boot == boot && blocks.contains(&parent.serial.block()));
+            self.orphaned(&|parent| {
+                parent.node == me && parent.boot == boot && blocks.contains(&parent.serial.block())
+            });
         }
         if let Some(has_children) = client {
             // Clients receive only replies, and those can be dropped.
@@ -243,14 +247,16 @@ impl Controller {
         }
         let reason = Reason::WorkerLost;
         self.parts.router.control_all(&FromAgent::Lost { node: me, boot, blocks: blocks.clone(), reason });
-        self.members_lost(|member| member.node == me && member.boot == boot && blocks.contains(&member.serial.block()));
+        self.members_lost(&|member| {
+            member.node == me && member.boot == boot && blocks.contains(&member.serial.block())
+        });
         self.tell_lost(&blocks);
     }
 
     fn peer_blocks_lost(&mut self, from: NodeId, boot: Boot, blocks: Vec<u64>) {
         let lost = |place: Direct| place.node == from && place.boot == boot && blocks.contains(&place.serial.block());
-        self.members_lost(lost);
-        self.orphaned(lost);
+        self.members_lost(&lost);
+        self.orphaned(&lost);
         self.parts.router.blocks_lost(from, boot, blocks);
     }
 

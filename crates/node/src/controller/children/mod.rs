@@ -12,7 +12,7 @@ mod table;
 
 pub(super) use table::Children;
 
-use super::{Controller, CreationReply, RETRY_DELAY, enqueue};
+use super::{Controller, CreationReply, RETRY_DELAY, enqueue, troupes::TroupeEvent};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, Boot, Direct, ExitCause, NodeId,
@@ -58,7 +58,7 @@ impl Controller {
 
     /// Stops the local anonymous children and troupe members whose parent or troupe was lost with its host or process. Nothing else would
     /// stop them.
-    pub(super) fn orphaned(&mut self, lost: impl Fn(Direct) -> bool) {
+    pub(super) fn orphaned(&mut self, lost: &dyn Fn(Direct) -> bool) {
         let orphans = self.records.iter().filter(|(_, record)| record.name.is_none() && lost(record.parent));
         let mut orphans: Vec<_> = orphans.map(|(serial, _)| self.here.place(*serial)).collect();
         orphans.sort_unstable();
@@ -66,7 +66,9 @@ impl Controller {
             info!(%orphan, "stopping an actor whose parent or troupe was lost");
             self.end(&Address::Direct(orphan), false);
         }
-        self.troupes_orphaned(lost);
+        for serial in self.troupes.orphans(lost) {
+            self.on_troupe(TroupeEvent::Stop { serial, kill: false });
+        }
     }
 
     /// Notifies a local or remote parent that a child on this host has exited.
@@ -133,11 +135,11 @@ impl Controller {
     fn tell_end(&mut self, parent: Direct, child: Address, cause: ExitCause) {
         tracing::debug!(%parent, %child, %cause, "notifying the parent of a child's exit");
         match child {
-            Address::Direct(member) if self.is_troupe_here(parent) => {
-                if let ExitCause::NeverStarted(why) = &cause {
-                    self.member_failed(parent, why);
+            Address::Direct(member) if self.troupes.keeps(parent) => {
+                if let ExitCause::NeverStarted(why) = cause {
+                    self.on_troupe(TroupeEvent::MemberFailed { troupe: parent, why });
                 }
-                self.member_ended(parent, member);
+                self.on_troupe(TroupeEvent::MemberEnded { troupe: parent, member });
             }
             child => {
                 if let Some(process) = self.parts.router.process_of(parent) {

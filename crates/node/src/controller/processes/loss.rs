@@ -2,7 +2,7 @@
 
 use super::{EMBEDDED, END_WAIT, LINK_WAIT};
 use crate::{
-    controller::Controller,
+    controller::{Controller, troupes::TroupeEvent},
     observe::events::event,
     workers::{ProcessEnd, UnitOrder},
 };
@@ -131,7 +131,7 @@ impl Controller {
         for (serial, _) in self.records.named() {
             self.signal(*serial, &Signal::Kill);
         }
-        self.drop_named_troupes();
+        self.troupes.named().into_iter().for_each(|serial| self.on_troupe(TroupeEvent::LeaseLost(serial)));
         self.later(END_WAIT, |controller| {
             if controller.names_are_lost() {
                 let workers = controller.records.workers_with_names();

@@ -179,8 +179,8 @@ impl Controller {
         self.parts.router.host_dead(node, boot, &Why { reason: Reason::HostLost, text, may_have_run: true });
         self.parts.convention.renew_links((node, boot));
         let lost = |place: Direct| place.node == node && place.boot <= boot;
-        self.members_lost(lost);
-        self.orphaned(lost);
+        self.members_lost(&lost);
+        self.orphaned(&lost);
         self.children_lost(node, boot);
     }
 }

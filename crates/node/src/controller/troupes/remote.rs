@@ -1,0 +1,121 @@
+//! Sends the requests about a troupe (pool) to the agent that keeps it, which may be this one.
+
+use super::{TroupeEvent, machine::no_such_troupe};
+use crate::controller::{Controller, RETRY_DELAY, admin::AdminReply};
+use odeon_cluster::troupe::{Lookup, LookupOutcome};
+use odeon_convention::{CALL_WAIT, CallError};
+use odeon_protocol::{
+    Address, Direct, Reason,
+    control::Refusal,
+    level::LIVE_LEVEL,
+    peer::{PeerReply, PeerRequest},
+};
+use odeon_router::Why;
+use serde_json::json;
+
+fn unexpected(reply: &PeerReply) -> Refusal {
+    Refusal::new(Reason::Protocol, format!("unexpected reply from the troupe's host: {reply:?}"))
+}
+
+impl Controller {
+    /// Updates the router's list of members. If `grow` is set, also requests another member.
+    pub(in crate::controller) fn refresh_troupe(&mut self, troupe: Direct, grow: bool) {
+        if self.here.contains(troupe) {
+            return self.on_troupe(TroupeEvent::RouterAsks { serial: troupe.serial, grow });
+        }
+        let now = self.troupes.now();
+        if let Some(lookup) = self.troupes.lookups.begin(troupe, grow, now) {
+            self.ask_keeper(lookup);
+        }
+    }
+
+    /// Asks another host for the members of its troupe, and reports which members this host has used.
+    fn ask_keeper(&self, lookup: Lookup) {
+        let Lookup { troupe, grow, .. } = lookup;
+        let request = PeerRequest::Troupe { troupe, grow, used: self.parts.router.troupe_used(troupe) };
+        let within = lookup.time_left(self.troupes.now()).unwrap_or(CALL_WAIT);
+        self.call(
+            troupe.node,
+            request,
+            within,
+            Box::new(|controller, answer| controller.on_keeper_reply(lookup, answer)),
+        );
+    }
+
+    fn on_keeper_reply(&mut self, lookup: Lookup, answer: Result<PeerReply, CallError>) {
+        let (troupe, router, now) = (lookup.troupe, &self.parts.router, self.troupes.now());
+        if let Ok(PeerReply::Troupe { members, room }) = answer {
+            let wants_more = room && router.held_for_troupe(troupe) > members.len();
+            match self.troupes.lookups.answered(lookup, members, wants_more, now) {
+                LookupOutcome::Repeat(lookup) => self.ask_keeper(lookup),
+                LookupOutcome::Finished { members, grow_next } => {
+                    router.troupe(troupe, &members, room);
+                    if grow_next {
+                        self.refresh_troupe(troupe, true);
+                    }
+                }
+            }
+            return;
+        }
+        let known = self.troupes.lookups.failed(lookup);
+        let why = match answer {
+            Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => why,
+            Ok(other) => unexpected(&other),
+            Err(error) if self.is_dead(troupe.node, troupe.boot) => error.into(),
+            Err(_) if !known.is_empty() => return router.troupe(troupe, &known, true),
+            Err(error) => {
+                let why = Refusal::from(error);
+                return router.keeper_unreached(troupe, &Why::not_run(why.reason, why.text));
+            }
+        };
+        router.troupe_missing(troupe, &Why::not_run(why.reason, why.text));
+    }
+
+    /// Stops or kills all members of a troupe. The request to another host is repeated until it arrives or that host is gone.
+    pub(in crate::controller) fn end_troupe(&mut self, troupe: Direct, kill: bool) {
+        if self.here.contains(troupe) {
+            return self.on_troupe(TroupeEvent::Stop { serial: troupe.serial, kill });
+        }
+        if troupe.node == self.here.node {
+            // The troupe belonged to an earlier incarnation and is gone.
+            return;
+        }
+        let request = PeerRequest::End { target: Address::Troupe(troupe), kill };
+        self.call(
+            troupe.node,
+            request,
+            CALL_WAIT,
+            Box::new(move |controller, answer| {
+                let is_host = controller.parts.convention.directory(|all| all.member(troupe.node).is_some());
+                if answer.is_err() && is_host && !controller.is_dead(troupe.node, troupe.boot) {
+                    controller.later(RETRY_DELAY, move |controller| controller.end_troupe(troupe, kill));
+                }
+            }),
+        );
+    }
+
+    /// Lists the members of a troupe for a program that routes by key or broadcasts.
+    pub(in crate::controller) fn troupe_members(&mut self, troupe: Direct, reply: AdminReply) {
+        if troupe.node == self.here.node {
+            let reply = move |members: Result<Vec<Direct>, Refusal>| reply(members.map(|members| json!(members)));
+            return self.on_troupe(TroupeEvent::ListMembers { troupe, reply: Box::new(reply) });
+        }
+        let convention = self.parts.convention.clone();
+        let level = convention.directory(|directory| directory.member(troupe.node).map(|host| host.level));
+        match level.filter(|_| !self.is_dead(troupe.node, troupe.boot)) {
+            None => reply(Err(no_such_troupe(troupe))),
+            Some(..LIVE_LEVEL) => {
+                let text =
+                    format!("the troupe's host {} runs an older Odeon release", convention.host_name(troupe.node));
+                reply(Err(Refusal::new(Reason::Unsupported, text)));
+            }
+            Some(_) => self.answer(reply, async move {
+                match convention.call(troupe.node, PeerRequest::TroupeMembers(troupe), CALL_WAIT).await? {
+                    PeerReply::Troupe { members, .. } => Ok(members),
+                    PeerReply::Refused(why) => Err(why),
+                    other => Err(unexpected(&other)),
+                }
+            }),
+        }
+    }
+}
