@@ -8,16 +8,11 @@ use super::{
     create::may_try_another,
     placer::{CachedHosts, HostRequest},
 };
-use odeon_cluster::{HostView, Liveness, names::wait_of, placement::NoHost};
-use odeon_convention::CALL_WAIT;
-use odeon_protocol::{
-    NodeId, Reason,
-    control::{Refusal, Spec},
-};
+use odeon_cluster::HostView;
+use odeon_protocol::{NodeId, control::Refusal};
 use std::time::Duration;
 
-/// Information about hosts spreads within about a second. It is polled for this long, at intervals of `FACTS_PAUSE`.
-const FACTS_WAIT: Duration = Duration::from_millis(1200);
+/// The interval at which a creation checks for new information about the hosts.
 const FACTS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Called with the chosen host, or with the reason why there is none.
@@ -29,13 +24,13 @@ impl Controller {
     pub(super) fn choose_host(&mut self, wanted: HostRequest, then: WithHost) {
         let mut cached = self.placer.take_hosts().unwrap_or_else(|| CachedHosts::new(self.parts.convention.hosts()));
         self.update_own_host(&mut cached.hosts);
-        if let Ok(host) = self.choose(&wanted, &cached.hosts) {
+        if let Ok(host) = self.placer.choose(&wanted, &cached.hosts, &self.processes) {
             self.placer.keep_hosts(cached);
             return self.chosen(wanted, Ok(host), then);
         }
         let hosts = self.hosts();
-        match self.choose(&wanted, &hosts) {
-            Err(why) if may_try_another(&why) && self.may_learn(&wanted, &hosts) => {
+        match self.placer.choose(&wanted, &hosts, &self.processes) {
+            Err(why) if may_try_another(&why) && wanted.may_learn(self.here.node, &hosts, &self.processes) => {
                 self.later(FACTS_PAUSE, move |controller| controller.choose_host(wanted, then));
             }
             chosen => self.chosen(wanted, chosen, then),
@@ -50,7 +45,7 @@ impl Controller {
         }
         let hosts = self.hosts();
         for (wanted, then) in waiting {
-            let chosen = self.choose(&wanted, &hosts);
+            let chosen = self.placer.choose(&wanted, &hosts, &self.processes);
             self.chosen(wanted, chosen, then);
         }
     }
@@ -62,48 +57,6 @@ impl Controller {
             }
             chosen => then(self, chosen.map(|host| (host, wanted.spent()))),
         }
-    }
-
-    /// Returns whether waiting may yield more information about the hosts.
-    fn may_learn(&self, wanted: &HostRequest, hosts: &[HostView]) -> bool {
-        let (waited, me) = (wanted.since.elapsed(), self.here.node);
-        if !hosts.iter().any(|host| host.node == me) {
-            return waited < CALL_WAIT;
-        }
-        if !self.processes.runs_type(&wanted.spec.type_name) && self.processes.awaits_type(&wanted.spec.type_name) {
-            // The type's worker is restarting on this host. Its review may take longer than that.
-            return waited < CALL_WAIT
-                || waited < wait_of(&wanted.spec) && self.processes.reviews_type(&wanted.spec.type_name);
-        }
-        waited < FACTS_WAIT && hosts.iter().filter(|host| host.liveness != Liveness::Down).count() > 1
-    }
-
-    pub(super) fn choose(&mut self, wish: &HostRequest, hosts: &[HostView]) -> Result<NodeId, Refusal> {
-        let requires = self.processes.types.requires_of(&wish.spec)?;
-        self.placer.choose(wish, &requires, hosts).map_err(|none| self.no_host(&wish.spec, &none, hosts))
-    }
-
-    fn no_host(&self, spec: &Spec, none: &NoHost, hosts: &[HostView]) -> Refusal {
-        let type_name = &spec.type_name;
-        if let Some(why) = self.processes.refused_build(|_, name| name == &**type_name) {
-            return Refusal::new(Reason::NoHost, format!("the build on {} is refused: {why}", self.parts.config.name));
-        }
-        if self.processes.reviews_type(type_name) {
-            return Refusal::new(
-                Reason::NoHost,
-                format!("the stored states of {type_name} are still being reviewed. See `odeon health`"),
-            );
-        }
-        let known =
-            hosts.iter().any(|host| host.types.contains(type_name)) || self.processes.types.policy(type_name).is_some();
-        if known {
-            return none.clone().into();
-        }
-        let text = format!(
-            "no worker on any host runs the type {type_name}. Check the name with `odeon types`, or deploy a worker \
-             that lists it in `worker![..]`"
-        );
-        Refusal::new(Reason::NoSuchType, text)
     }
 
     /// Returns the hosts for placement, with a current entry for the local host.

@@ -99,9 +99,9 @@ impl Controller {
         let members = self.records.iter().filter(|(_, record)| record.troupe().is_some());
         let members: BTreeMap<_, _> = members.map(|(_, record)| (record.type_name.clone(), record.spec())).collect();
         let not = BTreeSet::from([self.here.node]);
-        let unserved = members
-            .into_iter()
-            .filter(|(_, spec)| self.choose(&HostRequest::new(spec.clone(), not.clone()), &hosts).is_err());
+        let unserved = members.into_iter().filter(|(_, spec)| {
+            self.placer.choose(&HostRequest::new(spec.clone(), not.clone()), &hosts, &self.processes).is_err()
+        });
         let unserved: Vec<_> = unserved.map(|(type_name, _)| type_name.to_string()).collect();
         anew.sort_unstable();
         staying.sort_unstable();

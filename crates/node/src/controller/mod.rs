@@ -193,6 +193,7 @@ impl Controller {
         let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
         let troupes = troupes::Troupes::new(here, parts.config.name.clone());
         let mut controller = Self {
+            placer: placer::Placer::new(parts.config.name.clone()),
             topics: HostTopics::new(&parts.convention, &parts.router),
             operator: OperatorService {
                 convention: parts.convention.clone(),
@@ -220,7 +221,7 @@ impl Controller {
             deployments,
             troupes,
             dedicated: create::Dedicated::default(),
-            placer: placer::Placer::default(),
+
             children: children::Children::default(),
             losses: losses::Losses::default(),
             listings: processes::ActorListings::default(),

@@ -63,7 +63,7 @@ impl Controller {
         let mut not = self.evacuation.moves.avoided(now());
         not.retain(|_| to.is_none());
         not.insert(self.here.node);
-        self.choose(&HostRequest::new(spec, not), hosts)
+        self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes)
     }
 
     fn poll_moves(&mut self) {

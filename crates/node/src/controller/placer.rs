@@ -1,13 +1,15 @@
-//! The memory of placement: recent choices, the cached hosts, and the creations that wait for a suitable host.
+//! Chooses hosts, and remembers the recent choices, the cached hosts, and the creations that wait for a suitable host.
 
+use super::processes::ProcessTable;
 use odeon_cluster::{
-    HostView, Requirement,
+    HostView, Liveness,
     names::wait_of,
     placement::{self, NoHost, PlacementQuery, RecentPlacements},
 };
+use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
-    NodeId,
-    control::Spec,
+    NodeId, Reason,
+    control::{Refusal, Spec},
     limits::{CREATIONS_WAITING_MAX, TELL_WAIT},
 };
 use odeon_sys::clock::random;
@@ -16,6 +18,9 @@ use tokio::time::Instant;
 
 /// The maximum age of the cached hosts when one is chosen. If none of them is suitable, the current list is checked.
 const HOSTS_AGE: Duration = Duration::from_millis(10);
+
+/// Information about hosts spreads within about a second, so a creation waits this long for it.
+const FACTS_WAIT: Duration = Duration::from_millis(1200);
 
 /// A request for a host.
 pub(super) struct HostRequest {
@@ -30,6 +35,19 @@ pub(super) struct HostRequest {
 impl HostRequest {
     pub(super) fn new(spec: Spec, not: BTreeSet<NodeId>) -> Self {
         Self { spec, not, own: None, since: Instant::now() }
+    }
+
+    /// Returns whether waiting may yield more information about the hosts.
+    pub(super) fn may_learn(&self, me: NodeId, hosts: &[HostView], processes: &ProcessTable) -> bool {
+        let waited = self.since.elapsed();
+        if !hosts.iter().any(|host| host.node == me) {
+            return waited < CALL_WAIT;
+        }
+        if !processes.runs_type(&self.spec.type_name) && processes.awaits_type(&self.spec.type_name) {
+            // The type's worker is restarting on this host. Its review may take longer than that.
+            return waited < CALL_WAIT || waited < wait_of(&self.spec) && processes.reviews_type(&self.spec.type_name);
+        }
+        waited < FACTS_WAIT && hosts.iter().filter(|host| host.liveness != Liveness::Down).count() > 1
     }
 
     /// Subtracts the time spent waiting for a host from the creator's timeout.
@@ -56,31 +74,57 @@ impl CachedHosts {
 
 /// Chooses hosts. `T` is what continues a waiting creation.
 pub(super) struct Placer<T> {
+    /// The name of this host.
+    host_name: String,
     recent: RecentPlacements,
     cached: Option<CachedHosts>,
     waiting: Vec<(HostRequest, T)>,
 }
 
-impl<T> Default for Placer<T> {
-    fn default() -> Self {
-        Self { recent: RecentPlacements::default(), cached: None, waiting: Vec::new() }
-    }
-}
-
 impl<T> Placer<T> {
+    pub(super) fn new(host_name: String) -> Self {
+        Self { host_name, recent: RecentPlacements::default(), cached: None, waiting: Vec::new() }
+    }
+
     /// Chooses a host, and counts the actor there until that host reports its load again.
     pub(super) fn choose(
         &mut self,
         wish: &HostRequest,
-        requires: &Requirement,
         hosts: &[HostView],
-    ) -> Result<NodeId, NoHost> {
+        processes: &ProcessTable,
+    ) -> Result<NodeId, Refusal> {
         let HostRequest { spec, not, own, .. } = wish;
+        let requires = processes.types.requires_of(spec)?;
         let (type_name, on, near) = (&spec.type_name, spec.on.as_deref(), spec.near.map(|near| near.node));
-        let query = PlacementQuery { type_name, requires, on, near, own: *own, not };
-        let host = placement::choose(&query, hosts, &self.recent, random())?;
+        let query = PlacementQuery { type_name, requires: &requires, on, near, own: *own, not };
+        let host = placement::choose(&query, hosts, &self.recent, random())
+            .map_err(|none| self.no_host(spec, &none, hosts, processes))?;
         self.recent.placed(host.node, host.load_version);
         Ok(host.node)
+    }
+
+    /// Explains why no host was found, with the most specific cause that this host knows.
+    fn no_host(&self, spec: &Spec, none: &NoHost, hosts: &[HostView], processes: &ProcessTable) -> Refusal {
+        let type_name = &spec.type_name;
+        if let Some(why) = processes.refused_build(|_, name| name == &**type_name) {
+            return Refusal::new(Reason::NoHost, format!("the build on {} is refused: {why}", self.host_name));
+        }
+        if processes.reviews_type(type_name) {
+            return Refusal::new(
+                Reason::NoHost,
+                format!("the stored states of {type_name} are still being reviewed. See `odeon health`"),
+            );
+        }
+        let known =
+            hosts.iter().any(|host| host.types.contains(type_name)) || processes.types.policy(type_name).is_some();
+        if known {
+            return none.clone().into();
+        }
+        let text = format!(
+            "no worker on any host runs the type {type_name}. Check the name with `odeon types`, or deploy a worker \
+             that lists it in `worker![..]`"
+        );
+        Refusal::new(Reason::NoSuchType, text)
     }
 
     /// Forgets the placements on all other hosts than these.
@@ -121,6 +165,7 @@ fn host_wait(spec: &Spec) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::processes::testing::{PROCESS, UNIT, add_worker};
     use odeon_cluster::names::by_key;
     use tokio::time::advance;
 
@@ -133,7 +178,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_creation_waits_only_for_the_part_of_its_timeout_beyond_the_default() {
-        let (placer, patient) = (Placer::<()>::default(), wish(TELL_WAIT * 3));
+        let (placer, patient) = (Placer::<()>::new("h1".into()), wish(TELL_WAIT * 3));
         assert!(!placer.may_wait(&wish(TELL_WAIT)) && placer.may_wait(&patient));
         advance(TELL_WAIT * 2).await;
         assert!(!placer.may_wait(&patient));
@@ -142,7 +187,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_creations_are_limited_and_try_every_host_again() {
-        let mut placer = Placer::default();
+        let mut placer = Placer::new("h1".into());
         (0..CREATIONS_WAITING_MAX).for_each(|_| placer.wait(wish(TELL_WAIT * 2), ()));
         assert!(!placer.may_wait(&wish(TELL_WAIT * 2)));
         assert!(placer.take_waiting().iter().all(|(wish, ())| wish.not.is_empty()));
@@ -151,12 +196,30 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn using_the_cached_hosts_does_not_renew_them() {
-        let mut placer = Placer::<()>::default();
+        let mut placer = Placer::<()>::new("h1".into());
         placer.keep_hosts(CachedHosts::new(Vec::new()));
         advance(HOSTS_AGE / 2).await;
         let cached = placer.take_hosts().unwrap();
         placer.keep_hosts(cached);
         advance(HOSTS_AGE / 2).await;
         assert!(placer.take_hosts().is_none());
+    }
+
+    #[test]
+    fn a_refusal_distinguishes_an_unknown_type_from_one_under_review() {
+        let (mut placer, mut processes) = (Placer::<()>::new("h1".into()), ProcessTable::default());
+        assert_eq!(placer.choose(&wish(TELL_WAIT), &[], &processes).unwrap_err().reason, Reason::NoSuchType);
+        add_worker(&mut processes, UNIT, PROCESS, &["t"]);
+        processes.gate.hold(PROCESS);
+        assert!(placer.choose(&wish(TELL_WAIT), &[], &processes).unwrap_err().text.contains("still being reviewed"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_creation_waits_briefly_for_news_of_other_hosts() {
+        let hosts = [1, 2].map(|node| HostView { node: NodeId(node), liveness: Liveness::Up, ..HostView::default() });
+        let (wish, processes) = (wish(TELL_WAIT), ProcessTable::default());
+        assert!(wish.may_learn(NodeId(1), &hosts, &processes) && !wish.may_learn(NodeId(1), &hosts[..1], &processes));
+        advance(FACTS_WAIT).await;
+        assert!(!wish.may_learn(NodeId(1), &hosts, &processes));
     }
 }
