@@ -125,7 +125,7 @@ impl Controller {
     fn start_unnamed(&mut self, spec: &Spec, policy: Policy, worker: WorkerId) -> Result<Placement, Refusal> {
         // Check again, because starting a dedicated process may have taken a while.
         self.capabilities.check(spec, &self.processes.types, &self.parts.config)?;
-        if self.is_dead(spec.parent.node, spec.parent.boot) {
+        if self.watched.is_dead(spec.parent.node, spec.parent.boot) {
             return Err(Refusal::new(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
         }
         let serial = self
@@ -167,7 +167,7 @@ impl Controller {
             type_name: record.type_name.clone(),
         });
         if let Some(name) = &record.name {
-            self.watched.news(name);
+            self.watched.scan.mark(name);
         }
         self.records.insert(serial, record);
         self.parts.metrics.records.set(self.records.len() as u64);

@@ -147,7 +147,7 @@ impl Controller {
             self.on_name(NameEvent::StartFailed { name: name.clone(), epoch: record.epoch, why });
             return self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
         }
-        if self.names_are_lost() && (cause == ExitCause::Killed || record.stops == StopCause::No) {
+        if self.watched.names_are_lost && (cause == ExitCause::Killed || record.stops == StopCause::No) {
             // It was stopped because the lease was lost, so it restarts under its name on any host.
             return self.name_again(&record, RestartCause::Order);
         }

@@ -47,7 +47,7 @@ impl Controller {
             self.losses.0.remove(&to);
             return;
         };
-        if dead || self.is_dead(to, boot) {
+        if dead || self.watched.is_dead(to, boot) {
             return;
         }
         let batch = self.losses.0.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));

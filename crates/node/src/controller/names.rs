@@ -1,6 +1,9 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest, troupes::TroupeEvent};
+use super::{
+    ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest, troupes::TroupeEvent,
+    watch::is_alone,
+};
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
@@ -185,10 +188,10 @@ impl Controller {
             }
             NameAction::Reply { reply, outcome } => reply(outcome),
             NameAction::Resolved { name, place, epoch } => {
-                self.watched.news(&name);
+                self.watched.scan.mark(&name);
                 let former = self.parts.router.resolved(&name, NamePlace { place, epoch });
                 if let Some(former) = former.filter(|former| !self.here.contains(former.place)) {
-                    self.watched.replaced(&name, former);
+                    self.watched.scan.replaced(&name, former);
                 }
             }
             NameAction::Unresolved { name, epoch } => self.parts.router.unresolved(&name, epoch),
@@ -198,7 +201,7 @@ impl Controller {
             NameAction::DropSignals { name } => self.parts.router.drop_signals(&name),
             NameAction::Hold { name, epoch, serial } => self.parts.router.stopping(&name, epoch, serial),
             NameAction::Resize { serial, size } => self.on_troupe(TroupeEvent::Resize { serial, size }),
-            NameAction::LookAgain { name } => self.watched.news(&name),
+            NameAction::LookAgain { name } => self.watched.scan.mark(&name),
         }
     }
 
@@ -295,7 +298,7 @@ impl names::NameContext for Controller {
     }
 
     fn is_over(&self, place: Direct) -> bool {
-        self.is_dead(place.node, place.boot)
+        self.watched.is_dead(place.node, place.boot)
     }
 
     fn has_archive(&self) -> bool {
@@ -362,11 +365,10 @@ impl names::NameContext for Controller {
     }
 
     fn is_fenced(&self) -> bool {
-        self.names_are_lost()
+        self.watched.names_are_lost
     }
 
     fn is_alone(&self) -> bool {
-        let lease = *self.parts.convention.lease().borrow();
-        lease.lost || lease.pause_at <= odeon_sys::clock::now()
+        is_alone(&self.parts.convention)
     }
 }

@@ -1,6 +1,6 @@
 //! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
 
-use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges};
+use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges, watch::is_alone};
 use crate::{
     host_query::HostQuery,
     observe::{
@@ -11,7 +11,7 @@ use crate::{
     },
     questions::WorkerQuestions,
 };
-use odeon_cluster::names::NameContext;
+
 use odeon_protocol::{
     Direct, Reason, WorkerId,
     activity::Activity,
@@ -185,7 +185,7 @@ impl Controller {
         }
         // This records when each problem begins.
         drop((self.own_problems(), self.membership_problems()));
-        let now = ClusterView::of(&self.parts.convention, !self.is_alone());
+        let now = ClusterView::of(&self.parts.convention, !is_alone(&self.parts.convention));
         let events = self.observing.view.get_or_insert_with(|| now.clone()).advance(now);
         events.into_iter().for_each(|event| self.parts.event_log.record(event));
     }

@@ -133,7 +133,7 @@ impl Controller {
                 done(reply);
             }
             PeerRequest::Topics(changes) => {
-                if !self.is_dead(from, changes.boot) {
+                if !self.watched.is_dead(from, changes.boot) {
                     self.parts.router.topics(|table| table.apply(from, &changes));
                 }
                 done(reply);

@@ -1,11 +1,10 @@
 //! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and reports them for `odeon rebalance`.
 
-use super::{ActorRecord, Controller, StopCause, admin::AdminReply};
+use super::{ActorRecord, Controller, StopCause, admin::AdminReply, watch::is_alone};
 use crate::questions::WorkerQuestions;
 use odeon_cluster::{
     HostView, Liveness,
     evacuation::{MoveKind, MovePlan},
-    names::NameContext,
     placement::PlacementQuery,
     rebalance::{Candidate, HostShare, Rebalancer, Survey, has_surplus},
 };
@@ -57,7 +56,7 @@ fn pause_reason(controller: &Controller) -> Option<&'static str> {
         .directory(|directory| directory.deployments().values().any(|record| record.rollout.is_some()));
     let reasons = [
         (controller.evacuation.is_draining(), "it is draining"),
-        (controller.is_alone() || controller.names_are_lost(), "it has no lease"),
+        (is_alone(&controller.parts.convention) || controller.watched.names_are_lost, "it has no lease"),
         (is_rolling_out, "a rollout is in progress"),
     ];
     reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))

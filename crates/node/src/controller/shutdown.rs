@@ -1,11 +1,10 @@
 //! Carries out the steps of a [`Shutdown`], which `odeon leave` also begins.
 
-use super::{Controller, admin::AdminReply};
+use super::{Controller, admin::AdminReply, watch::is_alone};
 use crate::operator::Removal;
 use odeon_cluster::{
     Liveness,
     evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},
-    names::NameContext,
 };
 use odeon_protocol::{Reason, control::Refusal, limits::STOP_GRACE};
 use odeon_sys::clock::now;
@@ -35,7 +34,10 @@ impl Controller {
         if self.evacuation.shutdown.replace(shutdown).is_none() {
             self.publish_facts();
         }
-        let may_move = !self.stopping && shutdown.may_move(now()) && self.watched.over.is_none() && !self.is_alone();
+        let may_move = !self.stopping
+            && shutdown.may_move(now())
+            && self.watched.over.is_none()
+            && !is_alone(&self.parts.convention);
         if may_move && self.evacuation.moves.awaited() == 0 {
             let movable = self.records.named().filter(|(_, record)| record.is_movable(&self.processes.workers));
             let serials: Vec<_> = movable.map(|(serial, _)| *serial).collect();
@@ -64,7 +66,7 @@ impl Controller {
         let keeps_a_replica = convention.directory(|directory| directory.state_copies().now.contains(&self.here.node));
         let has_moved = self.evacuation.moves.finished() > 0;
         let neighbours = Neighbours {
-            need_this_host: !others.is_empty() && !self.is_alone() && (has_moved || keeps_a_replica),
+            need_this_host: !others.is_empty() && !is_alone(&self.parts.convention) && (has_moved || keeps_a_replica),
             are_saving: others.iter().any(|host| host.draining && host.types.is_empty() && host.load.workers > 0),
             await_frames: convention.queued() > 0,
         };

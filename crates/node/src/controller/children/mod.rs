@@ -50,7 +50,7 @@ impl Controller {
         if self.children.creations.has_ended(parent, &child) {
             return;
         }
-        if self.is_dead(place.node, place.boot) {
+        if self.watched.is_dead(place.node, place.boot) {
             return self.tell_end(parent, child, ExitCause::HostLost);
         }
         self.children.add(parent, child, place);
@@ -73,7 +73,7 @@ impl Controller {
 
     /// Notifies a local or remote parent that a child on this host has exited.
     pub(super) fn child_exited(&mut self, parent: Direct, child: Address, cause: ExitCause) {
-        if parent.is_none() || self.is_dead(parent.node, parent.boot) {
+        if parent.is_none() || self.watched.is_dead(parent.node, parent.boot) {
             return;
         }
         if self.here.contains(parent) {
@@ -114,7 +114,7 @@ impl Controller {
 
     /// Handles another agent incarnation's exit notifications for children of local actors.
     pub(super) fn take_ends(&mut self, from: Incarnation, of: Boot, first: u64, ends: Vec<ChildEnd>) {
-        if self.is_dead(from.0, from.1) || of != self.here.boot {
+        if self.watched.is_dead(from.0, from.1) || of != self.here.boot {
             return;
         }
         for ChildEnd { parent, child, cause } in self.children.accept(from, first, ends) {

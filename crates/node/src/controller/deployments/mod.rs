@@ -7,7 +7,7 @@ mod units;
 pub(super) use gate::GATE_REQUEST;
 pub(super) use units::Service;
 
-use super::{ActorRecord, Controller, Parts, enqueue};
+use super::{ActorRecord, Controller, Parts, enqueue, watch::is_alone};
 use crate::{
     builds::Fetches,
     controller::event::ControllerEvent,
@@ -22,7 +22,6 @@ use crate::{
 use odeon_cluster::{
     directory::{Command, Directory, Role},
     evacuation::BLOCKED_AFTER,
-    names::NameContext,
     rollout::{DeployDuty, Failure, HostRollout, RolloutEvent},
 };
 use odeon_protocol::{
@@ -248,7 +247,7 @@ impl Controller {
             let review = review.lock();
             report[PLANS][name] = json!(review.plan);
             let Some(mut status) = rollout.status(|build| self.deployments.fetches.get(build)) else { continue };
-            if self.is_alone() && status.state != "stopping" {
+            if is_alone(&self.parts.convention) && status.state != "stopping" {
                 (status.state, status.detail) =
                     ("waiting", "waiting for a quorum of voters. See `odeon hosts`".to_owned());
             } else if let Some(detail) = self.blocked_retirement(name, rollout) {

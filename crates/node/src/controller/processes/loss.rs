@@ -133,7 +133,7 @@ impl Controller {
         }
         self.troupes.named().into_iter().for_each(|serial| self.on_troupe(TroupeEvent::LeaseLost(serial)));
         self.later(END_WAIT, |controller| {
-            if controller.names_are_lost() {
+            if controller.watched.names_are_lost {
                 let workers = controller.records.workers_with_names();
                 controller.kill_workers(
                     workers,

@@ -61,7 +61,7 @@ impl Controller {
         let why = match answer {
             Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => why,
             Ok(other) => unexpected(&other),
-            Err(error) if self.is_dead(troupe.node, troupe.boot) => error.into(),
+            Err(error) if self.watched.is_dead(troupe.node, troupe.boot) => error.into(),
             Err(_) if !known.is_empty() => return router.troupe(troupe, &known, true),
             Err(error) => {
                 let why = Refusal::from(error);
@@ -87,7 +87,7 @@ impl Controller {
             CALL_WAIT,
             Box::new(move |controller, answer| {
                 let is_host = controller.parts.convention.directory(|all| all.member(troupe.node).is_some());
-                if answer.is_err() && is_host && !controller.is_dead(troupe.node, troupe.boot) {
+                if answer.is_err() && is_host && !controller.watched.is_dead(troupe.node, troupe.boot) {
                     controller.later(RETRY_DELAY, move |controller| controller.end_troupe(troupe, kill));
                 }
             }),
@@ -102,7 +102,7 @@ impl Controller {
         }
         let convention = self.parts.convention.clone();
         let level = convention.directory(|directory| directory.member(troupe.node).map(|host| host.level));
-        match level.filter(|_| !self.is_dead(troupe.node, troupe.boot)) {
+        match level.filter(|_| !self.watched.is_dead(troupe.node, troupe.boot)) {
             None => reply(Err(no_such_troupe(troupe))),
             Some(..LIVE_LEVEL) => {
                 let text =

@@ -1,60 +1,81 @@
 //! Compares the local state with each new version of the name directory.
 
 use super::{
-    WatchedChange,
+    Watched, WatchedChange,
     incarnations::{HostLife, LifeChange},
+    scan::{AddressState, KnownAddress},
 };
 use crate::controller::{ActorRecord, Controller};
 use odeon_cluster::{
     directory::{Directory, NameState},
     names::NameEvent,
 };
-use odeon_convention::{Changed, NameSet};
+use odeon_convention::{Changed, ConventionHandle, NameSet};
 use odeon_protocol::{Boot, Direct, NodeId, Reason, Serial, control::Signal};
-use odeon_router::{NamePlace, Why};
+use odeon_router::Why;
 use std::{collections::BTreeSet, sync::Arc};
 use tracing::{info, warn};
 
 /// How many names are compared with the name directory while its lock is held.
-const LOOKED_AT_ONCE: usize = 1 << 10;
-/// How many names each pass checks during a full scan.
-const OF_ALL: usize = 4 << 10;
+const COMPARED_AT_ONCE: usize = 1 << 10;
+
 /// The maximum number of lost addresses in one notification to processes.
 const LOST_AT_ONCE: usize = 4 << 10;
+
+/// Compares each item with the name directory. This is done in chunks, so that writers are blocked only briefly.
+fn compare_each<T, F>(
+    convention: &ConventionHandle,
+    items: &[T],
+    compare: impl Fn(&Directory, &T) -> Option<F>,
+) -> Vec<F> {
+    let compare_chunk = |chunk: &[T]| -> Vec<F> {
+        convention.directory(|directory| chunk.iter().filter_map(|item| compare(directory, item)).collect())
+    };
+    items.chunks(COMPARED_AT_ONCE).flat_map(compare_chunk).collect()
+}
+
+/// Compares an address with the name directory. `lost` holds the hosts that have lost their names.
+fn state_of(directory: &Directory, lost: &BTreeSet<NodeId>, (name, known): &KnownAddress) -> AddressState {
+    let record = directory.name(name);
+    let is_over = match record {
+        Some(record) if record.epoch == known.epoch => record.holder != Some(known.place),
+        Some(record) => record.epoch > known.epoch,
+        None => directory.epoch() >= known.epoch,
+    };
+    let is_lost = lost.contains(&known.place.node) || record.is_some_and(|record| record.state == NameState::Unplaced);
+    match (is_over, is_lost) {
+        (false, _) => AddressState::Current,
+        (true, false) => AddressState::Outdated,
+        (true, true) => AddressState::Lost,
+    }
+}
 
 impl Controller {
     /// Compares the local state with this agent's view of the name directory, which may lag behind it. Only the names that have changed on
     /// either side are compared.
     pub(super) fn compare_with_directory(&mut self) {
-        self.watched.dirty = false;
         self.look_for_dead_hosts();
         self.topics.reconcile();
         self.reconcile_deployments();
-        let (names, lost) = self.names_to_look_at();
+        let (names, lost) = self.names_to_compare();
         if !lost.is_empty() {
             self.on_name(NameEvent::HostsLost);
         }
-        let known = self.parts.router.names(&names);
-        let look = |directory: &Directory, (name, known): &(Arc<str>, NamePlace)| {
-            let record = directory.name(name);
-            let is_over = match record {
-                Some(record) if record.epoch == known.epoch => record.holder != Some(known.place),
-                Some(record) => record.epoch > known.epoch,
-                None => directory.epoch() >= known.epoch,
-            };
-            let is_lost =
-                lost.contains(&known.place.node) || record.is_some_and(|record| record.state == NameState::Unplaced);
-            is_over.then(|| (name.clone(), *known, is_lost))
+        let states_of = |addresses: &[KnownAddress]| {
+            compare_each(&self.parts.convention, addresses, |directory, address| {
+                Some(state_of(directory, &lost, address))
+            })
         };
-        let over = self.look_at_each(&known, look);
-        let (held, over): (Vec<_>, Vec<_>) = over
-            .into_iter()
-            .partition(|(name, known, _)| self.here.contains(known.place) && self.names.held(name).is_some());
+        let known = self.parts.router.names(&names);
+        let states = states_of(&known);
+        let over = known.into_iter().zip(states).filter(|(_, state)| *state != AddressState::Current);
+        let (held, over): (Vec<_>, Vec<_>) =
+            over.partition(|((name, known), _)| self.here.contains(known.place) && self.names.held(name).is_some());
         // This host's own state takes precedence for the names that it holds. See `end_fenced`.
-        held.iter().for_each(|(name, ..)| self.watched.news(name));
+        held.iter().for_each(|((name, _), _)| self.watched.scan.mark(name));
         // Do this before the addresses are forgotten, because messages that were sent there by name alone are lost too.
-        let mut places = self.replaced_and_lost(look);
-        places.extend(over.iter().filter(|(.., is_lost)| *is_lost).map(|(_, known, _)| known.place));
+        let mut places = self.watched.scan.take_lost(states_of);
+        places.extend(over.iter().filter(|(_, state)| *state == AddressState::Lost).map(|((_, known), _)| known.place));
         let why = Why {
             reason: Reason::Unreachable,
             text: "the message was lost, because the actor's host stopped responding".into(),
@@ -63,72 +84,39 @@ impl Controller {
         for some in places.chunks(LOST_AT_ONCE) {
             self.parts.router.places_lost(&some.iter().copied().collect(), &why);
         }
-        over.iter().for_each(|(name, known, _)| self.parts.router.unresolved(name, known.epoch));
+        over.iter().for_each(|((name, known), _)| self.parts.router.unresolved(name, known.epoch));
         self.end_fenced(&names);
         self.on_name(NameEvent::News { names: names.into_iter().collect() });
-        if self.watched.again || !self.watched.rest.is_empty() {
+        if self.watched.scan.is_unfinished() {
             self.on_change(WatchedChange::Directory);
         }
     }
 
-    /// Returns the replaced addresses that were lost. The router already knows the new addresses of their names.
-    fn replaced_and_lost(
-        &mut self,
-        look: impl Fn(&Directory, &(Arc<str>, NamePlace)) -> Option<(Arc<str>, NamePlace, bool)>,
-    ) -> Vec<Direct> {
-        let (replaced, mut lost) = (std::mem::take(&mut self.watched.replaced), Vec::new());
-        let over = self.look_at_each(&replaced, |directory, one| Some(look(directory, one)));
-        for (one, over) in replaced.into_iter().zip(over) {
-            match over {
-                Some((_, former, true)) => lost.push(former.place),
-                Some(_) => {}
-                None => self.watched.replaced.push(one),
-            }
-        }
-        lost
-    }
-
-    /// Compares each item with the name directory. This is done in chunks, so that writers are blocked only briefly.
-    pub(in crate::controller) fn look_at_each<T, F>(
-        &self,
-        these: &[T],
-        look: impl Fn(&Directory, &T) -> Option<F>,
-    ) -> Vec<F> {
-        let some = |some: &[T]| -> Vec<F> {
-            self.parts.convention.directory(|directory| some.iter().filter_map(|one| look(directory, one)).collect())
-        };
-        these.chunks(LOOKED_AT_ONCE).flat_map(some).collect()
-    }
-
-    /// Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally or in the name
-    /// directory, and those on these hosts. A full scan is spread over several passes, because a million names take seconds.
-    fn names_to_look_at(&mut self) -> (NameSet, BTreeSet<NodeId>) {
-        let (version, changed) = self.parts.convention.changed_after(self.watched.looked_at);
+    /// Begins a pass. Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally or in
+    /// the name directory, those on these hosts, and a part of the full scan.
+    fn names_to_compare(&mut self) -> (NameSet, BTreeSet<NodeId>) {
+        let (convention, router, me) = (&self.parts.convention, &self.parts.router, self.here.node);
+        let Watched { scan, incarnations, .. } = &mut self.watched;
+        let (version, changed) = convention.changed_after(scan.version);
         // Read the leases after the changes, so that no loss that these changes reflect is missed.
-        let mut lost = self.parts.convention.directory(|directory| {
-            self.watched.incarnations.lost_leases(directory.members().filter(|member| member.node != self.here.node))
-        });
-        self.watched.looked_at = version;
-        let news = self.watched.news.replace(NameSet::default());
-        self.watched.again |= changed.is_none() || news.is_none();
-        if self.watched.rest.is_empty() && std::mem::take(&mut self.watched.again) {
-            self.watched.rest = self.parts.router.names_where(|_| true);
-            self.watched.rest.extend(self.records.named().filter_map(|(_, record)| record.name.clone()));
-            let unheld: Vec<_> = self.parts.convention.directory(|directory| {
-                let mine = directory.names_of(self.here.node).map(|record| &record.name);
-                mine.filter(|name| self.names.held(name).is_none()).cloned().collect()
+        let mut lost = convention
+            .directory(|directory| incarnations.lost_leases(directory.members().filter(|member| member.node != me)));
+        scan.version = version;
+        let (changed, unplaced) = changed.map(|Changed { names, unplaced }| (names, unplaced)).unzip();
+        let mut names = scan.begin_pass(changed, || {
+            let mut all = router.names_where(|_| true);
+            all.extend(self.records.named().filter_map(|(_, record)| record.name.clone()));
+            convention.directory(|directory| {
+                let mine = directory.names_of(me).map(|record| &record.name);
+                all.extend(mine.filter(|name| self.names.held(name).is_none()).cloned());
             });
-            self.watched.rest.extend(unheld);
-        }
-        let Changed { mut names, mut unplaced } = changed.unwrap_or_default();
-        unplaced.remove(&self.here.node);
-        lost.append(&mut unplaced);
-        names.extend(news.unwrap_or_default());
+            all
+        });
+        lost.extend(unplaced.into_iter().flatten().filter(|node| *node != me));
         if !lost.is_empty() {
-            names.extend(self.parts.router.names_where(|known| lost.contains(&known.place.node)));
+            names.extend(router.names_where(|known| lost.contains(&known.place.node)));
         }
-        let left = self.watched.rest.len().saturating_sub(OF_ALL);
-        names.extend(self.watched.rest.drain(left..));
+        scan.continue_full_scan(&mut names);
         (names, lost)
     }
 
@@ -138,14 +126,18 @@ impl Controller {
         let me = self.here.node;
         let epoch_of = |(serial, record): (&Serial, &ActorRecord)| Some((*serial, record.name.clone()?, record.epoch));
         let here: Vec<_> = names.iter().flat_map(|name| self.records.of_name(name)).filter_map(epoch_of).collect();
-        let fenced = self.look_at_each(&here, |directory, (serial, name, epoch): &(Serial, Arc<str>, u64)| {
-            let newer = directory.name(name)?;
-            (newer.epoch > *epoch && newer.host != me).then(|| (*serial, newer.name.clone()))
-        });
+        let fenced = compare_each(
+            &self.parts.convention,
+            &here,
+            |directory, (serial, name, epoch): &(Serial, Arc<str>, u64)| {
+                let newer = directory.name(name)?;
+                (newer.epoch > *epoch && newer.host != me).then(|| (*serial, newer.name.clone()))
+            },
+        );
         for (serial, name) in fenced {
             warn!(name = &*name, "killing an actor because a newer instance runs on another host");
             self.signal(serial, &Signal::Kill);
-            self.watched.news(&name);
+            self.watched.scan.mark(&name);
         }
     }
 

@@ -2,14 +2,15 @@
 
 mod directory;
 mod incarnations;
+mod scan;
 
 use super::Controller;
 use incarnations::Incarnations;
 use odeon_cluster::lease::TIMING;
-use odeon_convention::{BootEnd, ConventionHandle, Lease, NameSet};
+use odeon_convention::{BootEnd, ConventionHandle, Lease};
 use odeon_protocol::{Boot, NodeId, Time, WorkerId, control::FromAgent};
-use odeon_router::NamePlace;
-use std::{future::pending, sync::Arc, time::Duration};
+use scan::NameScan;
+use std::{future::pending, time::Duration};
 use tokio::{sync::watch, time};
 use tracing::{error, info};
 
@@ -19,27 +20,14 @@ const GATHER: Duration = Duration::from_millis(20);
 const PAUSE_REPORT_WAIT: Duration = Duration::from_millis(20);
 /// Replaces `PAUSE_REPORT_WAIT` if other hosts may already hold the names, because the machine and its workers may have been suspended.
 const LATE_PAUSE_REPORT_WAIT: Duration = Duration::from_millis(400);
-/// The maximum number of names that are remembered for the next pass. Beyond that, all names are scanned.
-const NEWS_MAX: usize = 16 << 10;
 
 /// What the controller watches.
 pub(super) struct Watched {
     receivers: Option<Receivers>,
-    /// Whether a pass over the name directory is scheduled.
-    dirty: bool,
-    /// The name directory's version at the last pass.
-    looked_at: u64,
-    /// The names with new information since the last pass, or `None` if all names have to be scanned.
-    news: Option<NameSet>,
-    /// Remote addresses that were replaced, each with its name. They are kept until the local view of the name directory agrees.
-    replaced: Vec<(Arc<str>, NamePlace)>,
-    /// The names that remain in the current full scan.
-    rest: Vec<Arc<str>>,
-    /// Whether another full scan is needed after the current one.
-    again: bool,
+    pub(super) scan: NameScan,
     incarnations: Incarnations,
     /// Whether this host has lost its names and is still stopping their actors.
-    lost: bool,
+    pub(super) names_are_lost: bool,
     /// Why this incarnation has to end.
     pub(super) over: Option<BootEnd>,
 }
@@ -80,38 +68,28 @@ impl Watched {
         let receivers = Receivers { directory, lease, over, hosts, reported, ended: None };
         Self {
             receivers: Some(receivers),
-            dirty: false,
-            looked_at: 0,
-            news: None,
-            replaced: Vec::new(),
-            rest: Vec::new(),
-            again: false,
+            scan: NameScan::default(),
             incarnations: Incarnations::default(),
-            lost: false,
+            names_are_lost: false,
             over: None,
         }
     }
 
-    /// Marks a name to be compared with the name directory in the next pass.
-    pub(super) fn news(&mut self, name: &Arc<str>) {
-        if let Some(news) = &mut self.news {
-            news.insert(name.clone());
-        }
-        // The set can grow large if the name directory does not change for a long time. Fall back to a full scan then.
-        self.news.take_if(|news| news.len() > NEWS_MAX);
-    }
-
-    /// Records the former address of a name that has moved. If that address was lost, its senders have not been notified yet.
-    pub(super) fn replaced(&mut self, name: &Arc<str>, former: NamePlace) {
-        if self.replaced.len() < NEWS_MAX {
-            self.replaced.push((name.clone(), former));
-        }
+    /// Returns whether this incarnation of another agent is known to be permanently dead.
+    pub(super) fn is_dead(&self, node: NodeId, boot: Boot) -> bool {
+        self.incarnations.is_dead(node, boot)
     }
 
     pub(super) fn take_receivers(&mut self) -> Receivers {
         // Taken once, by the loop.
         self.receivers.take().expect("the controller loop runs only once")
     }
+}
+
+/// Returns whether no leader has renewed this host's lease recently.
+pub(super) fn is_alone(convention: &ConventionHandle) -> bool {
+    let lease = *convention.lease().borrow();
+    lease.lost || lease.pause_at <= odeon_sys::clock::now()
 }
 
 impl Receivers {
@@ -153,10 +131,10 @@ impl Receivers {
 impl Controller {
     pub(super) fn on_change(&mut self, change: WatchedChange) {
         match change {
-            WatchedChange::Directory if self.watched.dirty => {}
             WatchedChange::Directory => {
-                self.watched.dirty = true;
-                self.later(GATHER, Self::compare_with_directory);
+                if self.watched.scan.schedule() {
+                    self.later(GATHER, Self::compare_with_directory);
+                }
             }
             WatchedChange::Hosts => {
                 self.retry_waiting_creations();
@@ -168,7 +146,7 @@ impl Controller {
                     self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, now));
                 }
                 if lost {
-                    self.watched.lost = true;
+                    self.watched.names_are_lost = true;
                     self.end_named();
                     self.report_names_stopped();
                 }
@@ -213,23 +191,13 @@ impl Controller {
         self.parts.router.control(worker, &message);
     }
 
-    /// Returns whether this host has lost its names and some of their actors are still running.
-    pub(super) fn names_are_lost(&self) -> bool {
-        self.watched.lost
-    }
-
     /// Notifies the cluster layer once no actor runs under a name of the lost lease.
     pub(super) fn report_names_stopped(&mut self) {
-        if self.watched.lost && self.records.named().next().is_none() {
-            self.watched.lost = false;
+        if self.watched.names_are_lost && self.records.named().next().is_none() {
+            self.watched.names_are_lost = false;
             info!("all named actors of the lost lease have stopped");
             self.parts.convention.rested();
         }
-    }
-
-    /// Returns whether this incarnation of another agent is known to be permanently dead.
-    pub(super) fn is_dead(&self, node: NodeId, boot: Boot) -> bool {
-        self.watched.incarnations.is_dead(node, boot)
     }
 
     pub(super) fn on_reachable(&self, node: NodeId, reachable: bool) {
