@@ -27,6 +27,7 @@ mod hosts;
 mod lists;
 mod losses;
 mod moves;
+mod name_host;
 mod names;
 mod observe;
 mod peers;

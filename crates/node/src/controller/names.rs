@@ -1,18 +1,18 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
 use super::{
-    ActorRecord, Controller, CreationReply, Placement, StopCause, placer::HostRequest, troupes::TroupeEvent,
-    watch::is_alone,
+    ActorRecord, Controller, CreationReply, Placement, StopCause, name_host::NameHost, placer::HostRequest,
+    troupes::TroupeEvent,
 };
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Denied, Directory, NameRecord},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
     tiers::archived_record,
 };
-use odeon_convention::{CallError, ProposeError};
+use odeon_convention::{CallError, ConventionHandle, ProposeError};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
-    control::{FromAgent, Placed, Policy, Refusal, Spec},
+    control::{FromAgent, Placed, Refusal},
     level::TIERS_LEVEL,
     limits::EPOCHS_PER_GRANT,
     peer::{PeerReply, PeerRequest},
@@ -64,10 +64,18 @@ impl HostNames {
 impl Controller {
     /// Handles an event that concerns a global name.
     pub(super) fn on_name(&mut self, event: NameEvent<CreationReply>) {
-        // Take the state machine out, because it borrows the controller while it decides.
-        let mut machine = std::mem::take(&mut self.names.machine);
-        let actions = machine.handle(self, odeon_sys::clock::now(), event);
-        self.names.machine = machine;
+        let host = NameHost {
+            here: self.here,
+            config: &self.parts.config,
+            convention: &self.parts.convention,
+            router: &self.parts.router,
+            capabilities: &self.capabilities,
+            processes: &self.processes,
+            records: &self.records,
+            watched: &self.watched,
+            is_stopping: self.stopping,
+        };
+        let actions = self.names.machine.handle(&host, odeon_sys::clock::now(), event);
         self.names.actions.extend(actions);
         if std::mem::replace(&mut self.names.acting, true) {
             return;
@@ -90,17 +98,19 @@ impl Controller {
     }
 
     pub(super) fn on_find(&self, process: WorkerId, request: u64, name: &Arc<str>) {
-        let found = |result| FromAgent::Found { request, result };
+        let reply = |result| self.parts.router.control(process, &FromAgent::Found { request, result });
         if let Some(serial) = self.names.held(name) {
-            let ended = || Refusal::new(Reason::NoSuchActor, "the actor has just exited");
-            let placement = names::NameContext::placement(self, serial).ok_or_else(ended);
-            return self.parts.router.control(process, &found(placement.map(|placement| Some(placement.placed))));
+            let record =
+                self.records.get(&serial).ok_or_else(|| Refusal::new(Reason::NoSuchActor, "the actor has just exited"));
+            return reply(
+                record.map(|record| Some(record.placement(self.here.place(serial), &self.parts.config.name).placed)),
+            );
         }
-        if let Some(record) = names::NameContext::record(self, name) {
-            return self.parts.router.control(process, &found(Ok(Some(self.found(&record)))));
+        if let Some(record) = self.parts.convention.directory(|directory| directory.name(name).cloned()) {
+            return reply(Ok(Some(found(&self.parts.convention, &record))));
         }
         self.read_name(name.clone(), move |controller, read| {
-            let result = read.map(|record| record.map(|record| controller.found(&record)));
+            let result = read.map(|record| record.map(|record| found(&controller.parts.convention, &record)));
             controller.parts.router.control(process, &FromAgent::Found { request, result });
         });
     }
@@ -123,15 +133,6 @@ impl Controller {
             });
             then(controller, record);
         });
-    }
-
-    fn found(&self, record: &NameRecord) -> Placed {
-        let (hint, epoch) = record.holder.map_or((Direct::NONE, 0), |holder| (holder, record.epoch));
-        Placed {
-            address: Address::Named { name: record.name.clone(), starts: false, hint, epoch },
-            created: false,
-            host: self.parts.convention.host_name(record.host),
-        }
     }
 }
 
@@ -274,6 +275,16 @@ impl Controller {
     }
 }
 
+/// Returns the reply to a search that has found this record.
+fn found(convention: &ConventionHandle, record: &NameRecord) -> Placed {
+    let (hint, epoch) = record.holder.map_or((Direct::NONE, 0), |holder| (holder, record.epoch));
+    Placed {
+        address: Address::Named { name: record.name.clone(), starts: false, hint, epoch },
+        created: false,
+        host: convention.host_name(record.host),
+    }
+}
+
 /// Converts another host's reply to a placement request.
 fn placed(host: NodeId, answer: Result<PeerReply, CallError>) -> Result<Placement, Refusal> {
     match answer {
@@ -281,94 +292,5 @@ fn placed(host: NodeId, answer: Result<PeerReply, CallError>) -> Result<Placemen
         Ok(PeerReply::Refused(why)) => Err(why),
         Ok(other) => Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))),
         Err(error) => Err(error.into()),
-    }
-}
-
-impl names::NameContext for Controller {
-    fn node(&self) -> NodeId {
-        self.here.node
-    }
-
-    fn name_of(&self, node: NodeId) -> String {
-        if node == self.here.node { self.parts.config.name.clone() } else { self.parts.convention.host_name(node) }
-    }
-
-    fn is_here(&self, place: Direct) -> bool {
-        self.here.contains(place)
-    }
-
-    fn is_over(&self, place: Direct) -> bool {
-        self.watched.is_dead(place.node, place.boot)
-    }
-
-    fn has_archive(&self) -> bool {
-        self.parts.convention.directory(Directory::has_archive)
-    }
-
-    fn signal_waits(&self, name: &str) -> bool {
-        self.parts.router.signal_waits(name)
-    }
-
-    fn record(&self, name: &str) -> Option<NameRecord> {
-        self.parts.convention.directory(|directory| directory.name(name).cloned())
-    }
-
-    fn holder(&self, name: &str) -> Option<Direct> {
-        self.parts.convention.directory(|directory| directory.name(name)?.holder)
-    }
-
-    fn epoch(&self) -> u64 {
-        self.parts.convention.directory(Directory::epoch)
-    }
-
-    fn placement(&self, serial: Serial) -> Option<Placement> {
-        let (record, place) = (self.records.get(&serial)?, self.here.place(serial));
-        let placed = Placed { address: record.address(place), created: false, host: self.parts.config.name.clone() };
-        Some(Placement { placed, place, epoch: record.epoch })
-    }
-
-    fn type_of(&self, serial: Serial) -> Option<Arc<str>> {
-        self.records.get(&serial).map(|record| record.type_name.clone())
-    }
-
-    fn is_ending(&self, serial: Serial) -> bool {
-        let Some(record) = self.records.get(&serial) else { return true };
-        record.policy.troupe.is_none() && self.parts.router.process_of(self.here.place(serial)).is_none()
-    }
-
-    fn takes_actors(&self, worker: WorkerId) -> bool {
-        self.processes.workers.get(&worker).is_some_and(super::processes::WorkerProcess::takes_actors)
-    }
-
-    fn runs(&self, type_name: &str) -> bool {
-        self.processes.runs_type(type_name)
-    }
-
-    fn awaits(&self, type_name: &str) -> bool {
-        self.processes.awaits_type(type_name)
-    }
-
-    fn fits(&self, spec: &Spec) -> Result<(), Refusal> {
-        self.capabilities.check(spec, &self.processes.types, &self.parts.config)
-    }
-
-    fn policy(&self, spec: &Spec) -> Policy {
-        self.processes.types.policy_of(spec)
-    }
-
-    fn knows_no_policy(&self, spec: &Spec) -> bool {
-        self.processes.types.lacks_policy(spec)
-    }
-
-    fn is_stopping(&self) -> bool {
-        self.stopping
-    }
-
-    fn is_fenced(&self) -> bool {
-        self.watched.names_are_lost
-    }
-
-    fn is_alone(&self) -> bool {
-        is_alone(&self.parts.convention)
     }
 }

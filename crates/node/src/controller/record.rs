@@ -1,6 +1,6 @@
 //! What the controller knows about one actor on this host.
 
-use super::{CreationReply, processes::WorkerProcess};
+use super::{CreationReply, Placement, processes::WorkerProcess};
 use odeon_cluster::{
     directory::Declaration,
     names::{Bid, NameEvent},
@@ -8,7 +8,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Serial, Time, WorkerId,
-    control::{OnStop, Policy, Spec, WireCodec},
+    control::{OnStop, Placed, Policy, Spec, WireCodec},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -86,6 +86,12 @@ impl ActorRecord {
             Some(name) => Address::Named { name: name.clone(), starts: false, hint: place, epoch: self.epoch },
             None => Address::Direct(place),
         }
+    }
+
+    /// Returns the reply to a request that has found this actor at `place`.
+    pub(super) fn placement(&self, place: Direct, host: &str) -> Placement {
+        let placed = Placed { address: self.address(place), created: false, host: host.to_owned() };
+        Placement { placed, place, epoch: self.epoch }
     }
 
     /// Returns what another host needs to start the same actor.
