@@ -1,6 +1,6 @@
 //! Dispatches operator requests. Those that need none of the loop's state go to `operator`. The command line and HTTP use the same JSON.
 
-use super::Controller;
+use super::{Controller, reports::OwnHost};
 use crate::{
     config::WorkerCommand,
     deployments::{operator::Operator, report},
@@ -110,19 +110,23 @@ impl Controller {
         let deployer =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
         match command {
-            OperatorCommand::Status => self.status(true, |status| reply(Ok(json!(status)))),
-            OperatorCommand::Hosts => reply(Ok(json!(self.host_list()))),
-            OperatorCommand::Names => self.answer(reply, self.observer().all_names()),
+            OperatorCommand::Status => self.status(true, Box::new(|status| reply(Ok(json!(status))))),
+            OperatorCommand::Hosts => {
+                reply(Ok(json!(self.reporter.host_rows(OwnHost::new(&self.processes, self.capabilities.effective())))))
+            }
+            OperatorCommand::Names => self.answer(reply, self.reporter.observer().all_names()),
             OperatorCommand::Actors => {
                 let all = self.all_actors();
                 self.answer(reply, async move { Ok(all.await.items) });
             }
             OperatorCommand::List { list, query } => self.list(list, query, reply),
-            OperatorCommand::Stats => self.answer(reply, self.observer().stats()),
-            OperatorCommand::Inspect { target } => self.answer(reply, self.observer().inspect(target)),
-            OperatorCommand::DescribeTypes { name } => self.answer(reply, self.observer().describe_types(name)),
-            OperatorCommand::Logs(query) => self.answer(reply, self.observer().logs(query)),
-            OperatorCommand::Events(query) => self.answer(reply, self.observer().events(query)),
+            OperatorCommand::Stats => self.answer(reply, self.reporter.observer().stats()),
+            OperatorCommand::Inspect { target } => self.answer(reply, self.reporter.observer().inspect(target)),
+            OperatorCommand::DescribeTypes { name } => {
+                self.answer(reply, self.reporter.observer().describe_types(name))
+            }
+            OperatorCommand::Logs(query) => self.answer(reply, self.reporter.observer().logs(query)),
+            OperatorCommand::Events(query) => self.answer(reply, self.reporter.observer().events(query)),
             OperatorCommand::DeadLetters => reply(Ok(json!(self.dead_letters.recent()))),
             OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
             OperatorCommand::Delete { name, force } => {
@@ -143,11 +147,14 @@ impl Controller {
             }
             OperatorCommand::Troupes => reply(Ok(json!(self.troupes.rows()))),
             OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),
-            OperatorCommand::Workers => reply(Ok(json!(self.worker_list()))),
-            OperatorCommand::Types => reply(Ok(json!(self.type_list()))),
+            OperatorCommand::Workers => reply(Ok(json!(self.processes.worker_rows(&self.listeners)))),
+            OperatorCommand::Types => reply(Ok(json!(self.processes.types.rows()))),
             OperatorCommand::Links => reply(Ok(json!(service.link_list()))),
             OperatorCommand::CloseLink { host } => reply(service.close_link(&host).map(|done| json!(done))),
-            OperatorCommand::Health => reply(Ok(json!(self.health()))),
+            OperatorCommand::Health => {
+                let workers = self.parts.registered.borrow().clone();
+                reply(Ok(json!(self.reporter.health(&self.processes, workers))));
+            }
             OperatorCommand::Doctor => self.doctor(reply),
             OperatorCommand::Run { path, args } => reply(self.run_worker(path, args).map(|done| json!(done))),
             OperatorCommand::StopWorker { id, .. } => {

@@ -43,7 +43,7 @@ impl ControllerHandle {
     /// Returns the status with only this host's problems.
     pub(crate) fn local_status(&self) -> Pending<Status> {
         let (reply, result) = oneshot::channel();
-        self.run(move |controller| controller.status(false, |status| drop(reply.send(Ok(status)))));
+        self.run(move |controller| controller.status(false, Box::new(|status| drop(reply.send(Ok(status))))));
         result
     }
 

@@ -33,12 +33,13 @@ mod observe;
 mod peers;
 mod pending_notices;
 mod placer;
-mod problems;
+
 mod processes;
 mod rebalance;
 mod record;
 mod records;
 mod remote;
+mod reports;
 mod shapes;
 mod shutdown;
 mod states;
@@ -153,6 +154,7 @@ pub(crate) struct Controller {
     listings: processes::ActorListings,
     dead_letters: DeadLetterHub,
     observing: observe::Observing,
+    reporter: reports::Reporter,
     watchers: hosts::Watchers,
     watched: watch::Watched,
     /// Held while the disk is being checked.
@@ -194,6 +196,7 @@ impl Controller {
         let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
         let troupes = troupes::Troupes::new(here, parts.config.name.clone());
         let mut controller = Self {
+            reporter: reports::Reporter::new(&parts),
             placer: placer::Placer::new(parts.config.name.clone()),
             topics: HostTopics::new(&parts.convention, &parts.router),
             operator: OperatorService {

@@ -1,11 +1,9 @@
 //! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
 
-use super::{Controller, admin::AdminReply, lists::actor_rows, problems::ProblemAges, watch::is_alone};
+use super::{Controller, admin::AdminReply, lists::actor_rows, reports::OwnHost};
 use crate::{
     host_query::HostQuery,
     observe::{
-        Observer,
-        changes::ClusterView,
         events::event,
         host::{AskedWorker, LocalWorkers, outline},
     },
@@ -26,27 +24,22 @@ use serde_json::json;
 #[derive(Default)]
 pub(super) struct Observing {
     pub(super) questions: WorkerQuestions,
-    pub(super) ages: ProblemAges,
-    /// The cluster as it was at the last tick, once the agent has joined it.
-    view: Option<ClusterView>,
 }
 
 impl Controller {
-    pub(super) fn observer(&self) -> Observer {
-        Observer { convention: self.parts.convention.clone(), states: self.parts.states.clone() }
-    }
-
     /// Answers with a page of a list.
     pub(super) fn list(&mut self, list: ListKind, query: ListQuery, reply: AdminReply) {
         if let Err(why) = query.check(list) {
             return reply(Err(Refusal::new(Reason::Protocol, why)));
         }
-        let observer = self.observer();
+        let observer = self.reporter.observer();
         let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX) && observer.all_hosts_answer();
         match list {
-            ListKind::Hosts => reply(Ok(json!(query.select(self.host_list())))),
+            ListKind::Hosts => reply(Ok(json!(
+                query.select(self.reporter.host_rows(OwnHost::new(&self.processes, self.capabilities.effective())))
+            ))),
             ListKind::Troupes => reply(Ok(json!(query.select(self.troupes.rows())))),
-            ListKind::Types => reply(Ok(json!(query.select(self.type_list())))),
+            ListKind::Types => reply(Ok(json!(query.select(self.processes.types.rows())))),
             ListKind::AllTroupes => self.answer(reply, observer.union::<TroupeRow>(HostQuery::Troupes, query)),
             ListKind::AllTypes => self.answer(reply, observer.union::<TypeRow>(HostQuery::Types, query)),
             ListKind::Names if is_page => self.answer(reply, observer.page_of_names(query)),
@@ -74,10 +67,10 @@ impl Controller {
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
-            HostQuery::Problems => reply(Ok(json!(self.own_problems()))),
+            HostQuery::Problems => reply(Ok(json!(self.reporter.own_problems(&self.processes)))),
             HostQuery::WakeErrors => reply(Ok(json!(self.parts.workflows.wake_errors()))),
             HostQuery::Troupes => reply(Ok(json!(self.troupes.rows()))),
-            HostQuery::Types => reply(Ok(json!(self.type_list()))),
+            HostQuery::Types => reply(Ok(json!(self.processes.types.rows()))),
             HostQuery::Deactivated(mut places) => {
                 places.retain(|place| self.here.contains(*place) && self.processes.deactivated.contains(place.serial));
                 reply(Ok(json!(places)));
@@ -173,20 +166,5 @@ impl Controller {
         for stuck in newly_stuck {
             self.parts.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));
         }
-    }
-
-    /// Records the changes of the cluster since the last tick.
-    pub(super) fn record_changes(&mut self) {
-        if !self.parts.event_log.is_persistent()
-            || self.observing.view.is_none() && !self.parts.convention.is_ready()
-            || self.stopping
-        {
-            return;
-        }
-        // This records when each problem begins.
-        drop((self.own_problems(), self.membership_problems()));
-        let now = ClusterView::of(&self.parts.convention, !is_alone(&self.parts.convention));
-        let events = self.observing.view.get_or_insert_with(|| now.clone()).advance(now);
-        events.into_iter().for_each(|event| self.parts.event_log.record(event));
     }
 }

@@ -1,6 +1,6 @@
 //! The controller's periodic work.
 
-use super::Controller;
+use super::{Controller, reports::OwnHost};
 use odeon_cluster::{Liveness, Load, names::NameEvent};
 
 impl Controller {
@@ -15,7 +15,9 @@ impl Controller {
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
         self.placer.keep_only(&hosts);
         self.log_liveness_changes(&hosts);
-        self.record_changes();
+        if !self.stopping {
+            self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
+        }
         self.processes.sum_messages(&self.parts.metrics);
         *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
         self.reconcile_troupes();

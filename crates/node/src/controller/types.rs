@@ -4,6 +4,7 @@ use crate::workers::{AdmissionError, Build};
 use odeon_cluster::{Requirement, requirement};
 use odeon_protocol::{
     DeadLetter, Reason, WorkerId,
+    api::TypeRow,
     control::{Policy, Refusal, Spec, TypeInfo},
     limits::TYPES_MAX,
 };
@@ -104,6 +105,16 @@ impl Types {
     /// The types that run now.
     pub(super) fn infos(&self) -> Vec<TypeInfo> {
         self.running().map(|(_, known)| known.info.clone()).collect()
+    }
+
+    /// Returns the rows of `odeon types`.
+    pub(super) fn rows(&self) -> Vec<TypeRow> {
+        let rows = self.infos().into_iter().map(|info| TypeRow {
+            type_name: info.name,
+            takes: info.messages.into_iter().map(|message| message.name).collect(),
+            requires: info.policy.requires,
+        });
+        rows.collect()
     }
 
     /// Returns the name of the message with this type id, if a current or former type on this host handles it.

@@ -40,7 +40,7 @@ impl Controller {
     fn run_review(&self, number: u64, is_retry: bool) {
         let Some(build) = self.processes.gate.schema(number) else { return };
         let (file, allow_data_loss) = (self.parts.schemas.clone(), self.parts.config.allow_data_loss);
-        let review = WorkerReview { cluster: self.observer(), file, build, allow_data_loss };
+        let review = WorkerReview { cluster: self.reporter.observer(), file, build, allow_data_loss };
         self.begin(self.parts.stop.clone().run_until_cancelled_owned(review.run()), move |controller, result| {
             let refused = match result.filter(|_| controller.processes.gate.schema(number).is_some()) {
                 None => return,

@@ -7,6 +7,7 @@ mod lists;
 mod loss;
 mod offers;
 mod orders;
+mod rows;
 mod table;
 #[cfg(test)]
 pub(super) mod testing;

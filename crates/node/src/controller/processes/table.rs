@@ -11,7 +11,6 @@ use odeon_protocol::{
     Serial, Time, WorkerId,
     control::{ActorInfo, FromAgent, Hello},
     limits::{ACTORS_LISTED_MAX, BLOCKS_MAX, CLIENTS_MAX},
-    peer::WorkerInfo,
     state::UnsavedStates,
 };
 use odeon_router::RouterHandle;
@@ -179,25 +178,6 @@ impl ProcessTable {
     pub(in crate::controller) fn count_processes(&self, metrics: &Metrics) {
         metrics.workers.set(self.workers.len() as u64);
         metrics.clients.set(self.clients.len() as u64);
-    }
-
-    /// This host's workers.
-    pub(in crate::controller) fn worker_infos(&self, listeners: &Listeners) -> Vec<WorkerInfo> {
-        let infos = self.units.iter().map(|(id, unit)| {
-            let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
-            WorkerInfo {
-                worker: WorkerId(*id),
-                name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
-                pid: unit.pid,
-                actors: worker.map_or(0, |worker| worker.actors),
-                types: worker
-                    .map(|worker| worker.types.iter().map(|info| info.name.clone()).collect())
-                    .unwrap_or_default(),
-                listeners: listeners.of(unit.first),
-                starts: unit.starts,
-            }
-        });
-        infos.collect()
     }
 
     pub(in crate::controller) fn log_serving(&self, open: &Listeners, process: WorkerId) {
