@@ -24,6 +24,7 @@ mod event;
 mod handle;
 mod here;
 mod hosts;
+mod inspector;
 mod lists;
 mod losses;
 mod moves;
@@ -153,7 +154,7 @@ pub(crate) struct Controller {
     losses: losses::Losses,
     listings: processes::ActorListings,
     dead_letters: DeadLetterHub,
-    observing: observe::Observing,
+    inspector: inspector::Inspector,
     reporter: reports::Reporter,
     watchers: hosts::Watchers,
     watched: watch::Watched,
@@ -196,6 +197,7 @@ impl Controller {
         let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
         let troupes = troupes::Troupes::new(here, parts.config.name.clone());
         let mut controller = Self {
+            inspector: inspector::Inspector::new(&parts),
             reporter: reports::Reporter::new(&parts),
             placer: placer::Placer::new(parts.config.name.clone()),
             topics: HostTopics::new(&parts.convention, &parts.router),
@@ -229,7 +231,7 @@ impl Controller {
             children: children::Children::default(),
             losses: losses::Losses::default(),
             listings: processes::ActorListings::default(),
-            observing: observe::Observing::default(),
+
             watchers: hosts::Watchers::default(),
             watched,
             disk: doctor::DiskTurn::default(),
@@ -402,8 +404,8 @@ impl Controller {
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)
             }
-            ToAgent::Activity(json) => self.on_activity(process, &json),
-            ToAgent::QueryAnswer { request, .. } => self.observing.questions.answered(process, request, message),
+            ToAgent::Activity(json) => self.inspector.take_activity(&self.processes, process, &json),
+            ToAgent::QueryAnswer { request, .. } => self.inspector.questions.answered(process, request, message),
             ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),
             ToAgent::Unsubscribe(topic) => self.topics.unsubscribe(process, &topic),
             ToAgent::Hello(_) | ToAgent::Stopped => {}

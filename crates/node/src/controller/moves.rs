@@ -82,7 +82,7 @@ impl Controller {
                     );
                     // A worker of an earlier release does not report this loss itself.
                     if let Some(record) = self.records.get(&serial) {
-                        self.report_lost_changes(&self.processes.unsaved_like(record));
+                        self.inspector.report_lost_changes(&self.processes.unsaved_like(record));
                     }
                     self.signal(serial, &Signal::Kill);
                 }

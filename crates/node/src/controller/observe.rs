@@ -1,30 +1,15 @@
-//! Connects [`crate::observe`] to the controller, which knows this host's workers and sees its events.
+//! Dispatches the operators' requests for lists, and the queries that [`crate::observe`] sends to each host.
 
 use super::{Controller, admin::AdminReply, lists::actor_rows, reports::OwnHost};
-use crate::{
-    host_query::HostQuery,
-    observe::{
-        events::event,
-        host::{AskedWorker, LocalWorkers, outline},
-    },
-    questions::WorkerQuestions,
-};
-
+use crate::host_query::HostQuery;
 use odeon_protocol::{
-    Direct, Reason, WorkerId,
-    activity::Activity,
-    api::{ActorDetail, Event, EventKind, HandlerFailure, ListKind, ListQuery, TroupeRow, TypeRow},
+    Direct, Reason,
+    api::{ActorDetail, ListKind, ListQuery, TroupeRow, TypeRow},
     control::Refusal,
     limits::PAGE_ENTRIES_MAX,
 };
 use odeon_sys::clock::unix_millis;
 use serde_json::json;
-
-/// The controller's part of the state of observation.
-#[derive(Default)]
-pub(super) struct Observing {
-    pub(super) questions: WorkerQuestions,
-}
 
 impl Controller {
     /// Answers with a page of a list.
@@ -76,29 +61,15 @@ impl Controller {
                 reply(Ok(json!(places)));
             }
             HostQuery::Actors(query) => self.select_own_actors(query, reply),
-            HostQuery::DescribeTypes(name) => self.describe_own_types(name, reply),
+            HostQuery::DescribeTypes(name) => {
+                self.answer(reply, self.inspector.describe_types(&self.processes, &self.shapes, name))
+            }
             HostQuery::Inspect { actor, place } => self.inspect_own(&actor, place, reply),
         }
     }
 
-    pub(super) fn local_workers(&self, is_asked: impl Fn(WorkerId) -> bool) -> LocalWorkers {
-        let workers =
-            self.processes.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
-        let workers = workers.map(|(process, worker)| AskedWorker {
-            process: *process,
-            id: self.processes.shown_id(*process),
-            answers: worker.reports_activity,
-        });
-        LocalWorkers {
-            host: self.parts.config.name.clone(),
-            workers: workers.collect(),
-            router: self.parts.router.clone(),
-            questions: self.observing.questions.clone(),
-        }
-    }
-
     fn select_own_actors(&mut self, query: ListQuery, reply: AdminReply) {
-        let local = self.local_workers(|_| true);
+        let local = self.inspector.local_workers(&self.processes, &|_| true);
         if local.workers.iter().all(|worker| worker.answers) {
             return self.answer(reply, async move { Ok(local.actors(query).await) });
         }
@@ -110,61 +81,15 @@ impl Controller {
         );
     }
 
-    fn describe_own_types(&self, name: Option<String>, reply: AdminReply) {
-        let mut infos = self.processes.types.infos();
-        infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
-        let outlines = infos.iter().filter_map(|info| {
-            let process = self.processes.types.workers(&info.name).next()?;
-            let durable = self.processes.workers.get(&process)?.durable.contains(&info.name);
-            Some((process, outline(info, durable, |fingerprint| self.shapes.get(fingerprint))))
-        });
-        let outlines: Vec<_> = outlines.collect();
-        let local = self.local_workers(|process| outlines.iter().any(|(of, _)| *of == process));
-        self.answer(reply, async move { Ok(local.describe(outlines, name).await) });
-    }
-
     fn inspect_own(&self, actor: &str, place: Option<Direct>, reply: AdminReply) {
-        let mut last_failures = self.parts.metrics.activity.lock().failures_of(actor);
-        if let Some((time, error)) = self.parts.workflows.wake_errors().remove(actor) {
-            last_failures.push(HandlerFailure {
-                time,
-                actor: actor.to_owned(),
-                message: "start".to_owned(),
-                error,
-                panicked: false,
-            });
-        }
+        let last_failures = self.inspector.failures_of(actor);
         let Some(place) = place.filter(|place| self.here.contains(*place)) else {
             return reply(Ok(json!(ActorDetail { last_failures, ..ActorDetail::default() })));
         };
         // An actor that a worker has created by itself has no record, so all workers are asked.
         let known = self.records.get(&place.serial).map(|record| record.worker);
-        let local = self.local_workers(|process| known.is_none_or(|known| known == process));
+        let local =
+            self.inspector.local_workers(&self.processes, &|process| known.is_none_or(|known| known == process));
         self.answer(reply, async move { Ok(ActorDetail { last_failures, ..local.inspect(place.serial).await }) });
-    }
-
-    pub(super) fn on_activity(&self, process: WorkerId, json: &str) {
-        let (Ok(mut report), true) =
-            (serde_json::from_str::<Activity>(json), self.processes.workers.contains_key(&process))
-        else {
-            return;
-        };
-        for stuck in report.stuck.iter_mut().flatten() {
-            (stuck.host, stuck.worker) = (self.parts.config.name.clone(), self.processes.shown_id(process).to_string());
-        }
-        self.parts.workflows.suspect(&report);
-        self.report_lost_changes(&report.lost);
-        report.spans.drain(..).for_each(|span| self.parts.tracer.export(span));
-        // One panic of each report is enough to date an incident.
-        if let Some(panic) = report.failures.iter().find(|failure| failure.panicked) {
-            let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
-            self.parts.event_log.record_once(Event { by: Some(panic.message.clone()), ..event });
-        }
-        let warnings = serde_json::from_str(json).unwrap_or_default();
-        self.parts.metrics.activity.lock().add_warnings(process, &warnings);
-        let newly_stuck = self.parts.metrics.activity.lock().add(process, report, unix_millis());
-        for stuck in newly_stuck {
-            self.parts.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));
-        }
     }
 }

@@ -1,12 +1,11 @@
-//! This host's actors whose saves fail: its part of [the check before a planned stop](crate::stops), and the report of a loss.
+//! This host's part of [the check before a planned stop](crate::stops).
 
 use super::{Controller, admin::AdminReply};
 use crate::{
     host_query::{PlannedStop, StopScope},
-    observe::events::event,
     stops::WorkerCheck,
 };
-use odeon_protocol::{Serial, WorkerId, activity::Discard, api::EventKind, state::UnsavedStates};
+use odeon_protocol::{Serial, WorkerId, activity::Discard};
 
 impl Controller {
     /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
@@ -47,7 +46,7 @@ impl Controller {
         }
         let only_type = only.and_then(|serial| self.records.get(&serial)).map(|record| &*record.type_name);
         let reported = self.processes.unsaved_reports(processes, only_type);
-        let workers = self.local_workers(|process| reported.contains_key(&process));
+        let workers = self.inspector.local_workers(&self.processes, &|process| reported.contains_key(&process));
         WorkerCheck { workers, only, discard, holds_replies: None, reported }
     }
 
@@ -55,17 +54,6 @@ impl Controller {
         if !processes.is_empty() {
             let check = self.check_workers(processes, None, Some(discard));
             self.begin(async move { check.run().await }, |_, _| {});
-        }
-    }
-
-    /// Reports actors that have ended with changes that could not be saved.
-    pub(super) fn report_lost_changes(&self, lost: &[UnsavedStates]) {
-        for UnsavedStates { type_name, count, why, .. } in lost {
-            let actors = if *count == 1 { "an actor has".to_owned() } else { format!("{count} actors have") };
-            let host = &self.parts.config.name;
-            let detail = format!("{actors} stopped on {host} and lost the changes since the last save: {why}");
-            tracing::error!(r#type = type_name, "{detail}");
-            self.parts.event_log.record_once(event(EventKind::ChangesLost, type_name, detail));
         }
     }
 }

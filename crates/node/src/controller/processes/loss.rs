@@ -98,7 +98,7 @@ impl Controller {
 
     fn worker_lost(&mut self, process: WorkerId, cause: &ExitCause) {
         let Some(worker) = self.processes.workers.remove(&process) else { return };
-        self.report_lost_changes(&worker.unsaved);
+        self.inspector.report_lost_changes(&worker.unsaved);
         self.processes.gate.release(process);
         self.processes.messages.end(process, (&worker.name, worker.pid), worker.reported_counts);
         self.processes.types.remove(process);

@@ -1,0 +1,134 @@
+//! Asks this host's workers about their actors and types, and records the activity that they report.
+
+use super::{Parts, processes::ProcessTable, shapes::KeptShapes};
+use crate::{
+    observe::{
+        events::{EventLog, event},
+        host::{AskedWorker, LocalWorkers, outline},
+        metrics::Metrics,
+        traces::Tracer,
+    },
+    questions::WorkerQuestions,
+    workflows::Workflows,
+};
+use odeon_protocol::{
+    WorkerId,
+    activity::Activity,
+    api::{Event, EventKind, HandlerFailure, TypeDetail},
+    control::Refusal,
+    state::UnsavedStates,
+};
+use odeon_router::RouterHandle;
+use odeon_sys::clock::unix_millis;
+use std::sync::Arc;
+
+/// See the module documentation.
+pub(super) struct Inspector {
+    host_name: String,
+    router: RouterHandle,
+    workflows: Workflows,
+    metrics: Arc<Metrics>,
+    event_log: EventLog,
+    tracer: Tracer,
+    pub(super) questions: WorkerQuestions,
+}
+
+impl Inspector {
+    pub(super) fn new(parts: &Parts) -> Self {
+        Self {
+            host_name: parts.config.name.clone(),
+            router: parts.router.clone(),
+            workflows: parts.workflows.clone(),
+            metrics: parts.metrics.clone(),
+            event_log: parts.event_log.clone(),
+            tracer: parts.tracer.clone(),
+            questions: WorkerQuestions::default(),
+        }
+    }
+
+    /// Returns the means to ask the selected workers.
+    pub(super) fn local_workers(&self, processes: &ProcessTable, is_asked: &dyn Fn(WorkerId) -> bool) -> LocalWorkers {
+        let workers = processes.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
+        let workers = workers.map(|(process, worker)| AskedWorker {
+            process: *process,
+            id: processes.shown_id(*process),
+            answers: worker.reports_activity,
+        });
+        LocalWorkers {
+            host: self.host_name.clone(),
+            workers: workers.collect(),
+            router: self.router.clone(),
+            questions: self.questions.clone(),
+        }
+    }
+
+    /// Describes the type with this name, or all of this host's types.
+    pub(super) fn describe_types(
+        &self,
+        processes: &ProcessTable,
+        shapes: &KeptShapes,
+        name: Option<String>,
+    ) -> impl Future<Output = Result<Vec<TypeDetail>, Refusal>> + use<> {
+        let mut infos = processes.types.infos();
+        infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
+        let outlines = infos.iter().filter_map(|info| {
+            let process = processes.types.workers(&info.name).next()?;
+            let durable = processes.workers.get(&process)?.durable.contains(&info.name);
+            Some((process, outline(info, durable, |fingerprint| shapes.get(fingerprint))))
+        });
+        let outlines: Vec<_> = outlines.collect();
+        let local = self.local_workers(processes, &|process| outlines.iter().any(|(of, _)| *of == process));
+        async move { Ok(local.describe(outlines, name).await) }
+    }
+
+    /// Returns the recent failures of an actor on this host, including that of its last wake.
+    pub(super) fn failures_of(&self, actor: &str) -> Vec<HandlerFailure> {
+        let mut failures = self.metrics.activity.lock().failures_of(actor);
+        if let Some((time, error)) = self.workflows.wake_errors().remove(actor) {
+            failures.push(HandlerFailure {
+                time,
+                actor: actor.to_owned(),
+                message: "start".to_owned(),
+                error,
+                panicked: false,
+            });
+        }
+        failures
+    }
+
+    /// Takes a worker's periodic report.
+    pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) {
+        let (Ok(mut report), true) = (serde_json::from_str::<Activity>(json), processes.workers.contains_key(&process))
+        else {
+            return;
+        };
+        for stuck in report.stuck.iter_mut().flatten() {
+            (stuck.host, stuck.worker) = (self.host_name.clone(), processes.shown_id(process).to_string());
+        }
+        self.workflows.suspect(&report);
+        self.report_lost_changes(&report.lost);
+        report.spans.drain(..).for_each(|span| self.tracer.export(span));
+        // One panic of each report is enough to date an incident.
+        if let Some(panic) = report.failures.iter().find(|failure| failure.panicked) {
+            let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
+            self.event_log.record_once(Event { by: Some(panic.message.clone()), ..event });
+        }
+        let warnings = serde_json::from_str(json).unwrap_or_default();
+        self.metrics.activity.lock().add_warnings(process, &warnings);
+        let newly_stuck = self.metrics.activity.lock().add(process, report, unix_millis());
+        for stuck in newly_stuck {
+            self.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));
+        }
+    }
+
+    /// Reports actors that have ended with changes that could not be saved.
+    pub(super) fn report_lost_changes(&self, lost: &[UnsavedStates]) {
+        for UnsavedStates { type_name, count, why, .. } in lost {
+            let actors = if *count == 1 { "an actor has".to_owned() } else { format!("{count} actors have") };
+            let host = &self.host_name;
+            let detail = format!("{actors} stopped on {host} and lost the changes since the last save: {why}");
+            tracing::error!(r#type = type_name, "{detail}");
+            self.event_log.record_once(event(EventKind::ChangesLost, type_name, detail));
+        }
+    }
+}
