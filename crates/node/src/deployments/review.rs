@@ -11,10 +11,10 @@ use odeon_cluster::{
     rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
     states::ListedState,
 };
-use odeon_convention::ConventionHandle;
+use odeon_convention::{ConventionHandle, ProposeError};
 use odeon_protocol::{
     WorkerId,
-    control::{FromAgent, ToAgent, TypeInfo},
+    control::{FromAgent, Refusal, ToAgent, TypeInfo},
     deployment::RolloutStage,
     failure_detail::TYPE_OWNED,
     limits::STOP_GRACE,
@@ -25,7 +25,7 @@ use odeon_router::RouterHandle;
 use odeon_store::StateKeeper;
 use odeon_sys::clock::unix_millis;
 use parking_lot::Mutex;
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     task::yield_now,
     time::{Instant, timeout},
@@ -36,6 +36,37 @@ const OLD_WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The scan lets other tasks run after this many names or states.
 const CHECKS_PER_TURN: usize = 256;
+
+/// Why a rollout must not proceed on this host.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReviewError {
+    #[error("the new version's worker has exited")]
+    WorkerExited,
+    #[error("its types are provided by the --worker {}, which also has the type {other}. Deploy a build with all of them", .path.display())]
+    WorkerHasOtherType { path: PathBuf, other: String },
+    #[error("its types are provided by the --worker {}, which is too old to hand them over. Stop that worker first", .0.display())]
+    WorkerTooOld(PathBuf),
+    #[error("the type {0} is provided by a worker inside the agent, which cannot be replaced")]
+    TypeIsEmbedded(String),
+    #[error("the type {name} {TYPE_OWNED}{owner}")]
+    TypeIsOwned { name: String, owner: String },
+    #[error(
+        "the type {name} is provided by a --worker on host {host}, where this version does not run. Stop that worker first \
+         (see `odeon workers`)"
+    )]
+    TypeRunsElsewhere { name: String, host: String },
+    #[error("the new version did not describe its types")]
+    NotDescribed,
+    #[error("the new version did not respond during the compatibility check")]
+    NotCompared,
+    #[error("the stored states cannot be read: {0}. In an emergency, --force skips this check")]
+    StatesUnreadable(Refusal),
+    /// The plan is not acceptable under the operator's terms.
+    #[error("{0}")]
+    PlanRefused(String),
+    #[error(transparent)]
+    NotRecorded(ProposeError),
+}
 
 /// What the latest review of a deployment shows to operators.
 #[derive(Default)]
@@ -75,11 +106,11 @@ pub(crate) struct Review {
 
 impl Review {
     /// Returns the new version's schema, or why the rollout must not proceed.
-    pub(crate) async fn run(self) -> Result<Arc<WorkerSchema>, String> {
+    pub(crate) async fn run(self) -> Result<Arc<WorkerSchema>, ReviewError> {
         *self.state.lock() = ReviewState::default();
         let directory = self.convention.directory(Directory::without_secrets);
         self.check_owners(&directory)?;
-        let new = self.schema(&self.new, STOP_GRACE).await.ok_or("the new version did not describe its types")?;
+        let new = self.schema(&self.new, STOP_GRACE).await.ok_or(ReviewError::NotDescribed)?;
         let mut old = None;
         for worker in &self.old {
             if let Some(schema) = self.schema(worker, OLD_WORKER_TIMEOUT).await {
@@ -126,13 +157,13 @@ impl Review {
         self.state.lock().plan = Some(HostPlan { attempt: self.duty.attempt, items });
         if let Some(why) = plan.refusal(&self.duty.terms, self.duty.no_way_back).or(unsaved) {
             self.wait_for_first_host().await;
-            return Err(new.translate(&why));
+            return Err(ReviewError::PlanRefused(new.translate(&why)));
         }
         let (is_reversible, type_names) = (plan.is_reversible(), new.type_names());
         if directory.running_entry(&self.name).is_some() && !(is_reversible && type_names.is_empty()) {
             let step = RolloutStep::Reviewed { is_reversible, type_names };
             let command = Command::Rollout { name: self.name.clone(), attempt: self.duty.attempt, step };
-            self.convention.propose(command).await.map_err(|error| error.to_string())?;
+            self.convention.propose(command).await.map_err(ReviewError::NotRecorded)?;
         }
         Ok(new)
     }
@@ -162,31 +193,27 @@ impl Review {
     }
 
     /// Checks that no other deployment has the types, and no `--worker` on a host that takes no part in the rollout.
-    fn check_owners(&self, directory: &Directory) -> Result<(), String> {
+    fn check_owners(&self, directory: &Directory) -> Result<(), ReviewError> {
         let record = directory.deployments().get(&self.name).cloned().unwrap_or_default();
         let takes_part = |node| record.rollout.iter().flat_map(|rollout| &rollout.hosts).any(|host| host.node == node);
         let mut hosts = self.convention.hosts();
         hosts.retain(|host| host.liveness == Liveness::Up && !takes_part(host.node));
         for TypeInfo { name, .. } in self.new.types.iter().filter(|info| !record.types.contains_key(&info.name)) {
             if let Some(owner) = directory.owner_of(name).filter(|owner| *owner != self.name) {
-                return Err(format!("the type {name} {TYPE_OWNED}{owner}"));
+                return Err(ReviewError::TypeIsOwned { name: name.clone(), owner: owner.to_owned() });
             }
             if let Some(host) = hosts.iter().find(|host| host.types.contains(&**name)) {
-                return Err(format!(
-                    "the type {name} is provided by a --worker on host {}, where this version does not run. Stop that \
-                     worker first (see `odeon workers`)",
-                    host.name
-                ));
+                return Err(ReviewError::TypeRunsElsewhere { name: name.clone(), host: host.name.clone() });
             }
         }
         Ok(())
     }
 
-    async fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) -> Result<(), String> {
+    async fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) -> Result<(), ReviewError> {
         let mut removed = RemovedTypes::new(directory, &self.name, &self.new.types);
         let (mut after, mut has_more) = (None, removed.needs_states() && !self.duty.terms.force);
         while has_more {
-            let (states, next) = self.states.page(after, false).await.map_err(unreadable)?;
+            let (states, next) = self.states.page(after, false).await.map_err(ReviewError::StatesUnreadable)?;
             states.iter().for_each(|listed| removed.check_state(&listed.save));
             (has_more, after) = (next.is_some(), next);
         }
@@ -194,7 +221,7 @@ impl Review {
         Ok(())
     }
 
-    async fn scan<'a>(&self, directory: &Directory, mut scan: StateScan<'a>) -> Result<StateScan<'a>, String> {
+    async fn scan<'a>(&self, directory: &Directory, mut scan: StateScan<'a>) -> Result<StateScan<'a>, ReviewError> {
         let names: Vec<_> = directory.names().collect();
         for records in names.chunks(CHECKS_PER_TURN) {
             records.iter().for_each(|record| {
@@ -209,7 +236,7 @@ impl Review {
         let total = replicas.iter().map(|replica| replica.states).max();
         let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
         loop {
-            let (states, next) = self.states.page(after, true).await.map_err(unreadable)?;
+            let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
             check_page(&states, |save, state| scan.check_state(&save.name, &save.type_name, state)).await;
             (after, count) = (next, count + states.len() as u64);
             let is_running = |directory: &Directory| {
@@ -228,7 +255,7 @@ impl Review {
         }
     }
 
-    async fn ask_legacy_workers(&self, plan: &mut Plan) -> Result<(), String> {
+    async fn ask_legacy_workers(&self, plan: &mut Plan) -> Result<(), ReviewError> {
         for question in plan.take_questions() {
             let has_type =
                 |worker: &&Reviewed| worker.types.iter().any(|info| *info.name == *question.sample.type_name);
@@ -240,7 +267,7 @@ impl Review {
             match self.ask(reader, within, |request| FromAgent::Compare { request, samples }).await {
                 Some(ToAgent::Compared { unfit, .. }) => unfit.iter().for_each(|why| plan.refused(&question, why)),
                 _ if question.direction == Direction::Forward => {
-                    return Err("the new version did not respond during the compatibility check".to_owned());
+                    return Err(ReviewError::NotCompared);
                 }
                 _ => plan.add(
                     Severity::RollbackCondition,
@@ -285,10 +312,6 @@ pub(super) async fn check_page(page: &[ListedState], mut check: impl FnMut(&Stat
         }
         yield_now().await;
     }
-}
-
-fn unreadable(why: impl Display) -> String {
-    format!("the stored states cannot be read: {why}. In an emergency, --force skips this check")
 }
 
 fn progress(count: u64, total: Option<u64>) -> String {

@@ -18,6 +18,10 @@ use tokio::time::timeout;
 /// A larger state is left to `odeon state show`, because the dashboard asks for it every few seconds.
 const STATE_SHOWN_BYTES: usize = 256 << 10;
 
+#[derive(Debug, thiserror::Error)]
+#[error("host {0} did not respond. See `odeon hosts`")]
+struct SilentHost(String);
+
 impl Observer {
     pub(crate) async fn inspect(self, target: String) -> Result<ActorDetail, Refusal> {
         match target.parse().map_err(|error| Refusal::new(Reason::NoSuchActor, format!("{target}: {error}")))? {
@@ -31,7 +35,7 @@ impl Observer {
                         let text = format!("{target}: no actor with this address was found, but {}", notes.join(". "));
                         Err(Refusal::new(Reason::NoSuchActor, text))
                     }
-                    Err(why) if is_member => Err(Refusal::new(Reason::Unreachable, why)),
+                    Err(why) if is_member => Err(Refusal::new(Reason::Unreachable, why.to_string())),
                     _ => Err(Refusal::new(Reason::NoSuchActor, format!("{target}: no actor has this address"))),
                 }
             }
@@ -39,7 +43,7 @@ impl Observer {
     }
 
     /// Returns the details from the host `node`. The failures are from all hosts, because the actor may have moved.
-    async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, String> {
+    async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, SilentHost> {
         let (query, host) = (HostQuery::Inspect { actor: actor.to_owned(), place }, self.convention.host_name(node));
         let mut parts = self.ask_all::<ActorDetail>(&query).await.given;
         let mut last_failures: Vec<_> =
@@ -48,7 +52,7 @@ impl Observer {
         last_failures.truncate(LISTED);
         match parts.into_iter().find(|(from, _)| *from == host) {
             Some((_, detail)) => Ok(ActorDetail { last_failures, ..detail }),
-            None => Err(format!("host {host} did not respond. See `odeon hosts`")),
+            None => Err(SilentHost(host)),
         }
     }
 
@@ -80,7 +84,7 @@ impl Observer {
         let is_troupe = record.holder.is_some_and(|holder| holder.serial.is_troupe());
         let mut detail = match self.ask_host(record.host, &record.name, record.holder.filter(|_| !is_troupe)).await {
             Ok(detail) => detail,
-            Err(why) => ActorDetail { notes: vec![why], ..ActorDetail::default() },
+            Err(why) => ActorDetail { notes: vec![why.to_string()], ..ActorDetail::default() },
         };
         if detail.address.is_empty() {
             detail.type_name = record.declaration.type_name.to_string();

@@ -30,7 +30,7 @@ mod stats;
 pub(crate) mod traces;
 
 pub use journal::RecentLog;
-pub use traces::OtlpEndpoint;
+pub use traces::{OtlpEndpoint, OtlpEndpointError};
 
 use crate::host_query::HostQuery;
 use odeon_cluster::Liveness;

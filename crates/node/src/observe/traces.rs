@@ -34,16 +34,25 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtlpEndpoint(Uri);
 
+/// Why a string is not an [`OtlpEndpoint`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OtlpEndpointError {
+    /// The URL begins with `https`.
+    #[error("TLS is not supported. Run a collector on this host, and let it forward the spans")]
+    Tls,
+    /// It is not a plain HTTP URL with a host.
+    #[error("expected a URL such as http://127.0.0.1:4318")]
+    Malformed,
+}
+
 impl FromStr for OtlpEndpoint {
-    type Err = String;
+    type Err = OtlpEndpointError;
 
     /// Parses the base URL of a collector, to which the path `/v1/traces` is added.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, OtlpEndpointError> {
         let base = text.trim_end_matches('/').trim_end_matches("/v1/traces");
         match format!("{base}/v1/traces").parse::<Uri>() {
-            Ok(url) if url.scheme_str() == Some("https") => {
-                Err("TLS is not supported. Run a collector on this host, and let it forward the spans".to_owned())
-            }
+            Ok(url) if url.scheme_str() == Some("https") => Err(OtlpEndpointError::Tls),
             Ok(url)
                 if url.scheme_str() == Some("http")
                     && url.query().is_none()
@@ -52,7 +61,7 @@ impl FromStr for OtlpEndpoint {
             {
                 Ok(Self(url))
             }
-            _ => Err("expected a URL such as http://127.0.0.1:4318".to_owned()),
+            _ => Err(OtlpEndpointError::Malformed),
         }
     }
 }

@@ -2,15 +2,13 @@
 
 use super::{
     Service,
+    succession::Succession,
     units::{configured_with, family_of},
 };
 use crate::{
     config::WorkerCommand,
-    controller::{
-        ActorRecord, Controller,
-        processes::{UnitState, WorkerUnit},
-    },
-    deployments::review::{Review, Reviewed},
+    controller::{ActorRecord, Controller, processes::WorkerUnit},
+    deployments::review::{Review, ReviewError},
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
     workflows::Workflows,
 };
@@ -26,7 +24,6 @@ use odeon_protocol::{
     activity::Discard,
     control::{FromAgent, Signal, TypeInfo},
     level::ROLLOUTS_LEVEL,
-    limits::MOVE_WAIT,
     peer::HostOrder,
     rollout::FailureMark,
 };
@@ -188,76 +185,28 @@ impl Controller {
         let review = self.review_of(&name, id, duty);
         self.begin(async move { review?.run().await }, move |controller, reviewed| {
             let Some(unit) = controller.processes.units.get_mut(&id) else { return };
-            unit.schema = reviewed.clone().ok();
+            unit.schema = reviewed.as_ref().ok().cloned();
             // The worker has reported which types are durable before it described them.
             let types = reviewed.and_then(|_| {
                 let worker = unit
                     .worker
                     .and_then(|worker| controller.processes.workers.get(&worker))
-                    .ok_or("the new version's worker has exited")?;
+                    .ok_or(ReviewError::WorkerExited)?;
                 let is_movable =
                     |info: &TypeInfo| info.policy.troupe.is_some() || worker.keeps_or_has_no_state(&info.name);
                 Ok(worker.types.iter().map(|info| (info.name.clone(), is_movable(info))).collect())
             });
+            let types = types.map_err(|error| error.to_string());
             controller.deployments.handle(&name, RolloutEvent::Checked(id, attempt, types));
             controller.reconcile_deployments();
         });
     }
 
-    fn review_of(&mut self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, String> {
-        let (deployment, new) = self
-            .deployments
-            .by_name
-            .get(name)
-            .zip(self.processes.units.get(&id))
-            .ok_or("the new version's worker has exited")?;
-        let process = |unit: &WorkerUnit| {
-            unit.worker
-                .filter(|_| unit.state == UnitState::Running)
-                .and_then(|id| Some((id, self.processes.workers.get(&id)?)))
-        };
-        let mut old: Vec<_> =
-            deployment.rollout.offered().and_then(|id| self.processes.units.get(&id)).into_iter().collect();
-        let mut notes = Vec::new();
-        for (_, unit) in configured_with(&self.processes.units, &new.types) {
-            let path = unit.launch.program().display();
-            if let Some(other) = unit.types.iter().find(|own| !new.types.contains(own)) {
-                return Err(format!(
-                    "its types are provided by the --worker {path}, which also has the type {other}. Deploy a build \
-                     with all of them"
-                ));
-            }
-            if process(unit).is_some_and(|(_, worker)| !worker.keeps_states) {
-                return Err(format!(
-                    "its types are provided by the --worker {path}, which is too old to hand them over. Stop that \
-                     worker first"
-                ));
-            }
-            notes.push(format!("the version replaces the --worker {path}. Remove that setting afterwards"));
-            old.push(unit);
-        }
-        let is_embedded = |worker| self.processes.unit_of(worker).is_none();
-        if let Some(own) = new.types.iter().find(|own| self.processes.types.workers(own).any(is_embedded)) {
-            return Err(format!("the type {own} is provided by a worker inside the agent, which cannot be replaced"));
-        }
-        let replaced =
-            old.iter().filter(|unit| unit.first != id).flat_map(|unit| self.processes.siblings_of(unit.first));
-        let workers: Vec<_> = replaced.filter_map(|unit| self.processes.units.get(&unit)?.worker).collect();
-        let is_anonymous = |record: &ActorRecord| {
-            record.name.is_none() && record.troupe().is_none() && workers.contains(&record.worker)
-        };
-        if let count @ 1.. = self.records.iter().filter(|(_, record)| is_anonymous(record)).count() {
-            let wait =
-                if duty.terms.is_rollback { "a few seconds".to_owned() } else { format!("{} s", MOVE_WAIT.as_secs()) };
-            notes.push(format!("anonymous actors cannot move, so {count} of them will be stopped after {wait}"));
-        }
-        // A refused build has not saved the stored states, so a comparison with it would prove nothing.
-        old.retain(|unit| self.processes.withheld().all(|(process, ..)| Some(process) != unit.worker));
-        let reviewed = |unit: &WorkerUnit| Reviewed {
-            worker: process(unit).map(|(id, _)| id),
-            types: process(unit).map(|(_, worker)| worker.types.clone()).unwrap_or_default(),
-            schema: unit.schema.clone(),
-        };
+    fn review_of(&mut self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, ReviewError> {
+        let deployment = self.deployments.by_name.get(name).ok_or(ReviewError::WorkerExited)?;
+        let mut succession = Succession::of(&self.processes, id, deployment.rollout.offered())?;
+        succession.note_anonymous(&self.records, duty.terms.is_rollback);
+        let Succession { new, old, processes, notes } = succession;
         Ok(Review {
             convention: self.parts.convention.clone(),
             router: self.parts.router.clone(),
@@ -266,11 +215,11 @@ impl Controller {
             state: deployment.review.clone(),
             name: name.to_owned(),
             duty,
-            new: reviewed(new),
-            old: old.into_iter().map(reviewed).collect(),
+            new,
+            old,
             notes,
             // A `--worker` may still have the permission of an earlier command.
-            unsaved: self.check_workers(&workers, None, Some(Discard::Nothing)),
+            unsaved: self.check_workers(&processes, None, Some(Discard::Nothing)),
             discards_unsaved: self
                 .parts
                 .convention

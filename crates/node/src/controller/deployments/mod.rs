@@ -2,6 +2,7 @@
 
 mod actions;
 mod gate;
+mod succession;
 mod units;
 
 pub(super) use gate::GATE_REQUEST;
