@@ -160,7 +160,7 @@ impl Controller {
             FromAgent::StartWithEpochs { start, spare_epochs }
         };
         self.parts.router.control(record.worker, &order);
-        self.tell_rollout(record.worker, |version| RolloutEvent::ActorStarting {
+        self.deployments.tell(&self.processes, record.worker, |version| RolloutEvent::ActorStarting {
             serial,
             version,
             label: record.label(serial),

@@ -30,7 +30,16 @@ impl Controller {
     pub(super) fn follow_order(&mut self, order: HostOrder, reply: AdminReply) {
         match order {
             HostOrder::Move { name, to } => return self.move_held(name, to, Instant::now(), reply),
-            HostOrder::DeploymentReport => return reply(Ok(self.deployment_report())),
+            HostOrder::DeploymentReport => {
+                self.reconcile_deployments();
+                let report = self.deployments.report(
+                    &self.parts.convention,
+                    &self.fetches,
+                    &self.processes,
+                    &self.parts.metrics,
+                );
+                return reply(Ok(report));
+            }
             HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
             HostOrder::ListDeactivated => {
                 return reply(Ok(self

@@ -23,7 +23,7 @@ pub(super) struct ActorEnding {
 
 impl Controller {
     pub(super) fn on_started(&mut self, process: WorkerId, serial: Serial) {
-        self.tell_rollout(process, |_| RolloutEvent::ActorSettled(serial));
+        self.deployments.tell(&self.processes, process, |_| RolloutEvent::ActorSettled(serial));
         let Some(record) = self.records.in_process(process, serial) else { return };
         if let Some(name) = record.name.clone() {
             let epoch = record.epoch;
@@ -60,12 +60,12 @@ impl Controller {
         self.parts.metrics.records.set(self.records.len() as u64);
         let place = self.here.place(serial);
         let is_drained = self.evacuation.ended(serial);
-        self.tell_rollout(process, |_| RolloutEvent::ActorSettled(serial));
+        self.deployments.tell(&self.processes, process, |_| RolloutEvent::ActorSettled(serial));
         if !ending.not_found
             && let Some(failure) =
                 self.parts.convention.directory(|directory| failure_of(directory, &record, serial, &cause))
         {
-            self.tell_rollout(process, |version| RolloutEvent::ActorFailed(version, failure));
+            self.deployments.tell(&self.processes, process, |version| RolloutEvent::ActorFailed(version, failure));
         }
         let cause = match cause {
             ExitCause::Stopped | ExitCause::Killed if is_drained => ExitCause::Drained,

@@ -143,6 +143,7 @@ pub(crate) struct Controller {
     names: names::HostNames,
 
     deployments: deployments::Deployments,
+    fetches: crate::builds::Fetches,
     evacuation: Evacuation,
     move_traffic: moves::MoveTraffic,
     rebalancing: rebalance::Rebalancing,
@@ -182,7 +183,7 @@ impl Controller {
         let listeners = Listeners::new(parts.config.worker_listen.clone(), parts.config.worker_host);
         let watched = watch::Watched::new(&parts.convention);
         let capabilities = capabilities::HostCapabilities::new(parts.config.capabilities.clone());
-        let deployments = deployments::Deployments::start(&parts, &events);
+        let fetches = deployments::start_fetching(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
         parts.workflows.start(parts.stop.clone(), move || enqueue(&queue, |controller| controller.on_clock()));
@@ -197,6 +198,7 @@ impl Controller {
         let here = Here { node: parts.convention.me(), boot: parts.convention.boot() };
         let troupes = troupes::Troupes::new(here, parts.config.name.clone());
         let mut controller = Self {
+            deployments: deployments::Deployments::new(parts.config.name.clone()),
             inspector: inspector::Inspector::new(&parts),
             reporter: reports::Reporter::new(&parts),
             placer: placer::Placer::new(parts.config.name.clone()),
@@ -224,7 +226,7 @@ impl Controller {
             evacuation: Evacuation::default(),
             move_traffic: moves::MoveTraffic::default(),
             rebalancing: rebalance::Rebalancing::default(),
-            deployments,
+            fetches,
             troupes,
             dedicated: create::Dedicated::default(),
 

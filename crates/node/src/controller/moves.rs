@@ -93,7 +93,8 @@ impl Controller {
                     }
                     let worker = self.records.of_name(&name).next().map(|(_, record)| record.worker);
                     if let Some((worker, downtime)) = worker.zip(downtime) {
-                        self.tell_rollout(worker, |version| RolloutEvent::Moved(version, downtime));
+                        self.deployments
+                            .tell(&self.processes, worker, |version| RolloutEvent::Moved(version, downtime));
                     }
                 }
             }

@@ -7,7 +7,11 @@ use super::{
 };
 use crate::{
     config::WorkerCommand,
-    controller::{ActorRecord, Controller, processes::WorkerUnit},
+    controller::{
+        ActorRecord, Controller,
+        processes::{ProcessTable, WorkerUnit},
+        records::Records,
+    },
     deployments::review::{Review, ReviewError},
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
     workflows::Workflows,
@@ -52,14 +56,14 @@ async fn known_failures(convention: ConventionHandle, workflows: Workflows, depl
 }
 
 /// Splits the names of a retiring version into those that move, and those that become dormant if they are quiet.
-fn split_for_rollout(controller: &Controller, named: &[Serial]) -> (Vec<Serial>, Vec<Serial>) {
+fn split_for_rollout(records: &Records, processes: &ProcessTable, named: &[Serial]) -> (Vec<Serial>, Vec<Serial>) {
     let mut counts = BTreeMap::<&str, usize>::new();
     named.iter().copied().partition(|serial| {
         let may_be_released = |record: &&ActorRecord| {
-            let may_decline = controller.processes.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
-            may_decline && record.parent.is_none() && record.is_durable(&controller.processes.workers)
+            let may_decline = processes.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
+            may_decline && record.parent.is_none() && record.is_durable(&processes.workers)
         };
-        let record = controller.records.get(serial).filter(|_| !controller.processes.deactivated.contains(*serial));
+        let record = records.get(serial).filter(|_| !processes.deactivated.contains(*serial));
         record.filter(may_be_released).is_none_or(|record| {
             let count = counts.entry(&record.type_name).or_default();
             *count += 1;
@@ -75,7 +79,7 @@ impl Controller {
                 let command =
                     WorkerCommand { path: self.parts.builds.path(version.build), args: version.settings.args.clone() };
                 let (python, folder) =
-                    (self.deployments.fetches.interpreter(version.build), self.parts.builds.unpacked(version.build));
+                    (self.fetches.interpreter(version.build), self.parts.builds.unpacked(version.build));
                 let bundle = python.map(|python| BundleLaunch { python, folder });
                 let launch = WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()), bundle };
                 let id = self.processes.start_unit(&self.parts.kit, launch, false);
@@ -164,7 +168,7 @@ impl Controller {
         }
         self.publish_facts();
         self.on_name(NameEvent::WorkersChanged);
-        let (moved, released) = split_for_rollout(self, &named);
+        let (moved, released) = split_for_rollout(&self.records, &self.processes, &named);
         let plan = MovePlan { to, within: order.within, kind: MoveKind::Required };
         self.plan_moves(moved, plan);
         self.plan_moves(released, MovePlan { kind: MoveKind::Release, ..plan });
@@ -225,5 +229,25 @@ impl Controller {
                 .convention
                 .directory(|directory| self.deployments.is_discarding(directory, name)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::processes::testing::{PROCESS, record, table};
+    use odeon_protocol::Time;
+
+    #[test]
+    fn only_a_sample_of_the_active_durable_actors_starts_in_the_new_version() {
+        let (mut records, mut processes) = (Records::default(), table());
+        let serials = Vec::from_iter((0..STARTED_PER_TYPE as u64 + 2).map(Serial));
+        serials.iter().for_each(|serial| records.insert(*serial, record(Some(&format!("a/{}", serial.0)))));
+        processes.workers.get_mut(&PROCESS).unwrap().may_decline = true;
+        assert!(split_for_rollout(&records, &processes, &serials).1.is_empty(), "the type is not durable");
+        processes.workers.get_mut(&PROCESS).unwrap().durable = vec!["a".to_owned()];
+        assert_eq!(split_for_rollout(&records, &processes, &serials).1, serials[STARTED_PER_TYPE..]);
+        processes.deactivate(PROCESS, Serial(0), Time::ZERO);
+        assert_eq!(split_for_rollout(&records, &processes, &serials).1, serials[STARTED_PER_TYPE + 1..]);
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     controller::{Controller, processes::with_remedy},
     deployments::schemas::WorkerReview,
-    observe::events::event,
+    observe::events::{EventLog, event},
 };
 use odeon_cluster::rollout::{WorkerSchema, start::Verdict};
 use odeon_protocol::{WorkerId, api::EventKind, control::FromAgent, deployment::ShapeSample};
@@ -15,6 +15,17 @@ use tracing::{error, warn};
 pub(in crate::controller) const GATE_REQUEST: u64 = 0;
 /// The delay before a postponed review is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+fn report_verdict(log: &EventLog, host: &str, Verdict { refused, accepted }: &Verdict) {
+    for why in refused.values() {
+        error!("a worker's build is refused: {}", with_remedy(why));
+        log.record_once(event(EventKind::BuildRefused, host, why));
+    }
+    for problem in accepted.problems(unix_now()) {
+        warn!("a worker's build changes stored data: {problem}");
+        log.record(event(EventKind::SchemaChanged, host, problem));
+    }
+}
 
 impl Controller {
     /// Begins the review of a process that has listed its durable types.
@@ -45,7 +56,7 @@ impl Controller {
             let refused = match result.filter(|_| controller.processes.gate.schema(number).is_some()) {
                 None => return,
                 Some(Ok(verdict)) => {
-                    controller.report_verdict(&verdict);
+                    report_verdict(&controller.parts.event_log, &controller.parts.config.name, &verdict);
                     controller.parts.schemas.add(verdict.accepted);
                     Some(verdict.refused)
                 }
@@ -60,17 +71,5 @@ impl Controller {
             let processes = controller.processes.gate.reviewed(number, refused);
             processes.into_iter().for_each(|process| controller.offer_process(process));
         });
-    }
-
-    fn report_verdict(&self, Verdict { refused, accepted }: &Verdict) {
-        let (log, host) = (&self.parts.event_log, &self.parts.config.name);
-        for why in refused.values() {
-            error!("a worker's build is refused: {}", with_remedy(why));
-            log.record_once(event(EventKind::BuildRefused, host, why));
-        }
-        for problem in accepted.problems(unix_now()) {
-            warn!("a worker's build changes stored data: {problem}");
-            log.record(event(EventKind::SchemaChanged, host, problem));
-        }
     }
 }

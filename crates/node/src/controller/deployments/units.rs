@@ -1,5 +1,6 @@
 //! Which workers belong to a version, and which ones from `--worker` it replaces.
 
+use super::table::Replacement;
 use crate::{
     controller::{Controller, processes::WorkerUnit},
     workers::{AdmissionError, UnitOrder, WorkerLaunch, listeners::DeployedListeners},
@@ -46,26 +47,14 @@ impl Controller {
     /// Retires the workers from `--worker` whose types the offered version has, and restarts them if the deployment has failed.
     /// Returns whether it has retired any.
     pub(super) fn replace_configured_workers(&mut self, name: &str) -> bool {
-        let Some(deployment) = self.deployments.by_name.get_mut(name) else { return false };
-        let duty = deployment.rollout.duty();
-        if duty.current.is_some() {
-            deployment.replaced.clear();
-        }
-        if duty.has_failed && duty.offered.is_none() {
-            std::mem::take(&mut deployment.replaced)
-                .into_iter()
-                .for_each(|launch| _ = self.processes.start_unit(&self.parts.kit, launch, false));
-            return false;
-        }
-        let Some(offered) = deployment.rollout.offered().and_then(|id| self.processes.units.get(&id)) else {
-            return false;
+        let replaced = match self.deployments.replacement(name, &self.processes) {
+            Some(Replacement::Retire(replaced)) => replaced,
+            Some(Replacement::Restart(launches)) => {
+                launches.into_iter().for_each(|launch| _ = self.processes.start_unit(&self.parts.kit, launch, false));
+                return false;
+            }
+            None => return false,
         };
-        let replaced: Vec<_> = configured_with(&self.processes.units, &offered.types)
-            .map(|(id, unit)| (id, unit.launch.clone()))
-            .collect();
-        if duty.current.is_none() {
-            deployment.replaced.extend(replaced.iter().map(|(_, launch)| launch.clone()));
-        }
         for (id, launch) in &replaced {
             info!(
                 deployment = name,
