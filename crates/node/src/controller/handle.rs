@@ -1,6 +1,6 @@
 //! The interface through which the rest of the agent reaches the controller.
 
-use super::{Controller, ControllerEvent, Placement, enqueue, undo_creation};
+use super::{Controller, ControllerEvent, Placement, creation_reply::undo_creation, enqueue};
 use crate::workers::WorkerEvent;
 use odeon_cluster::capability;
 use odeon_protocol::{

@@ -26,20 +26,27 @@ pub(super) struct Watchers {
 
 impl Watchers {
     /// Adds a watcher, which will be notified about all known hosts.
-    fn add(&mut self, process: WorkerId) {
+    pub(super) fn add(&mut self, process: WorkerId) {
         let all = self.known.keys().copied().collect();
         self.waiting.entry(process).or_insert(all);
     }
 
-    fn remove(&mut self, process: WorkerId) {
+    pub(super) fn remove(&mut self, process: WorkerId) {
         self.waiting.remove(&process);
         if self.waiting.is_empty() {
             self.known.clear();
         }
     }
 
+    /// Logs the hosts that have gone down or come up again since the last check.
+    pub(super) fn log_liveness_changes(&mut self, hosts: &[HostView]) {
+        let (down, again) = self.update_down(hosts);
+        down.into_iter().for_each(|host| warn!("host {host} is down (not responding)"));
+        again.into_iter().for_each(|host| info!("host {host} is up again"));
+    }
+
     /// Updates the set of hosts that are down. Returns the hosts that have gone down and those that are up again.
-    fn look_for_down<'a>(&mut self, hosts: &'a [HostView]) -> (Vec<&'a str>, Vec<&'a str>) {
+    fn update_down<'a>(&mut self, hosts: &'a [HostView]) -> (Vec<&'a str>, Vec<&'a str>) {
         let before = std::mem::take(&mut self.down);
         let was_down = |host: &&HostView| before.contains(&host.node);
         // A restarting host counts as down until it is up.
@@ -63,8 +70,8 @@ impl Watchers {
         self.waiting.values_mut().for_each(|waiting| waiting.extend(&differs));
     }
 
-    /// Sends the pending notifications with `say`, which returns whether there was room. Unsent notifications stay pending.
-    fn tell(&mut self, mut say: impl FnMut(WorkerId, &FromAgent) -> bool) {
+    /// Sends the pending notifications with `send`, which returns whether there was room. Unsent notifications stay pending.
+    fn tell(&mut self, mut send: impl FnMut(WorkerId, &FromAgent) -> bool) {
         let known = &self.known;
         for (process, waiting) in &mut self.waiting {
             while let Some(node) = waiting.first().copied() {
@@ -72,7 +79,7 @@ impl Watchers {
                     Some(host) => FromAgent::Host(Box::new(host.clone())),
                     None => FromAgent::HostGone { node },
                 };
-                if !say(*process, &message) {
+                if !send(*process, &message) {
                     break;
                 }
                 waiting.remove(&node);
@@ -82,26 +89,8 @@ impl Watchers {
 }
 
 impl Controller {
-    /// Subscribes a process to host events.
-    pub(super) fn on_watch_hosts(&mut self, process: WorkerId) {
-        self.watchers.add(process);
-        self.tell_of_hosts();
-    }
-
-    /// Unsubscribes a process that has exited.
-    pub(super) fn forget_watcher(&mut self, process: WorkerId) {
-        self.watchers.remove(process);
-    }
-
-    /// Logs the hosts that have gone down or come up again since the last check.
-    pub(super) fn log_liveness_changes(&mut self, hosts: &[HostView]) {
-        let (down, again) = self.watchers.look_for_down(hosts);
-        down.into_iter().for_each(|host| warn!("host {host} is down (not responding)"));
-        again.into_iter().for_each(|host| info!("host {host} is up again"));
-    }
-
     /// Checks the hosts, and notifies the watchers of changes.
-    pub(super) fn tell_of_hosts(&mut self) {
+    pub(super) fn notify_watchers(&mut self) {
         if self.watchers.waiting.is_empty() {
             return;
         }
@@ -216,13 +205,13 @@ mod tests {
         let mut watchers = Watchers::default();
         let mut look = |liveness| {
             let host = HostView { node: NodeId(2), name: "h2".into(), liveness, ..HostView::default() };
-            let (down, again) = watchers.look_for_down(std::slice::from_ref(&host));
+            let (down, again) = watchers.update_down(std::slice::from_ref(&host));
             (down.len(), again.len())
         };
         let states = [Liveness::Unknown, Liveness::Up, Liveness::Suspect, Liveness::Down, Liveness::Down];
         assert_eq!(states.map(&mut look), [(0, 0), (0, 0), (0, 0), (1, 0), (0, 0)]);
         assert_eq!([Liveness::Unknown, Liveness::Up, Liveness::Up].map(&mut look), [(0, 0), (0, 1), (0, 0)]);
-        assert_eq!(watchers.look_for_down(&[]), (Vec::new(), Vec::new()));
+        assert_eq!(watchers.update_down(&[]), (Vec::new(), Vec::new()));
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod capabilities;
 mod children;
 mod choosing;
 mod create;
+mod creation_reply;
 mod deployments;
 mod drain;
 mod ends;
@@ -74,7 +75,7 @@ use odeon_protocol::{
     DeadLetter, Serial, WorkerId,
     access::Access,
     api::EventKind,
-    control::{Placed, Refusal, Signal, ToAgent, decode, encode},
+    control::{Refusal, Signal, ToAgent, decode, encode},
     shape::strip_shape,
 };
 use odeon_router::{RouterEvent, RouterHandle};
@@ -166,15 +167,6 @@ pub(crate) struct Controller {
     stopping: bool,
     /// Set if the host will leave the cluster once everything has stopped.
     leaving: Option<AdminReply>,
-}
-
-/// Stops an anonymous actor whose creator is gone, because nothing else knows its address.
-fn undo_creation(events: &Queue<ControllerEvent>, placement: &Placement) {
-    let Placed { address, created, .. } = &placement.placed;
-    if *created && address.name().is_none() {
-        let address = address.clone();
-        enqueue(events, move |controller| controller.end(&address, false));
-    }
 }
 
 impl Controller {
@@ -354,13 +346,13 @@ impl Controller {
     fn on_message(&mut self, process: WorkerId, message: ToAgent) {
         match message {
             ToAgent::Create { request, mut spec } => {
-                if !self.all_hosts_keep_states() {
+                if !shapes::all_hosts_keep_states(&self.parts.convention) {
                     strip_shape(&mut spec.args);
                 }
                 if let Some(client) = self.processes.clients.get_mut(&process) {
                     client.has_children |= !spec.parent.is_none();
                 }
-                let reply = self.reply_to(process, request);
+                let reply = creation_reply::reply_to(self.parts.router.clone(), self.events.clone(), process, request);
                 self.create(spec, reply);
             }
             ToAgent::Find { request, name } => self.on_find(process, request, &name),
@@ -385,7 +377,10 @@ impl Controller {
                 self.dead_letters.publish(&self.processes.types.with_message_name(letter));
             }
             ToAgent::Listening => self.processes.log_serving(&self.listeners, process),
-            ToAgent::WatchHosts => self.on_watch_hosts(process),
+            ToAgent::WatchHosts => {
+                self.watchers.add(process);
+                self.notify_watchers();
+            }
             ToAgent::AtRest { pause_at } => self.processes.paused(process, pause_at),
             ToAgent::Leaving => self.on_leaving(process),
             ToAgent::LoadState { request, name, epoch } => self.on_load_state(process, request, (name, epoch)),

@@ -1,12 +1,12 @@
 //! Handles requests from other agents, and connects the controller to the convention (cluster).
 
-use super::{Controller, CreationReply, Placement, troupes::TroupeEvent, undo_creation};
+use super::{Controller, CreationReply, Placement, creation_reply::undo_if_late, troupes::TroupeEvent};
 use crate::{
     controller::event::ControllerEvent,
     workers::{Kit, ProcessGreeting, UnitOrder},
 };
 use bytes::BytesMut;
-use odeon_cluster::names::{NameEvent, wait_of};
+use odeon_cluster::names::NameEvent;
 use odeon_convention::{Answering, PeerService, RemoteClient};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
@@ -17,7 +17,7 @@ use odeon_router::{RouterHandle, Why};
 use odeon_store::StateKeeper;
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
 use std::sync::atomic::Ordering;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::sync::oneshot;
 
 /// The interface through which the cluster layer calls the rest of the agent.
 pub(crate) struct AgentPeerService {
@@ -164,27 +164,13 @@ impl Controller {
         if let Some(name) = spec.global_name.clone() {
             return self.on_name(NameEvent::PlaceHere { name, spec, intent, reply: answer });
         }
-        let answer = self.undo_if_late(&spec, answer);
+        let answer = undo_if_late(self.events.clone(), &spec, answer);
         // The creator's host may never have run the type, and so may not know that it is a troupe.
         if !spec.parent.serial.is_troupe() && self.processes.types.wants_troupe(&spec) {
             let policy = self.processes.types.policy_of(&spec);
             return self.on_troupe(TroupeEvent::Create { spec: Box::new(spec), policy, reply: answer });
         }
         self.place_here(spec, answer);
-    }
-
-    /// Stops an actor that is placed after the caller's timeout, because the caller no longer expects it.
-    fn undo_if_late(&self, spec: &Spec, reply: CreationReply) -> CreationReply {
-        let (until, events) = (Instant::now() + wait_of(spec), self.events.clone());
-        Box::new(move |result| {
-            reply(match result {
-                Ok(placement) if Instant::now() >= until => {
-                    undo_creation(&events, &placement);
-                    Err(Refusal::new(Reason::StartFailed, "the actor was placed after its creator had timed out"))
-                }
-                result => result,
-            });
-        })
     }
 
     /// Answers when every name was started or refused.
@@ -258,17 +244,6 @@ impl Controller {
         self.members_lost(&lost);
         self.orphaned(&lost);
         self.parts.router.blocks_lost(from, boot, blocks);
-    }
-
-    pub(super) fn reply_to(&self, process: WorkerId, request: u64) -> CreationReply {
-        let (router, events) = (self.parts.router.clone(), self.events.clone());
-        Box::new(move |result| {
-            let placed = result.as_ref().map(|placement| placement.placed.clone()).map_err(Clone::clone);
-            let heard = router.control_if_there(process, &FromAgent::Created { request, result: placed });
-            if let (false, Ok(unheard)) = (heard, result) {
-                undo_creation(&events, &unheard);
-            }
-        })
     }
 }
 

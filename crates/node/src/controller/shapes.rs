@@ -69,11 +69,11 @@ impl Controller {
             controller.parts.router.control(process, &FromAgent::Shape { fingerprint, shape });
         });
     }
+}
 
-    /// Returns whether every host's agent supports durable actors, schemas and moves.
-    pub(super) fn all_hosts_keep_states(&self) -> bool {
-        self.parts.convention.directory(|directory| directory.hosts().all(|host| host.level >= STATES_LEVEL))
-    }
+/// Returns whether every host's agent supports durable actors, schemas and moves.
+pub(super) fn all_hosts_keep_states(convention: &ConventionHandle) -> bool {
+    convention.directory(|directory| directory.hosts().all(|host| host.level >= STATES_LEVEL))
 }
 
 async fn fetch(convention: ConventionHandle, fingerprint: u64, sender: NodeId) -> Option<Vec<u8>> {

@@ -1,7 +1,7 @@
 //! Saves and loads the states of this host's durable actors, and imports states. Only the holder of a name may access its
 //! state.
 
-use super::{Controller, admin::AdminReply, enqueue};
+use super::{Controller, admin::AdminReply, enqueue, types::Types};
 use odeon_cluster::{
     directory::Declaration,
     names::by_key,
@@ -21,6 +21,24 @@ use std::{sync::Arc, time::Duration};
 const REVIEW_POLL: Duration = Duration::from_millis(20);
 
 type CheckedLoad = Box<dyn FnOnce(Result<(), Refusal>) + Send>;
+
+/// Returns the declaration of an imported actor. An `exported` declaration of another type or key is ignored.
+fn declaration_of(name: &str, type_name: &str, exported: Option<&str>, types: &Types) -> Option<Arc<Declaration>> {
+    let exported = exported.and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
+    // An older export has no declarations. A name that starts by its key needs only its type's policy.
+    let derived = || {
+        let spec = by_key(name).filter(|spec| !types.lacks_policy(spec))?;
+        let policy = types.policy_of(&spec);
+        let Spec { type_name, args, codec, on, parent, .. } = spec;
+        Some(Declaration { type_name, args, codec, policy, on, parent })
+    };
+    let is_of_this_name = |declaration: &Declaration| {
+        let has_other_key = |spec: Spec| declaration.codec == spec.codec && declaration.args != spec.args;
+        *declaration.type_name == *type_name && !by_key(name).is_some_and(has_other_key)
+    };
+    let declaration = exported.filter(is_of_this_name).or_else(|| derived().filter(is_of_this_name));
+    declaration.map(|declaration| Arc::new(Declaration { parent: Direct::NONE, ..declaration }))
+}
 
 impl Controller {
     pub(super) fn on_load_state(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
@@ -70,20 +88,7 @@ impl Controller {
                 format!("{name}: the state is not a hexadecimal string"),
             )));
         };
-        let exported = declaration.as_deref().and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
-        // An older export has no declarations. A name that starts by its key needs only its type's policy.
-        let derived = || {
-            let spec = by_key(&name).filter(|spec| !self.processes.types.lacks_policy(spec))?;
-            let policy = self.processes.types.policy_of(&spec);
-            let Spec { type_name, args, codec, on, parent, .. } = spec;
-            Some(Declaration { type_name, args, codec, policy, on, parent })
-        };
-        let is_of_this_name = |declaration: &Declaration| {
-            let has_other_key = |spec: Spec| declaration.codec == spec.codec && declaration.args != spec.args;
-            *declaration.type_name == *type_name && !by_key(&name).is_some_and(has_other_key)
-        };
-        let declaration = exported.filter(is_of_this_name).or_else(|| derived().filter(is_of_this_name));
-        let declaration = declaration.map(|declaration| Arc::new(Declaration { parent: Direct::NONE, ..declaration }));
+        let declaration = declaration_of(&name, &type_name, declaration.as_deref(), &self.processes.types);
         let warning = self.parts.schemas.records().warning_for(&type_name, &state).map(|why| format!("{name}: {why}"));
         let import =
             Import { name: name.into(), type_name: type_name.into(), state: state.into(), declaration, replace };

@@ -14,7 +14,7 @@ impl Controller {
         self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
         self.placer.keep_only(&hosts);
-        self.log_liveness_changes(&hosts);
+        self.watchers.log_liveness_changes(&hosts);
         if !self.stopping {
             self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
         }
@@ -30,7 +30,7 @@ impl Controller {
         self.topics.reconcile();
         self.retry_waiting_creations();
         self.on_name(NameEvent::Tick);
-        self.tell_of_hosts();
+        self.notify_watchers();
     }
 
     pub(super) fn publish_load(&mut self) {

@@ -5,7 +5,7 @@
 //! - **U-3.** A named actor restarts under its name as soon as there is a suitable host. A troupe stays with its keeper, and its members
 //!   are placed again on demand.
 
-use super::{ActorRecord, Controller, StopCause};
+use super::{ActorRecord, Controller, Here, Records, StopCause};
 use odeon_cluster::{capability::Map, requirement::Requirement};
 use odeon_protocol::{Serial, control::Signal, limits::STOP_GRACE};
 use std::collections::BTreeMap;
@@ -24,8 +24,7 @@ impl Controller {
         if unfit.is_empty() {
             return;
         }
-        self.warn_of(&unfit);
-
+        warn_of(&self.records, self.here, &unfit);
         let serials: Vec<Serial> = unfit.iter().map(|(serial, _)| *serial).collect();
         for (serial, lacks) in unfit {
             if let Some(record) = self.records.get_mut(&serial) {
@@ -41,15 +40,15 @@ impl Controller {
             serials.iter().filter(|serial| self.records.get(serial).is_some_and(|record| record.unfit.is_some()));
         here.for_each(|serial| self.signal(*serial, &Signal::Kill));
     }
+}
 
-    fn warn_of(&self, unfit: &[(Serial, String)]) {
-        let shown = unfit.iter().take(SHOWN).filter_map(|(serial, lacks)| {
-            let record = self.records.get(serial)?;
-            Some(format!("{}: {lacks}", record.address(self.here.place(*serial))))
-        });
-        let shown = shown.collect::<Vec<_>>().join("; ");
-        warn!(count = unfit.len(), "stopping actors whose requirements this host no longer meets: {shown}");
-    }
+fn warn_of(records: &Records, here: Here, unfit: &[(Serial, String)]) {
+    let shown = unfit.iter().take(SHOWN).filter_map(|(serial, lacks)| {
+        let record = records.get(serial)?;
+        Some(format!("{}: {lacks}", record.address(here.place(*serial))))
+    });
+    let shown = shown.collect::<Vec<_>>().join("; ");
+    warn!(count = unfit.len(), "stopping actors whose requirements this host no longer meets: {shown}");
 }
 
 /// Returns the actors to stop, each with what the host lacks for it.

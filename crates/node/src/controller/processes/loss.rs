@@ -18,7 +18,7 @@ impl Controller {
     /// Handles a closed link. A client is simply removed, but a worker's process also has to exit.
     pub(in crate::controller) fn on_closed(&mut self, process: WorkerId, why: Option<&str>) {
         self.dead_letters.listen(process, false);
-        self.forget_watcher(process);
+        self.watchers.remove(process);
         self.remote_clients.remove(process);
         self.topics.forget_process(process);
         if let Some(client) = self.processes.clients.remove(&process) {

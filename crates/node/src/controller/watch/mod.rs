@@ -138,7 +138,7 @@ impl Controller {
             }
             WatchedChange::Hosts => {
                 self.retry_waiting_creations();
-                self.tell_of_hosts();
+                self.notify_watchers();
             }
             WatchedChange::Lease { now, lost } => {
                 if now.pause_at != Time::ZERO {
