@@ -174,7 +174,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.act(NameAction::Tell { command, then });
     }
 
-    pub(super) fn told(&mut self, command: Command, then: Then, answer: Result<Answer, Refusal>) {
+    pub(super) fn on_reported(&mut self, command: Command, then: Then, answer: Result<Answer, Refusal>) {
         let Some(name) = command.reports_on().map(|(name, _)| name.clone()) else { return };
         if let Entry::Occupied(mut telling) = self.names.telling.entry(name.clone()) {
             *telling.get_mut() -= 1;

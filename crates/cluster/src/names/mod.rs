@@ -3,6 +3,7 @@
 //! The agent passes in every [`NameEvent`] that concerns a name and executes the [`NameAction`]s that are returned. Their results are
 //! passed in as further events. `create` contains the whole creation of a name, from the first event to the last action. `life` handles the
 //! lifecycle of the actor that holds a name, `moves` moves it to a chosen host, and `follow` reacts to changes in the directory.
+//! `exit` decides which event the exit of an actor becomes.
 //!
 //! Each name with an operation in progress has one `NameWork`. Further requests for the name wait for that same operation:
 //!
@@ -24,6 +25,7 @@
 //! - **N-4.** Every [`Reply`](NameAction::Reply) that arrived with an event is used exactly once.
 
 mod create;
+mod exit;
 mod follow;
 mod heard;
 mod life;
@@ -33,6 +35,7 @@ mod tests;
 
 use crate::directory::{Answer, Command, Declaration, NameRecord};
 use create::Want;
+pub use exit::{NameFate, NamedExit, StopCause};
 use heard::Heard;
 pub use life::{RestartCause, allows};
 use odeon_protocol::{
@@ -444,7 +447,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             }
             NameEvent::NoWorker { bid, why } => self.not_here(bid, why),
             NameEvent::Claimed { bid, seat, answer } => self.claimed(bid, seat, answer),
-            NameEvent::Told { command, then, answer } => self.told(command, then, answer),
+            NameEvent::Told { command, then, answer } => self.on_reported(command, then, answer),
             NameEvent::Woken { name, wake } => self.woken(&name, wake),
             NameEvent::Started { name, serial, epoch } => self.started(&name, serial, epoch),
             NameEvent::StartFailed { name, epoch, why } => self.start_failed(&name, epoch, why),

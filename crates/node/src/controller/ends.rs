@@ -2,7 +2,7 @@
 
 use super::{ActorRecord, Controller, StopCause, deployments::failure_of, troupes::TroupeEvent};
 use odeon_cluster::{
-    names::{NameEvent, RestartCause, allows},
+    names::{NameEvent, NameFate, NamedExit, RestartCause, allows},
     rollout::RolloutEvent,
     tiers::Release,
 };
@@ -122,58 +122,36 @@ impl Controller {
     ) {
         self.release_dedicated(record.worker);
         self.parts.router.release(serial);
-        if record.is_deleted {
-            self.on_name(record.stopped(name));
-            return self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
-        }
-        let process_stops = match record.stops {
-            StopCause::No | StopCause::ToMove => self.is_process_stopping(record.worker),
-            StopCause::ByItself => false,
-            StopCause::WithProcess => true,
+        let (moves, worker) = (&self.evacuation.moves, self.processes.workers.get(&record.worker));
+        let exit = NamedExit {
+            cause: &cause,
+            stops: record.stops,
+            not_found: ending.not_found,
+            told_to_stop: ending.told_to_stop,
+            is_deleted: record.is_deleted,
+            is_restartable: record.is_restartable_after(&cause),
+            has_restarted: self.names.has_restarted(name, &record),
+            is_released: moves.is_released(serial, &cause),
+            next_host: moves.next_host(serial, &cause, ending.told_to_stop),
+            is_unfit: record.unfit.is_some(),
+            is_worker_stopping: worker.is_some_and(|worker| worker.stopping && !worker.dedicated),
+            is_agent_stopping: self.stopping,
+            is_fenced: self.watched.names_are_lost,
         };
-        if let ExitCause::NeverStarted(text) = &cause
-            && !process_stops
-        {
-            if !ending.not_found
-                && !ending.told_to_stop
-                && self.names.has_restarted(name, &record)
-                && self.names.may_restart(name, &record)
-            {
-                // It failed before, and something that it depends on may still be unavailable.
-                return self.name_again(&record, RestartCause::Failure);
+        let event = match exit.fate(|| self.names.may_restart(name, &record)) {
+            NameFate::Restart(after) => return self.name_again(&record, after),
+            NameFate::Move(to) => return self.restart_on(&record, to),
+            NameFate::Release => return self.on_name(record.released(name, Release::Dormant)),
+            NameFate::StartFailed(text) => {
+                let reason = if ending.not_found { Reason::NoSuchActor } else { Reason::StartFailed };
+                let why = Refusal::new(reason, format!("{name}: {text}"));
+                NameEvent::StartFailed { name: name.clone(), epoch: record.epoch, why }
             }
-            let reason = if ending.not_found { Reason::NoSuchActor } else { Reason::StartFailed };
-            let why = Refusal::new(reason, format!("{name}: {text}"));
-            self.on_name(NameEvent::StartFailed { name: name.clone(), epoch: record.epoch, why });
-            return self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
-        }
-        if self.watched.names_are_lost && (cause == ExitCause::Killed || record.stops == StopCause::No) {
-            // It was stopped because the lease was lost, so it restarts under its name on any host.
-            return self.name_again(&record, RestartCause::Order);
-        }
-        if self.evacuation.moves.is_released(serial, &cause) {
-            return self.on_name(record.released(name, Release::Dormant));
-        }
-        if let Some(to) = self.evacuation.moves.next_host(serial, &cause, ending.told_to_stop) {
-            return self.restart_on(&record, to);
-        }
-        let has_failed = record.is_restartable_after(&cause) && !ending.told_to_stop;
-        if has_failed && !self.stopping && self.names.may_restart(name, &record) {
-            return self.name_again(&record, RestartCause::Failure);
-        }
-        if process_stops {
-            // The process is stopping, not the actor. The actor restarts on another host, or here in the next process.
-            return self.name_again(&record, RestartCause::Order);
-        }
-        match record.bid().filter(|_| record.unfit.is_some()) {
-            Some(bid) => self.on_name(NameEvent::Unfit { bid }),
-            None => self.on_name(record.stopped(name)),
-        }
+            NameFate::Unfit => record.bid().map_or_else(|| record.stopped(name), |bid| NameEvent::Unfit { bid }),
+            NameFate::Stopped => record.stopped(name),
+        };
+        self.on_name(event);
         self.child_exited(record.parent, record.address(self.here.place(serial)), cause);
-    }
-
-    fn is_process_stopping(&self, worker: WorkerId) -> bool {
-        self.stopping || self.processes.workers.get(&worker).is_some_and(|worker| worker.stopping && !worker.dedicated)
     }
 
     /// Handles the loss of a worker and of all its actors.

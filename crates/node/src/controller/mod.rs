@@ -35,7 +35,6 @@ mod observe;
 mod peers;
 mod pending_notices;
 mod placer;
-
 mod processes;
 mod rebalance;
 mod record;
@@ -69,7 +68,10 @@ use event::{Continuation, ControllerEvent};
 pub(crate) use handle::ControllerHandle;
 use here::Here;
 pub(crate) use odeon_cluster::names::Placement;
-use odeon_cluster::{evacuation::Evacuation, names::NameEvent};
+use odeon_cluster::{
+    evacuation::Evacuation,
+    names::{NameEvent, StopCause},
+};
 use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
     DeadLetter, Serial, WorkerId,
@@ -82,7 +84,7 @@ use odeon_router::{RouterEvent, RouterHandle};
 use odeon_store::{Operations, StateKeeper};
 use odeon_sys::queue::Queue;
 pub(crate) use peers::AgentPeerService;
-use record::{ActorRecord, StopCause};
+use record::ActorRecord;
 use records::Records;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch as channel, time};
@@ -138,11 +140,9 @@ pub(crate) struct Controller {
     capabilities: capabilities::HostCapabilities,
     processes: processes::ProcessTable,
     remote_clients: remote::RemoteClients,
-
     shapes: shapes::KeptShapes,
     records: Records,
     names: names::HostNames,
-
     deployments: deployments::Deployments,
     fetches: crate::builds::Fetches,
     evacuation: Evacuation,
@@ -210,22 +210,18 @@ impl Controller {
             capabilities,
             processes: processes::ProcessTable::default(),
             remote_clients: remote::RemoteClients::default(),
-
             shapes: shapes::KeptShapes::default(),
             records: Records::default(),
             names: names::HostNames::default(),
-
             evacuation: Evacuation::default(),
             move_traffic: moves::MoveTraffic::default(),
             rebalancing: rebalance::Rebalancing::default(),
             fetches,
             troupes,
             dedicated: create::Dedicated::default(),
-
             children: children::Children::default(),
             losses: losses::Losses::default(),
             listings: processes::ActorListings::default(),
-
             watchers: hosts::Watchers::default(),
             watched,
             disk: doctor::DiskTurn::default(),

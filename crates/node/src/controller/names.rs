@@ -46,7 +46,7 @@ impl HostNames {
         self.machine.pending_reports()
     }
 
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_quiescent(&self) -> bool {
         self.machine.is_at_rest()
     }
 

@@ -3,7 +3,7 @@
 use super::{CreationReply, Placement, processes::WorkerProcess};
 use odeon_cluster::{
     directory::Declaration,
-    names::{Bid, NameEvent},
+    names::{Bid, NameEvent, StopCause},
     tiers::Release,
 };
 use odeon_protocol::{
@@ -11,18 +11,6 @@ use odeon_protocol::{
     control::{OnStop, Placed, Policy, Spec, WireCodec},
 };
 use std::{collections::BTreeMap, sync::Arc};
-
-/// Whether an actor is stopping, and why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopCause {
-    No,
-    /// It stops by itself or on request.
-    ByItself,
-    /// Its process was already stopping, so the actor restarts elsewhere.
-    WithProcess,
-    /// It was told to stop so that its next instance can start.
-    ToMove,
-}
 
 /// An actor that this agent tracks. It has a name or a parent elsewhere, or it was placed here by request.
 #[derive(Clone, Debug)]

@@ -70,7 +70,7 @@ impl Controller {
             are_saving: others.iter().any(|host| host.draining && host.types.is_empty() && host.load.workers > 0),
             await_frames: convention.queued() > 0,
         };
-        let has_released_names = self.names.is_at_rest();
+        let has_released_names = self.names.is_quiescent();
         self.evacuation
             .shutdown
             .as_mut()
