@@ -15,11 +15,11 @@ pub(super) use table::Children;
 use super::{Controller, CreationReply, RETRY_DELAY, enqueue, troupes::TroupeEvent};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
-    Address, Boot, Direct, ExitCause, NodeId,
+    Address, Boot, Direct, ExitCause,
     control::{FromAgent, Spec},
     peer::{ChildEnd, PeerReply, PeerRequest},
 };
-use table::Incarnation;
+use table::{Incarnation, Route};
 use tracing::info;
 
 impl Controller {
@@ -37,23 +37,16 @@ impl Controller {
             let away = away.map(|placement| (placement.place, placement.placed.address.clone()));
             let note = move |controller: &mut Self| {
                 if let Some((place, child)) = away {
-                    controller.add_remote_child(parent, place, child);
+                    let is_dead = controller.watched.is_dead(place.node, place.boot);
+                    if let Some(lost) = controller.children.placed(parent, child, place, is_dead) {
+                        controller.tell_end(lost);
+                    }
                 }
                 controller.children.creations.end(creation);
             };
             enqueue(&events, note);
             reply(result);
         })
-    }
-
-    fn add_remote_child(&mut self, parent: Direct, place: Direct, child: Address) {
-        if self.children.creations.has_ended(parent, &child) {
-            return;
-        }
-        if self.watched.is_dead(place.node, place.boot) {
-            return self.tell_end(parent, child, ExitCause::HostLost);
-        }
-        self.children.add(parent, child, place);
     }
 
     /// Stops the local anonymous children and troupe members whose parent or troupe was lost with its host or process. Nothing else would
@@ -76,18 +69,13 @@ impl Controller {
         if parent.is_none() || self.watched.is_dead(parent.node, parent.boot) {
             return;
         }
-        if self.here.contains(parent) {
-            self.children.forget(parent, &child);
-            return self.tell_end(parent, child, cause);
-        }
-        if parent.node == self.here.node {
-            return;
-        }
-        match self.children.queue(ChildEnd { parent, child, cause }) {
-            Some(ChildEnd { child, .. }) => {
+        match self.children.route(self.here, ChildEnd { parent, child, cause }) {
+            Route::Local(end) => self.tell_end(end),
+            Route::Queued(to) => self.send_ends(to),
+            Route::Overflow(ChildEnd { child, .. }) => {
                 tracing::error!(%parent, %child, "exit notification dropped: queue to parent's host is full")
             }
-            None => self.send_ends((parent.node, parent.boot)),
+            Route::Nowhere => {}
         }
     }
 
@@ -117,22 +105,16 @@ impl Controller {
         if self.watched.is_dead(from.0, from.1) || of != self.here.boot {
             return;
         }
-        for ChildEnd { parent, child, cause } in self.children.accept(from, first, ends) {
-            if self.here.contains(parent) {
-                self.children.exited(parent, &child);
-                self.tell_end(parent, child, cause);
+        for end in self.children.accept(from, first, ends) {
+            if self.here.contains(end.parent) {
+                self.children.exited(end.parent, &end.child);
+                self.tell_end(end);
             }
         }
     }
 
-    /// Handles the death of a host's incarnation. The children there are lost, and so are the parents there of local children.
-    pub(super) fn children_lost(&mut self, node: NodeId, boot: Boot) {
-        for (parent, child) in self.children.host_dead(node, boot) {
-            self.tell_end(parent, child, ExitCause::HostLost);
-        }
-    }
-
-    fn tell_end(&mut self, parent: Direct, child: Address, cause: ExitCause) {
+    /// Notifies a local parent, which may be a troupe.
+    pub(super) fn tell_end(&mut self, ChildEnd { parent, child, cause }: ChildEnd) {
         tracing::debug!(%parent, %child, %cause, "notifying the parent of a child's exit");
         match child {
             Address::Direct(member) if self.troupes.keeps(parent) => {

@@ -1,7 +1,9 @@
 //! The bookkeeping behind the rules CE-1 to CE-3. It does no I/O.
 
-use crate::controller::pending_notices::PendingNotices;
-use odeon_protocol::{Address, Boot, Direct, NodeId, limits::CHILD_ENDS_KEPT, peer::ChildEnd, simulated::RandomState};
+use crate::controller::{Here, pending_notices::PendingNotices};
+use odeon_protocol::{
+    Address, Boot, Direct, ExitCause, NodeId, limits::CHILD_ENDS_KEPT, peer::ChildEnd, simulated::RandomState,
+};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 /// One run of an agent.
@@ -27,6 +29,19 @@ struct RemoteChild {
     parent: Direct,
     child: Address,
     boot: Boot,
+}
+
+/// Where an exit notification goes.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// The parent is on this host.
+    Local(ChildEnd),
+    /// The notification waits to be sent to this agent.
+    Queued(Incarnation),
+    /// The queue for the parent's host is full.
+    Overflow(ChildEnd),
+    /// The parent belonged to an earlier incarnation of this agent.
+    Nowhere,
 }
 
 /// Creations by local actors that have no reply yet.
@@ -61,20 +76,28 @@ impl Creations {
     }
 
     /// Returns whether the child has already exited, and removes that record.
-    pub(super) fn has_ended(&mut self, parent: Direct, child: &Address) -> bool {
+    fn has_ended(&mut self, parent: Direct, child: &Address) -> bool {
         let at = self.early.iter().position(|(_, of, ended)| *of == parent && ended == child);
         at.is_some_and(|at| self.early.remove(at).is_some())
     }
 }
 
 impl Children {
-    /// Records a child of a local actor that runs at `place` on another host.
-    pub(super) fn add(&mut self, parent: Direct, child: Address, place: Direct) {
+    /// Records a child of a local actor that was placed on another host, unless it has already exited (CE-3). If the incarnation at
+    /// `place` is dead, returns the notification for the parent instead.
+    pub(super) fn placed(&mut self, parent: Direct, child: Address, place: Direct, is_dead: bool) -> Option<ChildEnd> {
+        if self.creations.has_ended(parent, &child) {
+            return None;
+        }
+        if is_dead {
+            return Some(ChildEnd { parent, child, cause: ExitCause::HostLost });
+        }
         self.away.entry(place.node).or_default().push(RemoteChild { parent, child, boot: place.boot });
+        None
     }
 
     /// Forgets a remote child, and returns whether it was known.
-    pub(super) fn forget(&mut self, parent: Direct, child: &Address) -> bool {
+    fn forget(&mut self, parent: Direct, child: &Address) -> bool {
         self.away.values_mut().any(|children| {
             let at = children.iter().position(|away| away.parent == parent && away.child == *child);
             at.map(|at| children.swap_remove(at)).is_some()
@@ -88,14 +111,22 @@ impl Children {
         }
     }
 
-    /// Queues a notification for the parent's host. Returns it if that queue is full.
-    pub(super) fn queue(&mut self, end: ChildEnd) -> Option<ChildEnd> {
-        let outgoing = self.outgoing.entry((end.parent.node, end.parent.boot)).or_default();
+    /// Decides where the exit notification of a local child goes, and queues it if the parent is on another host.
+    pub(super) fn route(&mut self, here: Here, end: ChildEnd) -> Route {
+        if here.contains(end.parent) {
+            self.forget(end.parent, &end.child);
+            return Route::Local(end);
+        }
+        if end.parent.node == here.node {
+            return Route::Nowhere;
+        }
+        let to = (end.parent.node, end.parent.boot);
+        let outgoing = self.outgoing.entry(to).or_default();
         if outgoing.len() == CHILD_ENDS_KEPT {
-            return Some(end);
+            return Route::Overflow(end);
         }
         outgoing.push(end);
-        None
+        Route::Queued(to)
     }
 
     /// Returns the next notifications for an agent and the number of the first, unless a batch is in flight.
@@ -119,18 +150,18 @@ impl Children {
         ends.into_iter().skip(next.saturating_sub(first) as usize).collect()
     }
 
-    /// Forgets an incarnation and all earlier ones of its host. Returns the children that were lost with them, each after its parent.
-    pub(super) fn host_dead(&mut self, node: NodeId, boot: Boot) -> Vec<(Direct, Address)> {
+    /// Forgets an incarnation and all earlier ones of its host. Returns the notifications for the children that were lost.
+    pub(in crate::controller) fn host_dead(&mut self, node: NodeId, boot: Boot) -> Vec<ChildEnd> {
         self.outgoing.retain(|(of, start), _| *of != node || *start > boot);
         let lost = self.away.entry(node).or_default().extract_if(.., |away| away.boot <= boot);
-        lost.map(|away| (away.parent, away.child)).collect()
+        lost.map(|away| ChildEnd { parent: away.parent, child: away.child, cause: ExitCause::HostLost }).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_protocol::{ExitCause, Serial};
+    use odeon_protocol::Serial;
 
     fn place(node: u64, serial: u64) -> Direct {
         Direct { node: NodeId(node), boot: Boot(1), serial: Serial(serial) }
@@ -156,8 +187,8 @@ mod tests {
     fn a_dead_incarnation_loses_its_children_once_and_those_of_a_later_one_stay() {
         let (mut children, parent) = (Children::default(), place(1, 7));
         let (old, new) = (place(2, 1), Direct { boot: Boot(2), ..place(2, 1) });
-        [old, new].into_iter().for_each(|child| children.add(parent, Address::Direct(child), child));
-        assert_eq!(children.host_dead(NodeId(2), Boot(1)), [(parent, Address::Direct(old))]);
+        [old, new].into_iter().for_each(|child| drop(children.placed(parent, Address::Direct(child), child, false)));
+        assert_eq!(children.host_dead(NodeId(2), Boot(1)), [end(1)]);
         assert_eq!(children.host_dead(NodeId(2), Boot(1)), []);
         assert!(children.forget(parent, &Address::Direct(new)));
     }
@@ -178,5 +209,21 @@ mod tests {
         assert!(creations.early.is_empty(), "no creation is left that could ask for it");
         creations.ended(parent, &child);
         assert!(creations.early.is_empty(), "no creation is in flight");
+    }
+
+    #[test]
+    fn a_child_on_a_dead_host_is_reported_at_once_and_not_again() {
+        let mut children = Children::default();
+        assert_eq!(children.placed(place(1, 7), Address::Direct(place(2, 1)), place(2, 1), true), Some(end(1)));
+        assert_eq!(children.host_dead(NodeId(2), Boot(1)), []);
+    }
+
+    #[test]
+    fn a_notification_is_queued_only_for_a_parent_on_another_host() {
+        let route = |node, boot| Children::default().route(Here { node: NodeId(node), boot: Boot(boot) }, end(1));
+        assert_eq!(
+            [route(1, 1), route(1, 2), route(2, 1)],
+            [Route::Local(end(1)), Route::Nowhere, Route::Queued((NodeId(1), Boot(1)))]
+        );
     }
 }

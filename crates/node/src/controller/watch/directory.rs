@@ -18,7 +18,6 @@ use tracing::{info, warn};
 
 /// How many names are compared with the name directory while its lock is held.
 const COMPARED_AT_ONCE: usize = 1 << 10;
-
 /// The maximum number of lost addresses in one notification to processes.
 const LOST_AT_ONCE: usize = 4 << 10;
 
@@ -92,8 +91,8 @@ impl Controller {
         }
     }
 
-    /// Begins a pass. Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally or in
-    /// the name directory, those on these hosts, and a part of the full scan.
+    /// Begins a pass. Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally
+    /// or in the name directory, those on these hosts, and a part of the full scan.
     fn names_to_compare(&mut self) -> (NameSet, BTreeSet<NodeId>) {
         let (convention, router, me) = (&self.parts.convention, &self.parts.router, self.here.node);
         let Watched { scan, incarnations, .. } = &mut self.watched;
@@ -158,7 +157,8 @@ impl Controller {
                 LifeChange::Restarted(node) => self.send_lost(node),
                 LifeChange::Died { host: HostLife { node, boot, last_dead }, is_news } => {
                     if is_news {
-                        info!(%node, boot = %last_dead.min(boot), "an incarnation of host {} has ended", self.parts.convention.host_name(node));
+                        let host = self.parts.convention.host_name(node);
+                        info!(%node, boot = %last_dead.min(boot), "an incarnation of host {host} has ended");
                     }
                     self.host_dead(node, last_dead);
                 }
@@ -173,6 +173,6 @@ impl Controller {
         let lost = |place: Direct| place.node == node && place.boot <= boot;
         self.members_lost(&lost);
         self.orphaned(&lost);
-        self.children_lost(node, boot);
+        self.children.host_dead(node, boot).into_iter().for_each(|end| self.tell_end(end));
     }
 }
