@@ -44,6 +44,15 @@ struct Author {
 /// Called once with the reply.
 pub(crate) type AdminReply = Box<dyn FnOnce(Result<Value, Refusal>) + Send>;
 
+/// Describes who has sent a request. The name of a user is the client's own claim.
+fn author(json: &str, worker: Option<&str>, host: &str) -> String {
+    match (serde_json::from_str(json), worker) {
+        (Ok(Author { user }), _) => format!("{}@{host}", &user[..user.floor_char_boundary(USER_BYTES_MAX)]),
+        (_, Some(worker)) => format!("the worker {worker} on {host}"),
+        (_, None) => format!("a client on {host}"),
+    }
+}
+
 impl Controller {
     pub(super) fn on_admin(&mut self, process: WorkerId, request: u64, json: &str) {
         let router = self.parts.router.clone();
@@ -53,7 +62,11 @@ impl Controller {
         });
         match serde_json::from_str(json) {
             Ok(command) => match self.remote_clients.access(process).check(Access::for_command(&command)) {
-                Ok(()) => self.admin(command, |controller| controller.author(process, json), reply),
+                Ok(()) => {
+                    let host = self.remote_clients.origin(process).unwrap_or_else(|| self.parts.config.name.clone());
+                    let worker = self.processes.workers.get(&process).map(|worker| worker.name.clone());
+                    self.admin(command, &|| author(json, worker.as_deref(), &host), reply);
+                }
                 Err(why) => reply(Err(Refusal::new(Reason::Unsupported, why))),
             },
             Err(error) => {
@@ -62,20 +75,10 @@ impl Controller {
         }
     }
 
-    /// Describes who has sent a request. The name of a user is the client's own claim.
-    fn author(&self, process: WorkerId, json: &str) -> String {
-        let host = self.remote_clients.origin(process).unwrap_or_else(|| self.parts.config.name.clone());
-        match (serde_json::from_str(json), self.processes.workers.get(&process)) {
-            (Ok(Author { user }), _) => format!("{}@{host}", &user[..user.floor_char_boundary(USER_BYTES_MAX)]),
-            (_, Some(worker)) => format!("the worker {} on {host}", worker.name),
-            (_, None) => format!("a client on {host}"),
-        }
-    }
-
     /// Executes an operator's command. If it changes something, an event records that and its `author`.
-    pub(crate) fn admin(&mut self, command: OperatorCommand, author: impl FnOnce(&Self) -> String, reply: AdminReply) {
+    pub(crate) fn admin(&mut self, command: OperatorCommand, author: &dyn Fn() -> String, reply: AdminReply) {
         let Some(event) = event_of(&command, &self.parts.config.name) else { return self.execute(command, reply) };
-        let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author(self)), ..event });
+        let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author()), ..event });
         // These commands send many requests.
         let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
         let has_changed: fn(&Value) -> bool = match command {
@@ -311,5 +314,21 @@ impl Controller {
             }
             Err(why) => reply(Err(why)),
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_author_is_the_claimed_user_or_else_the_process() {
+        assert_eq!(author(r#"{"user":"ann"}"#, Some("poll"), "h1"), "ann@h1");
+        assert_eq!(
+            [Some("poll"), None].map(|worker| author("{}", worker, "h1")),
+            ["the worker poll on h1", "a client on h1"]
+        );
+        let long = json!({ "user": "€".repeat(USER_BYTES_MAX) }).to_string();
+        assert_eq!(author(&long, None, "h1"), format!("{}@h1", "€".repeat(USER_BYTES_MAX / 3)));
     }
 }

@@ -1,8 +1,8 @@
 //! Carries out `odeon drain`, `undrain` and `move` on the affected host. `operator` forwards the commands to it from any agent.
 
-use super::{Controller, admin::AdminReply, placer::HostRequest};
+use super::{Controller, admin::AdminReply, placer::HostRequest, processes::ProcessTable, records::Records};
 use crate::{host_query::MoveReport, observe::losses, stops};
-use odeon_cluster::evacuation::{MoveKind, MovePlan};
+use odeon_cluster::evacuation::{MoveKind, MovePlan, Moves};
 use odeon_convention::{CALL_WAIT, ONE_MOVE};
 use odeon_protocol::{
     NodeId, Reason, Serial,
@@ -25,6 +25,18 @@ use tracing::info;
 /// The interval at which an awaited move is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.
+fn blocked_move(
+    serial: Serial,
+    records: &Records,
+    processes: &ProcessTable,
+    moves: &Moves,
+) -> Option<(String, String)> {
+    let record = records.get(&serial).filter(|_| moves.is_blocked(serial))?;
+    let unsaved = processes.protection_of(serial, record)?;
+    Some((record.label(serial).to_string(), format!("{}. {}", stops::describe(unsaved), stops::REMEDY)))
+}
+
 /// The parts that run on the affected host.
 impl Controller {
     pub(super) fn follow_order(&mut self, order: HostOrder, reply: AdminReply) {
@@ -42,12 +54,8 @@ impl Controller {
             }
             HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
             HostOrder::ListDeactivated => {
-                return reply(Ok(self
-                    .processes
-                    .deactivated
-                    .serials()
-                    .map(|serial| json!(self.here.place(serial)))
-                    .collect()));
+                let places = self.processes.deactivated.serials().map(|serial| json!(self.here.place(serial)));
+                return reply(Ok(places.collect()));
             }
             HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
             HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
@@ -83,7 +91,7 @@ impl Controller {
         let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.evacuation.moves.pending());
         let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
         for serial in &named {
-            if let Some(blocked) = self.blocked_move(*serial) {
+            if let Some(blocked) = blocked_move(*serial, &self.records, &self.processes, &self.evacuation.moves) {
                 moving -= 1;
                 staying.push(blocked);
             }
@@ -148,15 +156,8 @@ impl Controller {
         self.answer_when_moved(serial, json!(MoveReport { anew }), reply);
     }
 
-    /// Returns the name of an actor whose move is blocked because it cannot be saved, and the cause.
-    fn blocked_move(&self, serial: Serial) -> Option<(String, String)> {
-        let record = self.records.get(&serial).filter(|_| self.evacuation.moves.is_blocked(serial))?;
-        let unsaved = self.processes.protection_of(serial, record)?;
-        Some((record.label(serial).to_string(), format!("{}. {}", stops::describe(unsaved), stops::REMEDY)))
-    }
-
     fn answer_when_moved(&self, serial: Serial, report: Value, reply: AdminReply) {
-        if let Some((name, why)) = self.blocked_move(serial) {
+        if let Some((name, why)) = blocked_move(serial, &self.records, &self.processes, &self.evacuation.moves) {
             return reply(Err(Refusal::new(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
         }
         match self.evacuation.moves.has(serial) {

@@ -36,7 +36,9 @@ impl ControllerHandle {
     pub(crate) fn operate(&self, command: OperatorCommand, author: String) -> Pending<Value> {
         let (reply, result) = oneshot::channel();
         // The caller may have stopped waiting.
-        self.run(move |controller| controller.admin(command, |_| author, Box::new(|done| drop(reply.send(done)))));
+        self.run(move |controller| {
+            controller.admin(command, &|| author.clone(), Box::new(|done| drop(reply.send(done))))
+        });
         result
     }
 

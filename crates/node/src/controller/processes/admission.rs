@@ -2,7 +2,7 @@
 
 use super::{EMBEDDED, UnitState, WorkerProcess};
 use crate::{
-    controller::{Controller, types::Types},
+    controller::{Controller, types::Types, watch::tell_lease},
     observe::events::event,
     workers::{AdmissionError, DEPLOYED_BUILD, HelloAnswer, ProcessGreeting, ProcessHello, UnitOrder},
 };
@@ -120,7 +120,7 @@ impl Controller {
         if worker.has_workflows {
             self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
         }
-        self.tell_lease(id, *self.parts.convention.lease().borrow());
+        tell_lease(&self.parts.router, id, *self.parts.convention.lease().borrow());
         self.deployments.broadcast(&self.processes.process_changed(unit, ProcessState::Running));
         if let Some(unit) = self.processes.units.get_mut(&unit) {
             (unit.state, unit.why) = (UnitState::Running, None);

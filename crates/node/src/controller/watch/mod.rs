@@ -9,6 +9,7 @@ use incarnations::Incarnations;
 use odeon_cluster::lease::TIMING;
 use odeon_convention::{BootEnd, ConventionHandle, Lease};
 use odeon_protocol::{Boot, NodeId, Time, WorkerId, control::FromAgent};
+use odeon_router::RouterHandle;
 use scan::NameScan;
 use std::{future::pending, time::Duration};
 use tokio::{sync::watch, time};
@@ -92,6 +93,13 @@ pub(super) fn is_alone(convention: &ConventionHandle) -> bool {
     lease.lost || lease.pause_at <= odeon_sys::clock::now()
 }
 
+/// Tells a worker until when its named actors may run.
+pub(super) fn tell_lease(router: &RouterHandle, worker: WorkerId, lease: Lease) {
+    // Before the first lease they may not run at all.
+    let message = FromAgent::Lease { pause_at: lease.pause_at, kill_at: lease.kill_at };
+    router.control(worker, &message);
+}
+
 impl Receivers {
     /// Waits for the next change. This method is cancel safe.
     pub(super) async fn next(&mut self) -> WatchedChange {
@@ -143,7 +151,7 @@ impl Controller {
             WatchedChange::Lease { now, lost } => {
                 if now.pause_at != Time::ZERO {
                     self.parts.router.names_until(now.pause_at);
-                    self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, now));
+                    self.processes.workers.keys().for_each(|worker| tell_lease(&self.parts.router, *worker, now));
                 }
                 if lost {
                     self.watched.names_are_lost = true;
@@ -153,7 +161,7 @@ impl Controller {
             }
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
-                self.processes.workers.keys().for_each(|worker| self.tell_lease(*worker, lease));
+                self.processes.workers.keys().for_each(|worker| tell_lease(&self.parts.router, *worker, lease));
                 let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
                 self.later(if is_late { LATE_PAUSE_REPORT_WAIT } else { PAUSE_REPORT_WAIT }, move |controller| {
                     if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
@@ -182,13 +190,6 @@ impl Controller {
                 self.parts.stop.cancel();
             }
         }
-    }
-
-    /// Tells a worker until when its named actors may run.
-    pub(super) fn tell_lease(&self, worker: WorkerId, lease: Lease) {
-        // Before the first lease they may not run at all.
-        let message = FromAgent::Lease { pause_at: lease.pause_at, kill_at: lease.kill_at };
-        self.parts.router.control(worker, &message);
     }
 
     /// Notifies the cluster layer once no actor runs under a name of the lost lease.
