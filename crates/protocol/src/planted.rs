@@ -21,6 +21,8 @@ pub enum Fault {
     RenewWithoutQuorum,
     /// A new leader immediately treats hosts that have not renewed with it as unresponsive.
     LeadWithoutWaiting,
+    /// A leader grants the names of a silent host again before that host has paused its actors.
+    RegrantBeforePause,
     /// Leases are measured with a clock that stops while the machine is suspended.
     ClockStandsInSuspend,
     /// Named actors do not pause when their lease has expired.
@@ -80,9 +82,10 @@ pub const OF_MESSAGES: [Fault; 6] = [
 ];
 
 /// The faults in leases, leaders and names.
-pub const OF_LEASES: [Fault; 6] = [
+pub const OF_LEASES: [Fault; 7] = [
     Fault::RenewWithoutQuorum,
     Fault::LeadWithoutWaiting,
+    Fault::RegrantBeforePause,
     Fault::ClockStandsInSuspend,
     Fault::GateOff,
     Fault::ClaimAfterStart,

@@ -183,7 +183,8 @@ impl LeaseTable {
     /// Each call repeats the proposals until the name directory shows them, because a proposal can be lost. A renewal that arrives
     /// meanwhile does not withdraw them.
     pub fn expired(&mut self, directory: &Directory, now: Time) -> Vec<Command> {
-        let Timing { regrant, dead, .. } = self.timing;
+        let Timing { pause, regrant, dead, .. } = self.timing;
+        let regrant = if planted::is(Fault::RegrantBeforePause) { pause * 3 / 5 } else { regrant };
         let mut commands = Vec::new();
         self.entries.retain(|node, _| directory.member(*node).is_some());
         for member in directory.members().filter(|member| !member.dead && member.role.is_host()) {

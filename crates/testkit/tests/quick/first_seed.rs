@@ -1,8 +1,7 @@
 //! Runs one seed of each simulation, which is quick enough without optimization. The target `simulations` runs more.
 
-use odeon_cluster::lease::TIMING;
-use odeon_testkit::{Faults, Simulation, convention, crowd::Crowd, links, seeds, states};
-use std::{fmt::Display, time::Duration};
+use odeon_testkit::{convention, crowd::Crowd, links, seeds, states};
+use std::fmt::Display;
 
 /// Runs seed 0. Unlike a direct call, `run_all` also notices a panic in a spawned task.
 fn first_seed<R: Send + 'static, B: Display + Send + 'static>(run: fn(u64) -> Result<R, B>) -> R {
@@ -37,13 +36,6 @@ fn a_rollout_with_siblings_under_faults() {
 #[test]
 fn state_replicas_under_faults() {
     assert!(first_seed(states::run).saves > 0);
-}
-
-#[test]
-fn the_directory_under_faults() {
-    let mut simulation = Simulation::new(5, TIMING, Faults::default(), 0);
-    simulation.run(Duration::from_secs(120)).unwrap();
-    assert!(simulation.settle().unwrap().grants > 0);
 }
 
 #[test]

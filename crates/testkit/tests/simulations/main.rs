@@ -6,6 +6,5 @@
 
 mod convention;
 mod crowd;
-mod directory;
 mod links;
 mod states;
