@@ -11,6 +11,8 @@ pub const QUORUM_UNREACHABLE: &str = "cannot reach a quorum of voters. Run `odeo
 const EARLIER_QUORUM_UNREACHABLE: &str = "`odeon doctor` says why";
 /// The words before the name of the owner in [`FailureDetail::TypeOwned`].
 pub const TYPE_OWNED: &str = "belongs to the deployment ";
+/// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
+pub const STREAM_INTERRUPTED: &str = "stopped or moved before the stream was complete";
 
 /// The specific cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub enum FailureDetail<'a> {
     MissingVariant,
     /// The JSON of a message is `null`, but its type has fields.
     NullBody,
+    /// A stream was aborted together with the actor that produced it.
+    StreamInterrupted,
     /// A rollout failed because another deployment provides one of its actor types.
     TypeOwned {
         /// The other deployment.
@@ -47,6 +51,7 @@ impl<'a> FailureDetail<'a> {
                 Some(Self::QuorumUnreachable)
             }
             Reason::Decode if text.contains("there is no variant") => Some(Self::MissingVariant),
+            Reason::ActorStopped if text.ends_with(STREAM_INTERRUPTED) => Some(Self::StreamInterrupted),
             // These words are serde's too.
             _ if text.contains("invalid type: null") => Some(Self::NullBody),
             _ => owner_in(text).map(|owner| Self::TypeOwned { owner }),
@@ -83,7 +88,8 @@ mod tests {
     use crate::operator::OperatorCommand;
 
     /// Texts that released agents and workers send. They are spelled out, so that a changed constant fails the test.
-    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 11] = [
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 12] = [
+        (Reason::ActorStopped, "shop.feed/a stopped or moved before the stream was complete", StreamInterrupted),
         (
             Reason::Unsupported,
             "this command works only on the agent's own host, so a remote call is not permitted",

@@ -1,4 +1,4 @@
-//! `odeon new NAME`: runs `cargo new`, and adds a durable actor with a test, a Dockerfile and a compose file.
+//! `odeon new NAME`: runs `cargo init` in a new directory, and adds a durable actor with a test, a Dockerfile and a compose file.
 
 use crate::{
     failure::{CommandFailure, CommandOutcome},
@@ -7,6 +7,7 @@ use crate::{
 use serde_json::json;
 use std::{
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -27,18 +28,10 @@ const OWN_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Creates the crate in the new directory `path`. `odeon` is the value of `--odeon`.
 pub(crate) fn run(path: &Path, odeon: Option<&str>, as_json: bool) -> CommandOutcome {
     let (name, source) = (crate_name(path)?, dependency(odeon)?);
-    if path.symlink_metadata().is_ok() {
-        return Err(CommandFailure::failed(format!("new: {} already exists. Choose another name", path.display())));
-    }
+    create_directory(path)?;
     // The directory did not exist before, so it contains nothing of the user's.
     let clean_up = || drop(fs::remove_dir_all(path));
-    if let Err(failure) = cargo_new(path) {
-        // Another program may have created it in the meantime.
-        if !failure.text.contains("already exists") {
-            clean_up();
-        }
-        return Err(failure);
-    }
+    cargo_init(path).inspect_err(|_| clean_up())?;
     for (file, template) in FILES {
         let text = template.replace("{{name}}", name).replace("{{source}}", &source);
         if let Err(error) = fs::write(path.join(file), text) {
@@ -103,10 +96,27 @@ fn library_in(clone: &Path) -> Option<PathBuf> {
     [clone.join("crates/odeon"), clone.to_owned()].into_iter().find(is_library)?.canonicalize().ok()
 }
 
-/// Creates the directory. Cargo also sets up version control and workspace membership, and refuses reserved names.
-fn cargo_new(path: &Path) -> CommandOutcome {
+/// Creates the directory and its parents. It fails if the directory exists, even if another program has only just created it.
+fn create_directory(path: &Path) -> CommandOutcome {
+    let failed = |error| CommandFailure::failed(format!("new: cannot create {}: {error}", path.display()));
+    let created = fs::create_dir(path).or_else(|error| match path.parent() {
+        Some(parent) if error.kind() == ErrorKind::NotFound => {
+            fs::create_dir_all(parent).and_then(|()| fs::create_dir(path))
+        }
+        _ => Err(error),
+    });
+    created.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => {
+            CommandFailure::failed(format!("new: {} already exists. Choose another name", path.display()))
+        }
+        _ => failed(error),
+    })
+}
+
+/// Lets Cargo set up version control and workspace membership. It also refuses reserved names.
+fn cargo_init(path: &Path) -> CommandOutcome {
     let mut command = Command::new("cargo");
-    command.args(["new", "--quiet", "--bin", "--"]).arg(path).stdin(Stdio::null());
+    command.args(["init", "--quiet", "--bin", "--"]).arg(path).stdin(Stdio::null());
     let ran = command.output().map_err(|error| {
         CommandFailure::failed(format!("new: cannot run `cargo`: {error}. Install Rust from https://rustup.rs"))
     })?;
@@ -151,7 +161,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_of_cargo_is_reported_with_its_root_cause() {
+    fn a_name_that_cargo_refuses_leaves_no_directory() {
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("projects/test");
+        let failure = run(&path, None, true).unwrap_err();
+        assert!(failure.text.contains("`test`") && !failure.text.contains("--name"), "{failure:?}");
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_path_below_a_file_is_reported_with_its_cause() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let failure = run(&file.path().join("shop"), None, true).unwrap_err();
         assert!(failure.text.contains("Not a directory"), "{failure:?}");

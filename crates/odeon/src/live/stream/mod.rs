@@ -13,9 +13,12 @@ use crate::{
     shape::ShapeWriter,
 };
 use futures_core::Stream;
-use odeon_protocol::stream::{BATCH_TIMEOUT, KEEP_ALIVE_INTERVAL, STREAM_FINGERPRINT};
+use odeon_protocol::{
+    FailureDetail, Reason,
+    stream::{BATCH_TIMEOUT, KEEP_ALIVE_INTERVAL, STREAM_FINGERPRINT},
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error as _};
-use source::{INTERRUPTED, KeepAlive, Next};
+use source::{KeepAlive, Next};
 use std::{
     fmt,
     future::poll_fn,
@@ -96,7 +99,11 @@ impl<T: Schema + Send + 'static> ReplyStream<T> {
 /// Replaces the errors that would name the source, which users do not know.
 fn explain(error: Error) -> Error {
     match error {
-        Error::ActorStopped { ref text, .. } if text.ends_with(INTERRUPTED) => error,
+        Error::ActorStopped { ref text, .. }
+            if FailureDetail::of(Reason::ActorStopped, text) == Some(FailureDetail::StreamInterrupted) =>
+        {
+            error
+        }
         Error::NoSuchActor(_) | Error::ActorStopped { .. } => {
             let text = "the stream ended early, because its producer's process stopped or it was not read in time";
             Error::ActorStopped { text: text.to_owned(), may_have_run: true }

@@ -11,6 +11,7 @@ use crate::{
     shape::ShapeWriter,
 };
 use odeon_protocol::{
+    failure_detail::STREAM_INTERRUPTED,
     limits::{STREAM_BYTES, STREAM_ITEMS},
     stream::{ABANDON_CHECK_INTERVAL, BATCH_WAIT, KEEP_ALIVE_MESSAGE, NEXT_MESSAGE},
 };
@@ -18,9 +19,6 @@ use postcard::{ser_flavors::Size, serialize_with_flavor};
 use serde::{Deserialize, Serialize};
 use std::{fmt, marker::PhantomData, mem, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-
-/// Follows the producer's name in the error of a stream that was aborted with its actor.
-pub(super) const INTERRUPTED: &str = "stopped or moved before the stream was complete";
 
 /// The channel always has room, because each item holds a share of the semaphore and only one end counts.
 enum Produced<T> {
@@ -189,7 +187,10 @@ impl<T: Schema + Send + 'static> Source<T> {
             Some(Produced::End(outcome)) => {
                 outcome.err().map(|error| Error::Handler(format!("{}: {error}", self.producer)))
             }
-            _ => Some(Error::ActorStopped { text: format!("{} {INTERRUPTED}", self.producer), may_have_run: true }),
+            _ => Some(Error::ActorStopped {
+                text: format!("{} {STREAM_INTERRUPTED}", self.producer),
+                may_have_run: true,
+            }),
         };
         (batch, self.failure.is_none())
     }
