@@ -19,6 +19,7 @@ use crate::{
 use odeon_protocol::{
     Boot, NodeId, Time,
     control::Value,
+    erase::CollectTree,
     limits::{CAPABILITY_KEY_BYTES_MAX, CAPABILITY_VALUE_BYTES_MAX, TYPE_NAME_BYTES_MAX},
 };
 use serde::{Deserialize, Serialize};
@@ -160,7 +161,7 @@ impl Facts {
     pub fn set_capabilities(&mut self, capabilities: &Map) -> bool {
         let facts =
             capabilities.iter().map(|(key, value)| (FactKey::Capability(key.clone()), Fact::Value(value.clone())));
-        self.replace(|key| matches!(key, FactKey::Capability(_)), facts.collect())
+        self.replace(|key| matches!(key, FactKey::Capability(_)), facts.collect_tree())
     }
 
     /// Replaces the actor types that this host's workers run. Returns whether anything changed.
@@ -259,7 +260,7 @@ impl Facts {
     /// Returns the versions that this node has.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest(self.sheets.iter().map(|(node, sheet)| (*node, (sheet.boot, sheet.version))).collect())
+        Digest(self.sheets.iter().map(|(node, sheet)| (*node, (sheet.boot, sheet.version))).collect_tree())
     }
 
     /// Returns the facts that the digest's sender is missing.
@@ -366,7 +367,7 @@ impl Sheet {
 
     fn forget_tombstones(&mut self) {
         let tombstones: BTreeSet<u64> =
-            self.entries.values().filter(|entry| entry.fact.is_none()).map(|entry| entry.version).collect();
+            self.entries.values().filter(|entry| entry.fact.is_none()).map(|entry| entry.version).collect_tree();
         if tombstones.len() > TOMBSTONES_MAX {
             let last = tombstones.last().copied().unwrap_or_default();
             self.forget_up_to(last);

@@ -20,7 +20,7 @@ use odeon_cluster::{
     directory::{Answer, Command, Convention, Directory, Joiner, Role, Secret, Standing},
     voters::size,
 };
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::task::{boxed, run_blocking};
 use odeon_transport::quic::ConnectionPurpose;
 use openraft::{EmptyNode, RaftMetrics};
@@ -199,7 +199,7 @@ async fn has_vote(shared: &ConventionCore, last: &mut Option<NodeId>) -> bool {
         return false;
     }
     *last = shared.leadership.leader().or(*last);
-    let others: BTreeSet<NodeId> = voters.into_iter().chain(*last).filter(|other| *other != shared.me).collect();
+    let others: BTreeSet<NodeId> = voters.into_iter().chain(*last).filter(|other| *other != shared.me).collect_tree();
     for other in others {
         let is_replaced = match shared.peers.ask_connected(other, &Request::WhoLeads, RETRY).await {
             Ok(ConventionReply::Leader(reported)) => {

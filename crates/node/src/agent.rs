@@ -17,6 +17,7 @@ use crate::{
     workers::{Kit, Spawner},
     workflows::Workflows,
 };
+use futures_util::future::BoxFuture;
 use odeon_cluster::{capability, lease::TIMING};
 use odeon_convention::{ConventionHandle, ConventionStartError};
 use odeon_protocol::{Reason, api::LeaveReply, control::Refusal, operator::OperatorCommand};
@@ -141,7 +142,18 @@ impl Agent {
         Self::assemble(config, RouterThread::current(), convention, machine).await
     }
 
-    async fn assemble(
+    /// Boxes the start. An async function is compiled by the crate that polls it, so each caller would otherwise compile the controller's
+    /// loop and the HTTP server again, at its own optimization level.
+    fn assemble(
+        config: AgentConfig,
+        thread: RouterThread,
+        convention: ConventionHandle,
+        machine: AgentMachine,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        boxed(Self::start_parts(config, thread, convention, machine))
+    }
+
+    async fn start_parts(
         config: AgentConfig,
         thread: RouterThread,
         convention: ConventionHandle,
@@ -387,11 +399,12 @@ async fn keep_states(
     started.map_err(StartError::States)
 }
 
-/// Joins the cluster on the router's thread, because that thread must own the data connections.
-async fn join(thread: &RouterThread, config: &AgentConfig) -> Result<ConventionHandle, StartError> {
+/// Joins the cluster on the router's thread, because that thread must own the data connections. The future is boxed for the same reason
+/// as in [`Agent::assemble`].
+fn join(thread: &RouterThread, config: &AgentConfig) -> BoxFuture<'static, Result<ConventionHandle, StartError>> {
     let (config, large) = (config.convention(), thread.large().clone());
     let started = thread.runtime().spawn(boxed(async move { odeon_convention::start(&config, large).await }));
-    Ok(started.await.map_err(io::Error::other)??)
+    boxed(async move { Ok(started.await.map_err(io::Error::other)??) })
 }
 
 /// Runs the controller until it exits, and then shuts down the rest of the agent.

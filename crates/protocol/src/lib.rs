@@ -9,6 +9,7 @@
 //! | [`address`] | direct, named and troupe (pool) addresses, and their text forms |
 //! | [`frame`] | the fixed header that routers read, and extensions |
 //! | [`reason`] | the reasons for returned messages and actor exits |
+//! | [`erase`] | helpers that reduce the amount of generic code |
 //! | [`failure_detail`] | the causes of failures that a reason alone does not distinguish |
 //! | [`duration`] | the text form of a duration |
 //! | [`capability`] | the text form of a capability's value |
@@ -48,6 +49,7 @@ pub mod dead_letter;
 pub mod deployment;
 pub mod directory;
 pub mod duration;
+pub mod erase;
 mod failure;
 pub mod failure_detail;
 pub mod fast_hash;

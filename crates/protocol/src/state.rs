@@ -48,25 +48,13 @@ impl<'de> Deserialize<'de> for StateBytes {
 /// Bytes as hexadecimal text, for JSON.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = Vec::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(DIGITS[usize::from(byte >> 4)]);
-        text.push(DIGITS[usize::from(byte & 15)]);
-    }
-    String::from_utf8(text).unwrap_or_default()
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 /// Parses hexadecimal text. Returns `None` if it is malformed.
 #[must_use]
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
-    let mut bytes = Vec::with_capacity(pairs.len());
-    for [high, low] in pairs {
-        bytes.push(digit(*high)? << 4 | digit(*low)?);
-    }
-    Some(bytes)
+    data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 /// Identifies a save of a name. A larger id is later: the epoch increases with each instance, and the number with each of its saves.

@@ -5,7 +5,7 @@ use super::{
     names::check_texts,
 };
 use crate::states::{Generation, ReplicaCommand, ReplicaRecord, ReplicaView, StateCopies, majority};
-use odeon_protocol::{Boot, NodeId, limits::NAMES_MAX};
+use odeon_protocol::{Boot, NodeId, erase::CollectTree, limits::NAMES_MAX};
 use std::sync::Arc;
 
 impl Directory {
@@ -118,7 +118,7 @@ impl Directory {
 fn begin_move(view: &mut ReplicaView, to: Vec<NodeId>) {
     if !std::mem::replace(&mut view.record.is_managed, true) {
         // These replicas have acknowledged saves without registering.
-        view.record.watermarks = view.members().into_iter().map(|node| (node, 0)).collect();
+        view.record.watermarks = view.members().into_iter().map(|node| (node, 0)).collect_tree();
     }
     let copies = &mut view.copies;
     (copies.number, copies.next, copies.filled) = (copies.number + 1, to, Vec::new());

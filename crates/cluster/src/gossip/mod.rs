@@ -17,7 +17,7 @@ use foca::{
     PostcardCodec, Runtime, State, Timer,
 };
 use misses::MissedProbes;
-use odeon_protocol::{Boot, NodeId, Time, control};
+use odeon_protocol::{Boot, NodeId, Time, control, erase::CollectTree};
 use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -200,7 +200,8 @@ impl Gossip {
 
     /// Sets the members and their latest incarnations. The list may include this agent.
     pub fn set_members(&mut self, members: impl IntoIterator<Item = (NodeId, Boot)>, now: Time) {
-        let members: BTreeMap<NodeId, Boot> = members.into_iter().filter(|(node, _)| *node != self.me.node).collect();
+        let members: BTreeMap<NodeId, Boot> =
+            members.into_iter().filter(|(node, _)| *node != self.me.node).collect_tree();
         let mut updates: Vec<Member<Id>> = Vec::new();
         for (&node, &boot) in &members {
             if self.members.get(&node) != Some(&boot) {
@@ -338,7 +339,7 @@ impl Gossip {
         let before = mem::take(&mut self.suspects);
         let fresh = Suspicion { since: now, ask_at: now + ASKED_BY_OTHERS_AFTER };
         let keys = suspected.map(|member| (*member.id(), member.incarnation()));
-        self.suspects = keys.map(|key| (key, *before.get(&key).unwrap_or(&fresh))).collect();
+        self.suspects = keys.map(|key| (key, *before.get(&key).unwrap_or(&fresh))).collect_tree();
         let (mut forgotten, mut asked) = (Vec::new(), Vec::new());
         for ((id, incarnation), suspicion) in &mut self.suspects {
             if now.since(suspicion.since) >= FORGOTTEN {
@@ -439,7 +440,7 @@ impl Gossip {
             State::Suspect => Liveness::Suspect,
             State::Down => Liveness::Down,
         };
-        seen.map(|member| (member.id().node, state(member))).chain([(self.me.node, Liveness::Up)]).collect()
+        seen.map(|member| (member.id().node, state(member))).chain([(self.me.node, Liveness::Up)]).collect_tree()
     }
 
     /// Returns whether fewer than half of `among` appear to be up, which suggests that this agent is the one that is cut off.

@@ -15,7 +15,7 @@ mod tests;
 
 pub use shares::HostShare;
 
-use odeon_protocol::{NodeId, Serial, Time};
+use odeon_protocol::{NodeId, Serial, Time, erase::CollectTree};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A host that has just started may be about to stop again, and new actors may even out the hosts without any move.
@@ -113,7 +113,7 @@ impl Rebalancer {
         let has_settled =
             self.is_requested(now) || self.uneven_since.is_some_and(|since| now.since(since) >= SETTLE_TIME);
         let mut moves = if has_settled { self.plan(me, survey, now) } else { Vec::new() };
-        self.handled = survey.candidates.iter().filter_map(|actor| Some((actor.serial, actor.handled?))).collect();
+        self.handled = survey.candidates.iter().filter_map(|actor| Some((actor.serial, actor.handled?))).collect_tree();
         moves.truncate((BATCH_MIN << self.rounds_with_moves.min(8)).min(BATCH_MAX));
         if !moves.is_empty() {
             (self.rounds_with_moves, self.rounds_without) = (self.rounds_with_moves.saturating_add(1), 0);

@@ -2,7 +2,7 @@
 
 use super::plan::Plan;
 use crate::{Directory, tiers::belongs_to_its_name};
-use odeon_protocol::{control::TypeInfo, rollout::Severity, state::StateSave};
+use odeon_protocol::{control::TypeInfo, erase::CollectTree, rollout::Severity, state::StateSave};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The types that a deployment would lose, with the number of their actors and the first one's name.
@@ -18,7 +18,7 @@ impl<'a> RemovedTypes<'a> {
     pub fn new(directory: &'a Directory, deployment: &str, new: &[TypeInfo]) -> Self {
         let had = directory.deployments().get(deployment).into_iter().flat_map(|record| record.types.keys());
         let removed = had.filter(|had| new.iter().all(|info| info.name != **had));
-        let mut this = Self { directory, actors: removed.map(|name| (&**name, (0, None))).collect() };
+        let mut this = Self { directory, actors: removed.map(|name| (&**name, (0, None))).collect_tree() };
         if !this.actors.is_empty() {
             directory.names().for_each(|record| this.count(&record.name, &record.declaration.type_name));
         }

@@ -8,6 +8,7 @@ use odeon_protocol::{
         DESCRIPTIONS, DETAILS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription, ValueRole,
         WorkerDetails,
     },
+    erase::CollectTree,
     shape::{CONVERTED, SavedField, Shape, ShapeField, StateSchema, read_fields},
 };
 use std::collections::BTreeMap;
@@ -55,22 +56,27 @@ impl WorkerSchema {
         match described.and_then(|sample| decode::<Vec<TypeDescription>>(&sample.bytes.0).ok()) {
             Some(types) => Self { samples, is_before_0_1_3, ..Self::described(types) }.with_details(details),
             None => {
-                let types =
-                    infos.iter().map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples))).collect();
+                let types = infos
+                    .iter()
+                    .map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples)))
+                    .collect_tree();
                 Self { types, is_legacy: true, is_before_0_1_3, is_python: false, samples }
             }
         }
     }
 
     pub(super) fn described(types: Vec<TypeDescription>) -> Self {
-        Self { types: types.into_iter().map(|of| (of.name.clone(), TypeSchema::new(of))).collect(), ..Self::default() }
+        Self {
+            types: types.into_iter().map(|of| (of.name.clone(), TypeSchema::new(of))).collect_tree(),
+            ..Self::default()
+        }
     }
 
     fn with_details(mut self, mut details: WorkerDetails) -> Self {
         self.is_python = details.is_python;
         for (name, of) in &mut self.types {
             let values = details.types.remove(name).unwrap_or_default().into_iter();
-            of.details = values.map(|value| (value.role, Details::new(value))).collect();
+            of.details = values.map(|value| (value.role, Details::new(value))).collect_tree();
         }
         self
     }
@@ -95,7 +101,10 @@ impl WorkerSchema {
     /// Returns the stored name for each newer name of a renamed type.
     #[must_use]
     pub fn type_names(&self) -> BTreeMap<String, String> {
-        self.types.iter().flat_map(|(name, of)| of.aliases.iter().map(|alias| (alias.clone(), name.clone()))).collect()
+        self.types
+            .iter()
+            .flat_map(|(name, of)| of.aliases.iter().map(|alias| (alias.clone(), name.clone())))
+            .collect_tree()
     }
 
     /// Returns a written shape as this worker sees it.

@@ -8,6 +8,7 @@ use super::{
     schema::{MessageSchema, TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
+    erase::CollectTree,
     shape::{ChangeKind, Comparison, Shape},
     state::{hex, unhex},
     workflow::{StoredMessage, WorkflowRecord},
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) type Handlers = BTreeMap<u64, String>;
 
 pub(super) fn handlers_of(schema: &TypeSchema) -> Handlers {
-    schema.messages.iter().flat_map(|of| of.type_ids.iter().map(|id| (*id, hex(&of.shape.to_bytes())))).collect()
+    schema.messages.iter().flat_map(|of| of.type_ids.iter().map(|id| (*id, hex(&of.shape.to_bytes())))).collect_tree()
 }
 
 /// What a build would do to a message that it does not read in full.
@@ -75,7 +76,7 @@ impl<'a> MessageScan<'a> {
     pub(super) fn renamed_fields(&self) -> BTreeSet<MessageLoss> {
         let compare =
             |(id, shape): (&u64, &String)| self.compare(*id, Shape::read(&unhex(shape)?)?, self.handler(*id)?);
-        self.before.into_iter().flatten().filter_map(compare).filter(|loss| loss.is_rename).collect()
+        self.before.into_iter().flatten().filter_map(compare).filter(|loss| loss.is_rename).collect_tree()
     }
 
     /// An outbox does not record the types of its receivers, and a freely chosen name does not show one.

@@ -1,7 +1,7 @@
 //! Finds the reminders and deliveries whose message the new version no longer accepts.
 
 use super::schema::{TypeSchema, WorkerSchema};
-use odeon_protocol::workflow::WorkflowRecord;
+use odeon_protocol::{erase::CollectTree, workflow::WorkflowRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The messages that lose their handlers, with their names.
@@ -52,6 +52,6 @@ impl<'a> RemovedMessages<'a> {
         let deliveries = outbox.values().filter_map(|of| self.everywhere.get(&of.message.as_ref()?.type_id).copied());
         let returned = "the deliveries that wait would be returned, and their senders may not recognize them";
         let reminders = reminders.map(|message| finding(message, "the reminders that wait would fail"));
-        reminders.chain(deliveries.map(|message| finding(message, returned))).collect()
+        reminders.chain(deliveries.map(|message| finding(message, returned))).collect_tree()
     }
 }

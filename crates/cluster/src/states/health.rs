@@ -1,7 +1,7 @@
 //! The store's availability and fault tolerance, derived from the replicas' reports.
 
 use super::{Condition, ReplicaReport, ReplicaView, is_agreed, majority, sources_needed};
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use std::collections::BTreeMap;
 
 /// Replicas that have been quiet for this long have no save in flight, so their digests are comparable.
@@ -63,7 +63,8 @@ impl StoreHealth {
             may_lose = may_lose.min(spare(&copies.next, ReplicaHealth::is_healthy));
         }
         let writable = replicas.iter().filter(|replica| replica.is_writable());
-        let is_available = is_agreed(copies, &writable.map(|replica| (replica.node, replica.is_complete)).collect());
+        let is_available =
+            is_agreed(copies, &writable.map(|replica| (replica.node, replica.is_complete)).collect_tree());
         let is_source = |replica: &ReplicaHealth| {
             replica.report.as_ref().is_some_and(|report| report.number != 0 && report.condition.is_intact())
         };

@@ -22,7 +22,7 @@ mod progress;
 
 pub use progress::VoterProgress;
 
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -177,7 +177,7 @@ impl VoterGroup {
             (node != self.leader, host.is_none(), host.is_some_and(|host| host.dead), host.map(VoterHost::away))
         };
         let gone = voters.iter().copied().filter(|node| is_gone(*node)).max_by_key(|node| rank(*node))?;
-        let stay: BTreeSet<NodeId> = voters.iter().copied().filter(|node| *node != gone).collect();
+        let stay: BTreeSet<NodeId> = voters.iter().copied().filter(|node| *node != gone).collect_tree();
         self.joined(&stay, 1)
     }
 
@@ -208,7 +208,7 @@ impl VoterGroup {
         if more < fewer + 2 {
             return None;
         }
-        Some(voters.iter().copied().filter(|node| *node != crowded).chain([newcomer]).collect())
+        Some(voters.iter().copied().filter(|node| *node != crowded).chain([newcomer]).collect_tree())
     }
 
     /// Chooses the standbys. It prefers available hosts in zones with few voters, and keeps the current ones unless others are better.

@@ -4,8 +4,8 @@
 
 use crate::{health::status, shared::ConventionCore};
 use odeon_cluster::{HostView, Liveness};
-use odeon_protocol::NodeId;
 pub use odeon_protocol::api::MissingLink;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
@@ -18,11 +18,11 @@ pub(crate) fn look(shared: &ConventionCore) {
     let is_there = |host: &&HostView| !host.dead && matches!(host.liveness, Liveness::Up | Liveness::Suspect);
     let fails = |host: &&HostView| shared.peers.failing(host.node).is_some_and(|of| of.since.elapsed() >= FAILING_FOR);
     let others = || hosts.iter().filter(|host| host.node != shared.me).filter(is_there);
-    let unreached: BTreeSet<NodeId> = others().filter(fails).map(|host| host.node).collect();
-    let there: BTreeSet<NodeId> = others().map(|host| host.node).chain([shared.me]).collect();
+    let unreached: BTreeSet<NodeId> = others().filter(fails).map(|host| host.node).collect_tree();
+    let there: BTreeSet<NodeId> = others().map(|host| host.node).chain([shared.me]).collect_tree();
     let reported = others().flat_map(|host| host.unreached.iter().map(|to| (host.node, *to)));
     let pairs = reported.chain(unreached.iter().map(|to| (shared.me, *to)));
-    let [new, over] = shared.missing.see(&pairs.filter(|(_, to)| there.contains(to)).collect());
+    let [new, over] = shared.missing.see(&pairs.filter(|(_, to)| there.contains(to)).collect_tree());
     shared.peers.facts().set(|mine| mine.set_unreached(unreached));
     let name = |node| hosts.iter().find(|host| host.node == node).map(|host| host.name.as_str());
     // A host that is no longer a member has no name here, and its links do not matter.

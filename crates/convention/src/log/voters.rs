@@ -7,7 +7,7 @@ use odeon_cluster::{
     host::HostView,
     voters::{self, VoterHost, VoterProgress, VoterStep},
 };
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::clock::now;
 use openraft::{ChangeMembers, EmptyNode};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -98,7 +98,10 @@ async fn take(group: &RaftGroup, step: &VoterStep) -> bool {
                 group.raft.change_membership(ChangeMembers::RemoveNodes([node.0].into()), false).await
             }
             VoterStep::Vote(voters) => {
-                group.raft.change_membership(voters.iter().map(|node| node.0).collect::<BTreeSet<_>>(), false).await
+                group
+                    .raft
+                    .change_membership(voters.iter().map(|node| node.0).collect_tree::<BTreeSet<_>>(), false)
+                    .await
             }
         }
     });

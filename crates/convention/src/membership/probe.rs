@@ -2,7 +2,7 @@
 //! next to theirs.
 
 use odeon_cluster::directory::{Directory, Member, Standing};
-use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
+use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role, erase::boxed};
 use odeon_sys::clock::{random, wall};
 use odeon_transport::{
     quic::{ConnectionPurpose, DialError, Endpoint, Settings},
@@ -53,10 +53,10 @@ pub async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeI
     let mut asked = JoinSet::new();
     for host in hosts.into_iter().take(ASKED_MAX) {
         let (asker, node, name, address) = (asker.clone(), host.node, host.name.clone(), host.address.clone());
-        asked.spawn(async move {
+        asked.spawn(boxed(async move {
             let answered = timeout(2 * PROBE_TIMEOUT, ask(&asker, node, &address)).await.ok().flatten();
             answered.map(|recovery| Living { node, name, address, recovery })
-        });
+        }));
     }
     let mut living: Vec<Living> = asked.join_all().await.into_iter().flatten().collect();
     living.sort_by(|one, other| one.name.cmp(&other.name));
@@ -98,14 +98,14 @@ pub(crate) async fn convention_at(join_addresses: &[String]) -> Result<Option<(S
         let Ok(Ok(found)) = timeout(PROBE_TIMEOUT, lookup_host(join_address)).await else { continue };
         for address in found.take(ASKED_MAX) {
             let (throwaway, join_address) = (throwaway.clone(), join_address.clone());
-            asked.spawn(async move {
+            asked.spawn(boxed(async move {
                 let who = match dial(&throwaway, NodeId(0), address).await? {
                     Err(DialError::OtherConvention { has, .. }) => format!("an agent of cluster {has}"),
                     Err(DialError::OtherVersion { .. }) => "an agent with another protocol version".to_owned(),
                     _ => return None,
                 };
                 Some((who, join_address))
-            });
+            }));
         }
     }
     while let Some(answer) = asked.join_next().await {

@@ -7,7 +7,7 @@ use super::{
     writer::Write,
 };
 use odeon_cluster::slow_disks::WriteTimes;
-use odeon_protocol::limits::LOG_BYTES;
+use odeon_protocol::{erase::CollectTree, limits::LOG_BYTES};
 use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError,
     raft::AppendEntriesRequest,
@@ -36,7 +36,7 @@ struct LogCache {
 pub(crate) fn open(medium: &Medium, version: Arc<watch::Sender<u64>>) -> Result<(RaftLog, SharedMachine), OpenError> {
     let (store, found) = Store::open(medium)?;
     let machine = DirectoryMachine::new(found.snapshot);
-    let entries = found.entries.into_iter().map(|entry| (entry.log_id.index, entry)).collect();
+    let entries = found.entries.into_iter().map(|entry| (entry.log_id.index, entry)).collect_tree();
     let kept = LogCache { entries, purged: found.purged, vote: found.vote, recovery: found.recovery };
     let log = RaftLog { store: store.clone(), shared: Arc::new(RwLock::new(kept)) };
     Ok((log, SharedMachine::new(machine, store, version)))

@@ -11,7 +11,7 @@ use super::{
     machine::DirectoryMachine,
 };
 use odeon_cluster::directory::Directory;
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::medium::Medium;
 use openraft::{EntryPayload, LeaderId};
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ impl VoterFile {
 }
 
 fn nodes_of(membership: &Membership) -> BTreeSet<NodeId> {
-    membership.nodes().map(|(node, _)| NodeId(*node)).collect()
+    membership.nodes().map(|(node, _)| NodeId(*node)).collect_tree()
 }
 
 /// The initial state of a new Raft group.

@@ -2,7 +2,10 @@
 
 use super::{BuildError, elf};
 use odeon_cluster::capability::{Map, Value};
-use odeon_protocol::bundle::{BundleHeader, HEADER_BYTES_MAX, PythonVersion};
+use odeon_protocol::{
+    bundle::{BundleHeader, HEADER_BYTES_MAX, PythonVersion},
+    erase::CollectTree,
+};
 use std::{collections::BTreeMap, env::consts::ARCH, fs::File, os::unix::fs::FileExt, path::PathBuf};
 
 /// The signature and the size of the record that ends a zip archive without a comment.
@@ -26,7 +29,7 @@ impl Interpreters {
 
     /// Returns a capability such as `python3.12=true` for each one. A number would not work, because 3.10 is less than 3.9.
     pub(crate) fn capabilities(&self) -> Map {
-        self.0.keys().map(|version| (version.to_string(), Value::Bool(true))).collect()
+        self.0.keys().map(|version| (version.to_string(), Value::Bool(true))).collect_tree()
     }
 }
 

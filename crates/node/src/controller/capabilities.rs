@@ -11,6 +11,7 @@ use odeon_protocol::{
     Reason,
     api::CapabilityRow,
     control::{Refusal, Spec, Value},
+    erase::CollectTree,
     limits::CAPABILITIES_MAX,
 };
 use serde_json::json;
@@ -65,7 +66,7 @@ impl Own {
     fn configured_as(&self, configured: Map) -> Self {
         let kept = |key: &String| self.configured.get(key) == configured.get(key);
         let set = self.set.iter().filter(|(key, _)| kept(key)).map(|(key, value)| (key.clone(), value.clone()));
-        Self { set: set.collect(), configured }
+        Self { set: set.collect_tree(), configured }
     }
 
     /// Where the value of a key comes from.
@@ -194,7 +195,7 @@ pub(super) fn fact(value: &Value) -> serde_json::Value {
 /// Parses the capabilities to set, such as `gpu=2`, and adds the keys to unset, such as `ssd`.
 fn changes_of(set: &[String], unset: Vec<String>) -> Result<Changes, Refusal> {
     let wrong = |text: String| Refusal::new(Reason::Protocol, text);
-    let mut changes: Changes = unset.into_iter().map(|key| (key, None)).collect();
+    let mut changes: Changes = unset.into_iter().map(|key| (key, None)).collect_tree();
     for text in set {
         let (key, value) = capability::parse(text).map_err(|error| wrong(error.to_string()))?;
         changes.insert(key, Some(value));

@@ -9,6 +9,7 @@ use odeon_protocol::{
     activity::Discard,
     api::{DrainReport, StayingName},
     control::Refusal,
+    erase::CollectTree,
     limits::DRAIN_NAMES_SHOWN,
     peer::HostOrder,
 };
@@ -114,7 +115,8 @@ impl Controller {
             }
         }
         let members = self.records.iter().filter(|(_, record)| record.troupe().is_some());
-        let members: BTreeMap<_, _> = members.map(|(_, record)| (record.type_name.clone(), record.spec())).collect();
+        let members: BTreeMap<_, _> =
+            members.map(|(_, record)| (record.type_name.clone(), record.spec())).collect_tree();
         let not = BTreeSet::from([self.here.node]);
         let unserved = members.into_iter().filter(|(_, spec)| {
             self.placer.choose(&HostRequest::new(spec.clone(), not.clone()), &hosts, &self.processes).is_err()

@@ -9,7 +9,7 @@
 
 use super::Controller;
 use odeon_cluster::{HostView, Liveness};
-use odeon_protocol::{HostInfo, NodeId, WorkerId, control::FromAgent};
+use odeon_protocol::{HostInfo, NodeId, WorkerId, control::FromAgent, erase::CollectTree};
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::{info, warn};
 
@@ -55,7 +55,7 @@ impl Watchers {
             Liveness::Up => false,
             Liveness::Suspect | Liveness::Unknown => was_down(host),
         };
-        self.down = hosts.iter().filter(is_down).map(|host| host.node).collect();
+        self.down = hosts.iter().filter(is_down).map(|host| host.node).collect_tree();
         let new = hosts.iter().filter(|host| is_down(host) && !was_down(host));
         let again = hosts.iter().filter(|host| was_down(host) && !is_down(host));
         (new.map(|host| &*host.name).collect(), again.map(|host| &*host.name).collect())
@@ -66,7 +66,7 @@ impl Watchers {
         let before = std::mem::replace(&mut self.known, now);
         let gone = before.keys().filter(|node| !self.known.contains_key(node));
         let new = self.known.iter().filter(|(node, host)| before.get(node) != Some(host)).map(|(node, _)| node);
-        let differs: BTreeSet<NodeId> = gone.chain(new).copied().collect();
+        let differs: BTreeSet<NodeId> = gone.chain(new).copied().collect_tree();
         self.waiting.values_mut().for_each(|waiting| waiting.extend(&differs));
     }
 
@@ -96,7 +96,7 @@ impl Controller {
         }
         let me = self.here.node;
         let known = self.hosts().into_iter().filter_map(|host| info(host, me));
-        self.watchers.see(known.map(|host| (host.node, host)).collect());
+        self.watchers.see(known.map(|host| (host.node, host)).collect_tree());
         let router = &self.parts.router;
         self.watchers.tell(|process, message| router.control_if_room(process, message));
     }

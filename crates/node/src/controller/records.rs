@@ -6,7 +6,9 @@
 //!   entry of zero.
 
 use super::ActorRecord;
-use odeon_protocol::{Direct, Reason, Serial, WorkerId, control::Refusal, fast_hash::FastHash, simulated::RandomState};
+use odeon_protocol::{
+    Direct, Reason, Serial, WorkerId, control::Refusal, erase::CollectTree, fast_hash::FastHash, simulated::RandomState,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, btree_map},
     sync::Arc,
@@ -100,7 +102,7 @@ impl Records {
 
     /// Returns the processes that run named actors.
     pub(super) fn workers_with_names(&self) -> BTreeSet<WorkerId> {
-        self.named().map(|(_, record)| record.worker).collect()
+        self.named().map(|(_, record)| record.worker).collect_tree()
     }
 
     pub(super) fn of_name(&self, name: &str) -> impl Iterator<Item = (&Serial, &ActorRecord)> {

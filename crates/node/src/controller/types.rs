@@ -6,6 +6,7 @@ use odeon_protocol::{
     DeadLetter, Reason, WorkerId,
     api::TypeRow,
     control::{Policy, Refusal, Spec, TypeInfo},
+    erase::CollectTree,
     limits::TYPES_MAX,
 };
 use std::{
@@ -94,7 +95,7 @@ impl Types {
 
     /// The names of the types that run now.
     pub(super) fn names(&self) -> BTreeSet<Arc<str>> {
-        self.running().map(|(name, _)| name.clone()).collect()
+        self.running().map(|(name, _)| name.clone()).collect_tree()
     }
 
     /// Whether these are the names of the types that run now.

@@ -19,6 +19,7 @@ use odeon_protocol::{
     DeadLetter, NodeId, WorkerId,
     api::DeadLetterRow,
     control::FromAgent,
+    erase::CollectTree,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_router::RouterHandle;
@@ -83,7 +84,7 @@ impl DeadLetterHub {
         hosts.retain(|host| {
             host.node != self.convention.me() && host.hears_dead_letters && host.liveness != Liveness::Down
         });
-        self.listeners.lock().set_remote(hosts.iter().map(|host| host.node).collect());
+        self.listeners.lock().set_remote(hosts.iter().map(|host| host.node).collect_tree());
         self.announce();
     }
 

@@ -15,6 +15,7 @@ use odeon_protocol::{
     api::{DeployReply, UndeployReply, UploadReply},
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
+    erase::CollectTree,
     level::{BUNDLES_LEVEL, ROLLOUTS_LEVEL},
     rollout::{RolloutStep, RolloutTerms},
     state::unhex,
@@ -251,7 +252,7 @@ impl Operator {
             build: version.build.to_string(),
             hosts: hosts.iter().map(|host| self.convention.host_name(*host)).collect(),
             changes: changes.clone(),
-            anew: anew.iter().map(|(type_name, count)| (type_name.to_string(), *count)).collect(),
+            anew: anew.iter().map(|(type_name, count)| (type_name.to_string(), *count)).collect_tree(),
             plan: warnings.clone(),
             aborted,
         }

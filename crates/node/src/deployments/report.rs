@@ -7,6 +7,7 @@ use odeon_protocol::{
     api::{Deployment, DeploymentHost, Rollout, RolloutSettings},
     control::Refusal,
     deployment::{DeploymentRecord, RolloutStage},
+    erase::CollectTree,
     level::STATES_LEVEL,
     peer::HostOrder,
     rollout::{HistoryEntry, PlanItem, RolloutOutcome},
@@ -55,7 +56,7 @@ pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>
 fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) -> Deployment {
     let plans = reports.iter().filter_map(|report| HostPlan::deserialize(&report[PLANS][name]).ok());
     let plans: Vec<_> = plans.filter(|plan| plan.attempt == record.attempts).collect();
-    let plan: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.items).collect();
+    let plan: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.items).collect_tree();
     let (current, rollout) = (record.current.as_ref(), record.rollout.as_ref());
     Deployment {
         name: name.to_owned(),

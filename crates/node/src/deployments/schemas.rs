@@ -11,7 +11,7 @@ use odeon_cluster::{
     },
 };
 use odeon_convention::identity;
-use odeon_protocol::{control::Refusal, state::StateSave};
+use odeon_protocol::{control::Refusal, erase::CollectTree, state::StateSave};
 use odeon_sys::clock::unix_now;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
@@ -75,7 +75,7 @@ impl WorkerReview {
         convention.ready().await;
         // The hosts are read first, because a host records a schema before it runs the type.
         let hosts = convention.hosts().into_iter().filter(|host| host.liveness == Liveness::Up);
-        let running = hosts.flat_map(|host| host.types).map(|name| name.to_string()).collect();
+        let running = hosts.flat_map(|host| host.types).map(|name| name.to_string()).collect_tree();
         self.file.add(self.cluster.schemas(self.build.names()).await);
         let changed = ChangedTypes::new(&self.file.records(), &self.build);
         let review = match self.scan(&changed).await {

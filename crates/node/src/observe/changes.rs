@@ -5,6 +5,7 @@ use odeon_cluster::Directory;
 use odeon_convention::{ConventionHandle, HostState};
 use odeon_protocol::{
     api::{Event, EventKind},
+    erase::CollectTree,
     rollout::{HistoryEntry, RolloutOutcome},
 };
 use std::collections::BTreeMap;
@@ -36,7 +37,7 @@ impl ClusterView {
             entries.map(|entry| ((name.clone(), entry.attempt), entry.clone()))
         });
         Self {
-            hosts: members.into_iter().map(|host| (host.name, host.state)).collect(),
+            hosts: members.into_iter().map(|host| (host.name, host.state)).collect_tree(),
             leader: convention.status().leader,
             has_lease,
             has_lost_lease: false,

@@ -7,6 +7,7 @@ use odeon_protocol::{
     Reason,
     api::{ActorRow, Event, HostResources, ListQuery, Listed, LogLine, Page, Problem, RecentQuery, Stats, TypeDetail},
     control::Refusal,
+    erase::CollectTree,
     level::PULSES_LEVEL,
 };
 use odeon_sys::clock::unix_millis;
@@ -51,7 +52,7 @@ impl Observer {
     {
         let Answers { given, missing } = self.ask_all::<Vec<T>>(&asked).await;
         let rows = given.into_iter().flat_map(|(_, rows)| rows);
-        let unique: BTreeMap<_, _> = rows.map(|row| (row.key().into_owned(), row)).collect();
+        let unique: BTreeMap<_, _> = rows.map(|row| (row.key().into_owned(), row)).collect_tree();
         Ok(Page { missing, ..query.select(unique.into_values()) })
     }
 
@@ -99,7 +100,7 @@ impl Observer {
             missing = others.missing;
         }
         let types = found.into_iter().rev().flat_map(|(_, types)| types);
-        let unique: BTreeMap<_, _> = types.map(|detail| (detail.type_name.clone(), detail)).collect();
+        let unique: BTreeMap<_, _> = types.map(|detail| (detail.type_name.clone(), detail)).collect_tree();
         match name.filter(|_| unique.is_empty()) {
             None => Ok(unique.into_values().collect()),
             Some(name) if missing.is_empty() => {

@@ -6,6 +6,7 @@ use odeon_protocol::{
     api::{ActorDetail, ActorStatus, WorkflowDetail},
     control::Refusal,
     directory::{NameRecord, NameState},
+    erase::CollectTree,
     shape::{json, read_fields},
     state::StateSave,
     workflow::WorkflowRecord,
@@ -127,7 +128,7 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
             let fields = fields
                 .iter()
                 .map(|field| (field.aliases.first().unwrap_or(&field.name).clone(), json::of_field(field)));
-            let mut fields: Map<_, _> = fields.collect();
+            let mut fields: Map<_, _> = fields.collect_tree();
             // A state that is not a struct is one field without a name.
             detail.state = fields.remove("").or(Some(Value::Object(fields)));
         }

@@ -8,6 +8,7 @@ use odeon_protocol::{
     Direct,
     api::{ListQuery, Listed, NameRow, Page},
     control::Refusal,
+    erase::CollectTree,
     level::TIERS_LEVEL,
     peer::HostOrder,
     state::StateSave,
@@ -58,11 +59,11 @@ impl Observer {
         let recorded = query.select(matching.take(query.limit.map_or(usize::MAX, |limit| limit + 1)));
         let holders: Vec<_> = recorded.items.iter().filter_map(|record| record.0.holder).collect();
         let (nodes, asked): (BTreeSet<_>, _) =
-            (holders.iter().map(|holder| holder.node).collect(), HostQuery::Deactivated(holders));
+            (holders.iter().map(|holder| holder.node).collect_tree(), HostQuery::Deactivated(holders));
         let (answers, mut archived) =
             tokio::join!(self.ask::<Vec<Direct>>(&asked, |node| nodes.contains(&node)), self.archived(&query));
         archived.items.retain(|row| directory.name(&row.name).is_none());
-        let deactivated = answers.given.into_iter().flat_map(|(_, places)| places).collect();
+        let deactivated = answers.given.into_iter().flat_map(|(_, places)| places).collect_tree();
         Ok(query.merge([recorded.map(|record| self.row(record.0, &deactivated)), archived]))
     }
 

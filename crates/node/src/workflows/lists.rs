@@ -7,6 +7,7 @@ use odeon_protocol::{
     Reason,
     api::{DeliveryRow, Page, ReminderRow},
     control::Refusal,
+    erase::CollectTree,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, WORK_STUCK},
 };
 use odeon_sys::task::boxed;
@@ -37,7 +38,7 @@ impl Workflows {
         });
         // The page ends where the first of its two sources may have more.
         end = end.into_iter().chain(recorded.get(KEYS_PAGE_ENTRIES - 1).cloned()).min();
-        let names: BTreeSet<_> = stored.into_iter().map(|listed| listed.save.name).chain(recorded).collect();
+        let names: BTreeSet<_> = stored.into_iter().map(|listed| listed.save.name).chain(recorded).collect_tree();
         let known = names.iter().filter(|name| end.as_ref().is_none_or(|end| *name <= end));
         let items = known.filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect();
         Ok(Page {

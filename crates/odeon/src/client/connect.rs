@@ -12,7 +12,7 @@ use crate::{
     system::{System, SystemConfig},
     worker::system_of,
 };
-use odeon_protocol::control::Role;
+use odeon_protocol::{control::Role, erase::boxed};
 use odeon_transport::socket::Socket;
 use std::{path::Path, sync::Arc};
 
@@ -93,7 +93,7 @@ async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result
         Some(agent) => {
             let rejoining = Rejoining::new(link.clone(), agent);
             let system = system_of(rejoining.clone(), welcome, SystemConfig::default())?;
-            system.inner.tokio.spawn(rejoining.stay_connected(Arc::downgrade(&system.inner)));
+            system.inner.tokio.spawn(boxed(rejoining.stay_connected(Arc::downgrade(&system.inner))));
             system
         }
         None => system_of(Arc::new(LinkBackend(link.clone())), welcome, SystemConfig::default())?,

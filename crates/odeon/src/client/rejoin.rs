@@ -24,6 +24,7 @@ use odeon_protocol::{
     Address, Backoff, DeadLetter, Direct, ExitCause, Serial,
     api::Page,
     control::{Placed, Refusal, Role, Spec, Value},
+    erase::boxed,
     frame::Frame,
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave},
@@ -82,12 +83,12 @@ impl Rejoining {
             self.switch_link(&system, greeted);
             tracing::info!(host, "reconnected to the agent");
             let weak = Arc::downgrade(&system);
-            system.tokio.spawn(async move {
+            system.tokio.spawn(boxed(async move {
                 sleep(HOSTS_KNOWN).await;
                 if let Some(system) = weak.upgrade() {
                     system.hosts.forget_unheard();
                 }
-            });
+            }));
         }
     }
 

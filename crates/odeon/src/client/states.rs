@@ -6,6 +6,7 @@ use crate::{
     state::{SavedField, read_fields, unreadable_state},
 };
 use odeon_protocol::{
+    erase::CollectTree,
     shape::{
         Postcard, append_field, begin_state,
         json::{self, BYTES},
@@ -111,7 +112,7 @@ fn by_stored_name<'a>(
     shapes: &Map<String, Value>,
     listed: &'a [Vec<String>],
 ) -> Vec<(&'a str, &'a Value)> {
-    let mut values: BTreeMap<_, _> = values.iter().map(|(name, value)| (name.as_str(), value)).collect();
+    let mut values: BTreeMap<_, _> = values.iter().map(|(name, value)| (name.as_str(), value)).collect_tree();
     for (stored, aliases) in listed.iter().filter_map(|names| names.split_first()) {
         let names = json::newest_first(stored, aliases, |alias| shapes.contains_key(alias));
         let given: Vec<_> = names.filter_map(|name| values.remove(name)).collect();

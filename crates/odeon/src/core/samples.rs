@@ -11,6 +11,7 @@ use odeon_protocol::{
         DESCRIPTIONS, DETAILS, MessageDescription, SampleKind, ShapeSample, TypeDescription, ValueDetails, ValueRole,
         WorkerDetails,
     },
+    erase::CollectTree,
     shape::json_schema::{doc_text, example},
 };
 
@@ -19,7 +20,7 @@ impl ActorType {
     pub(crate) fn describe_all(types: &[&'static Self]) -> Vec<ShapeSample> {
         let descriptions: Vec<_> = types.iter().map(|kind| kind.describe()).collect();
         let details = WorkerDetails {
-            types: types.iter().map(|kind| (kind.name.to_owned(), kind.value_details())).collect(),
+            types: types.iter().map(|kind| (kind.name.to_owned(), kind.value_details())).collect_tree(),
             is_python: types.iter().any(|kind| kind.dynamic.is_some()),
         };
         let sample = |name: &str, bytes: Vec<u8>| ShapeSample {

@@ -13,7 +13,7 @@ use crate::{
     error::{Error, Result},
     system::SystemInner,
 };
-use odeon_protocol::{Address, limits::HANDLER_BLOCKS};
+use odeon_protocol::{Address, erase::boxed, limits::HANDLER_BLOCKS};
 use parking_lot::Mutex;
 use std::{
     cell::RefCell,
@@ -223,7 +223,7 @@ impl Scope {
     #[must_use]
     pub fn count_task(&self) -> TaskGuard {
         let head = self.actor.head();
-        let placeholder = head.system.tokio.spawn(std::future::pending());
+        let placeholder = head.system.tokio.spawn(boxed(std::future::pending()));
         untyped::own_task(head, &placeholder);
         TaskGuard(placeholder.abort_handle())
     }

@@ -13,6 +13,7 @@ use crate::{
 use odeon_protocol::{
     activity::{Activity, WorkerQuery},
     control::ToAgent,
+    erase::boxed,
 };
 use serde_json::{Value, json};
 use std::{
@@ -107,11 +108,11 @@ impl Link {
                 *system.unsaved.discard.lock() = discard;
             }
             holds_replies.into_iter().for_each(|holds| unsaved::hold_replies(&system, only, holds));
-            return drop(system.tokio.clone().spawn(async move {
+            return drop(system.tokio.clone().spawn(boxed(async move {
                 let unsaved = unsaved::check(&system, only).await;
                 link.send_unsaved();
                 link.say(&ToAgent::QueryAnswer { request, json: json!(unsaved).to_string() });
-            }));
+            })));
         }
         drop(system.tokio.clone().spawn_blocking(move || {
             let answer = query.map_or(Value::Null, |query| link.look_up(&system, query));

@@ -16,6 +16,7 @@ use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, FailureDetail, Reason, Serial,
     api::{DeleteReply, ForgetReply, Page},
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
+    erase::boxed,
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
@@ -281,13 +282,13 @@ impl Agent for LinkBackend {
         let answer = self.0.request(|request| ToAgent::Lease { request });
         let link = self.0.clone();
         let Some(system) = link.system() else { return };
-        system.tokio.spawn(async move {
+        system.tokio.spawn(boxed(async move {
             if let Ok(FromAgent::Leased { block, .. }) = answer.await
                 && let Some(system) = link.system()
             {
                 system.add_block(block);
             }
-        });
+        }));
     }
 
     fn close(&self) -> BoxFuture<'static, ()> {

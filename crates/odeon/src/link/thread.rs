@@ -13,6 +13,7 @@ use crate::{
 use odeon_protocol::{
     Direct, Reason,
     control::{Role, ToAgent},
+    erase::boxed,
 };
 use odeon_transport::{
     frame_io::{read_frames, write_frames},
@@ -82,7 +83,7 @@ pub(crate) async fn greet(dial: AgentDial, hello: impl Into<Introduction>) -> Re
     if let AgentDial::Given(socket) = &dial
         && let Some(runtime) = socket.runtime().cloned()
     {
-        runtime.spawn(keep(dial, hello, sender));
+        runtime.spawn(boxed(keep(dial, hello, sender)));
         return greeted.await.unwrap_or_else(|_| Err(Error::new(Reason::Unreachable, "the agent has stopped")));
     }
     let started =
@@ -152,11 +153,12 @@ async fn serve(link: Arc<Link>, socket: Socket) {
     };
     let outbox = link.outbox.clone();
     outbox.write_directly(&writer);
-    let mut writing = tokio::spawn(async move { write_frames(&outbox, writer).await });
-    let reporting = tokio::spawn(report_lazily(link.clone()));
-    let weighing = tokio::spawn(report_load(link.clone()));
-    let counting = tokio::spawn(link.clone().report_counts());
-    let observing = link.reports_activity.load(Ordering::Relaxed).then(|| tokio::spawn(link.clone().report_activity()));
+    let mut writing = tokio::spawn(boxed(async move { write_frames(&outbox, writer).await }));
+    let reporting = tokio::spawn(boxed(report_lazily(link.clone())));
+    let weighing = tokio::spawn(boxed(report_load(link.clone())));
+    let counting = tokio::spawn(boxed(link.clone().report_counts()));
+    let observing =
+        link.reports_activity.load(Ordering::Relaxed).then(|| tokio::spawn(boxed(link.clone().report_activity())));
     let said = |end| match end {
         Ok(()) => "the agent closed the connection".to_owned(),
         Err(error) => format!("the connection to the agent failed: {error}"),

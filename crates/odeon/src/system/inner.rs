@@ -23,6 +23,7 @@ use crate::{
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
     control::{Value, Welcome},
+    erase::boxed,
     limits::{MOVE_OWED_WAIT, STOP_GRACE},
     warnings::StateWarnings,
 };
@@ -566,10 +567,10 @@ impl Drop for SystemInner {
 /// Waits for a future on any runtime, using the `tokio` handle for the timeout.
 async fn within(span: Duration, future: impl Future<Output = ()>, tokio: &tokio::runtime::Handle) -> bool {
     let (done, over) = tokio::sync::oneshot::channel();
-    let alarm = tokio.spawn(async move {
+    let alarm = tokio.spawn(boxed(async move {
         tokio::time::sleep(span).await;
         let _ = done.send(());
-    });
+    }));
     let in_time = tokio::select! {
         () = future => true,
         _ = over => false,

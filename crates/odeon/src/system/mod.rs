@@ -25,7 +25,7 @@ use crate::{
     message::Message,
     reference::{ActorRef, RawRef, Recipient},
 };
-use odeon_protocol::{Address, Direct, control::Value};
+use odeon_protocol::{Address, Direct, control::Value, erase::boxed};
 use std::{
     fmt,
     future::Future,
@@ -249,7 +249,7 @@ impl System {
         if current::serial(&inner).is_none() {
             return inner.stop().await;
         }
-        drop(self.inner.tokio.spawn(async move { inner.stop().await }));
+        drop(self.inner.tokio.spawn(boxed(async move { inner.stop().await })));
     }
 
     /// Spawns a future on this system's I/O threads. It runs until it completes or the system has stopped.
@@ -275,15 +275,15 @@ impl System {
 }
 
 /// See [`System::spawn`].
-struct SpawnedFuture<F> {
+struct SpawnedFuture<T> {
     system: Arc<SystemInner>,
-    future: Pin<Box<F>>,
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
 }
 
-impl<F: Future> Future for SpawnedFuture<F> {
-    type Output = F::Output;
+impl<T> Future for SpawnedFuture<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<T> {
         let polled = catch_unwind(AssertUnwindSafe(|| self.future.as_mut().poll(cx)));
         polled.unwrap_or_else(|panic| {
             self.system.counters.panics.fetch_add(1, Ordering::Relaxed);

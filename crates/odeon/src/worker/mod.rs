@@ -24,6 +24,7 @@ use crate::{
 use odeon_protocol::{
     Reason,
     control::{Hello, Role, ToAgent, Value},
+    erase::boxed,
     limits::STOP_GRACE,
     program::{PROCESSES_VARIABLE, ProcessCount, ProgramInfo},
 };
@@ -253,7 +254,7 @@ impl Worker {
     pub async fn attach(self, socket: Socket) -> Result<System> {
         let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
         let (running, state) = (system.clone(), link.watch());
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             match until_end(&running, state, &mut served).await {
                 WorkerEnd::Stop => stop(&running, &link, served).await,
                 WorkerEnd::Served(result) => {
@@ -264,7 +265,7 @@ impl Worker {
                 }
                 WorkerEnd::Lost(_) => abandon(&running).await,
             }
-        });
+        }));
         Ok(system)
     }
 

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
     control::FromAgent,
+    erase::CollectTree,
     frame::{self, Header, Kind, flags, kind_of, to_of},
     planted::{self, Fault},
 };
@@ -110,7 +111,7 @@ impl Router {
             return;
         }
         let is_lost = |to: Direct| places.contains(&to);
-        for node in places.iter().map(|place| place.node).collect::<BTreeSet<_>>() {
+        for node in places.iter().map(|place| place.node).collect_tree::<BTreeSet<_>>() {
             let back = self.peers.take_back(node, &|frame| is_message(frame) && to_of(frame).is_some_and(is_lost));
             self.undelivered(back, why);
         }

@@ -14,6 +14,7 @@ use odeon_protocol::{
     Boot, NodeId, WorkerId,
     control::{FromAgent, Refusal},
     directory::Command,
+    erase::CollectTree,
     peer::PeerRequest,
 };
 use odeon_router::{RouterHandle, WorkerSave};
@@ -56,7 +57,7 @@ impl StoreView {
     pub(super) fn of(keeper: &StateKeeper) -> Self {
         let quorum = keeper.backend.quorum();
         let link_peer = |node: &NodeId| Some((*node, keeper.convention.link_peer(*node)?));
-        let link_peers = quorum.now.iter().chain(&quorum.next).filter_map(link_peer).collect();
+        let link_peers = quorum.now.iter().chain(&quorum.next).filter_map(link_peer).collect_tree();
         Self { quorum, link_peers, refusal: keeper.check_backend().err().map(Refusal::from) }
     }
 

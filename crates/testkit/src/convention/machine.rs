@@ -15,6 +15,7 @@ use odeon_node::{
 use odeon_protocol::{
     Direct, Time,
     control::Refusal,
+    erase::boxed,
     operator::OperatorCommand,
     planted::{self, Fault},
     simulated::{Clocks, set_clocks},
@@ -349,7 +350,7 @@ impl SimulatedHost {
     /// Gives the agent an operator's command, and ignores the result.
     pub(super) fn operate(&self, command: OperatorCommand) {
         if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
-            self.within(|_| tokio::spawn(async move { drop(agent.operate(command).await) }));
+            self.within(|_| tokio::spawn(boxed(async move { drop(agent.operate(command).await) })));
         }
     }
 
@@ -359,10 +360,10 @@ impl SimulatedHost {
         if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
             let place = result.clone();
             self.within(|_| {
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     let outcome = agent.operate(command).await;
                     *place.lock() = Some(outcome);
-                })
+                }))
             });
         }
         result
@@ -393,7 +394,7 @@ impl SimulatedHost {
     pub(super) fn stop(&mut self) {
         if let Some(agent) = self.process.as_ref().map(|process| process.agent.clone()) {
             self.stops = true;
-            self.within(|_| tokio::spawn(async move { agent.stop().await }));
+            self.within(|_| tokio::spawn(boxed(async move { agent.stop().await })));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::balance::{self, Life};
 use bytes::BytesMut;
 use odeon::{ActorRef, simulation::SimulatedWorker};
 use odeon_node::{SimulatedProcess, SpawnSimulated};
-use odeon_protocol::{ExitCause, Serial, Time, frame::Splitter};
+use odeon_protocol::{ExitCause, Serial, Time, erase::boxed, frame::Splitter};
 use odeon_transport::socket::{Socket, SocketReader, SocketWriter};
 use parking_lot::Mutex;
 use std::{
@@ -94,7 +94,7 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
         let (socket, theirs) = Socket::memory();
         let (kill, (ended, end), pid) = (CancellationToken::new(), watch::channel(None), stage::number() as u32);
         let killed = kill.clone();
-        tokio::spawn(join(programs.clone(), theirs, (worker, command.args.clone()), (pid, kill.clone(), ended)));
+        tokio::spawn(boxed(join(programs.clone(), theirs, (worker, command.args.clone()), (pid, kill.clone(), ended))));
         SimulatedProcess { pid, socket, kill: killed, ended: end }
     }))
 }
@@ -118,16 +118,16 @@ async fn join(
     let (pipe, users) = (Arc::<ProgramPipe>::default(), Arc::<Mutex<Vec<_>>>::default());
     let (reader, writer) = socket.split().expect("two halves");
     let mut tasks = JoinSet::new();
-    tasks.spawn(read(reader, pipe.clone()));
-    tasks.spawn(write(writer, pipe.clone()));
+    tasks.spawn(boxed(read(reader, pipe.clone())));
+    tasks.spawn(boxed(write(writer, pipe.clone())));
     if args.is_empty() {
-        tasks.spawn(create_users(process.clone(), users.clone()));
+        tasks.spawn(boxed(create_users(process.clone(), users.clone())));
     }
     let (stopping, told) = (process.clone(), pipe.clone());
-    tasks.spawn(async move {
+    tasks.spawn(boxed(async move {
         stopping.stop_when_told().await;
         told.stopped.store(true, Ordering::Relaxed);
-    });
+    }));
     programs.lock().push(WorkerProgram {
         pid,
         args,
@@ -248,7 +248,7 @@ impl WorkerProgram {
 
     /// Runs a task in the process.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, task: impl FnOnce(odeon::System) -> F) {
-        self.tasks.spawn(task(self.process.system().clone()));
+        self.tasks.spawn(boxed(task(self.process.system().clone())));
     }
 
     /// Returns whether all its users are running.

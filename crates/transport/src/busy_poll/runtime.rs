@@ -5,6 +5,7 @@
 
 use super::BusyPoll;
 use crate::shared::ring::RingReader;
+use odeon_protocol::erase::boxed;
 use parking_lot::Mutex;
 use std::{cell::RefCell, sync::Arc, task::Waker, time::Duration};
 use tokio::{
@@ -98,12 +99,12 @@ pub fn runtime() -> std::io::Result<Runtime> {
         }
     };
     let runtime = Builder::new_current_thread().enable_all().on_thread_park(before_sleep).build()?;
-    runtime.spawn(keeper.run());
-    runtime.spawn(async move {
+    runtime.spawn(boxed(keeper.run()));
+    runtime.spawn(boxed(async move {
         loop {
             rechecks.notified().await;
         }
-    });
+    }));
     Ok(runtime)
 }
 

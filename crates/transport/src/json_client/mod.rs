@@ -14,6 +14,7 @@ use crate::{
 use odeon_protocol::{
     Address, Direct, Failure, Reason, Serial,
     control::{self, FromAgent, ToAgent, Welcome},
+    erase::boxed,
     frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
     stream::STREAM_FINGERPRINT,
     workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
@@ -80,8 +81,8 @@ impl JsonClient {
         let (writing, reading, answered) = (outbox.clone(), outbox.clone(), requests.clone());
         let topics = Arc::new(JsonTopics::new(outbox.clone()));
         let subscribed = topics.clone();
-        tokio::spawn(async move { write_frames(&writing, writer).await });
-        let reader = tokio::spawn(async move {
+        tokio::spawn(boxed(async move { write_frames(&writing, writer).await }));
+        let reader = tokio::spawn(boxed(async move {
             let end = read_frames(reader, Inlet::new(reading.clone(), FrameGate::default()), |batch| {
                 let frames = batch.into_iter().filter_map(|bytes| Frame::read(bytes.freeze()).ok());
                 let frames = frames.inspect(|frame| {
@@ -100,7 +101,7 @@ impl JsonClient {
             let mut requests = answered.lock();
             requests.lost = requests.refusal.clone().or(Some(lost));
             requests.waiting.clear();
-        });
+        }));
         let serial = Serial(Serial::first_of(welcome.block).0.max(1));
         let me = Direct { node: welcome.node, boot: welcome.boot, serial };
         Ok(Self { outbox, me, next: AtomicU32::new(1), requests, topics, reader })

@@ -4,6 +4,7 @@ use super::{JsonClient, JsonMessage, mismatch};
 use odeon_protocol::{
     Address, Direct, Failure,
     control::ToAgent,
+    erase::boxed,
     stream::{BATCH_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_MESSAGE, NEXT_MESSAGE, items_of, source_of},
 };
 use std::{sync::Arc, time::Duration, vec};
@@ -40,13 +41,13 @@ impl JsonStream {
     pub fn open(client: &Arc<JsonClient>, reply: &JsonReply) -> Result<Self, Failure> {
         let source = source_of(&reply.json).filter(|_| reply.is_stream).ok_or_else(mismatch)?;
         let (sender, target) = (client.clone(), source.clone());
-        let keep_alive = tokio::spawn(async move {
+        let keep_alive = tokio::spawn(boxed(async move {
             loop {
                 sleep(KEEP_ALIVE_INTERVAL).await;
                 // A failure also shows in the next batch.
                 drop(sender.tell(message(&target, KEEP_ALIVE_MESSAGE), Duration::from_secs(1)).await);
             }
-        });
+        }));
         Ok(Self { client: client.clone(), source: Some(source), items: Vec::new().into_iter(), keep_alive })
     }
 

@@ -18,7 +18,10 @@ use super::{
 use crate::BoxFuture;
 use answer::{answer_all, receive_datagrams};
 use bytes::Bytes;
-use odeon_protocol::limits::{CONTROL_BYTES_MAX, REQUESTS_MAX};
+use odeon_protocol::{
+    erase::boxed,
+    limits::{CONTROL_BYTES_MAX, REQUESTS_MAX},
+};
 use std::{fmt, io, sync::Arc, time::Duration};
 use tokio::{
     runtime,
@@ -148,8 +151,8 @@ impl Control {
         debug_assert_eq!(connection.kind(), ConnectionPurpose::Control);
         match connection.inner() {
             ConnectionInner::Quic(quic) => {
-                tokio::spawn(answer_all(quic.clone(), connection.peer().clone(), serve.clone()));
-                tokio::spawn(receive_datagrams(quic.clone(), connection.peer().clone(), serve));
+                tokio::spawn(boxed(answer_all(quic.clone(), connection.peer().clone(), serve.clone())));
+                tokio::spawn(boxed(receive_datagrams(quic.clone(), connection.peer().clone(), serve)));
             }
             #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => held.0.serve(serve),
@@ -177,11 +180,11 @@ impl Control {
         };
         let connection = self.connection.clone();
         // Use a separate task, so that the permit is held until the peer replies, even if the caller stops waiting (QC-1).
-        let asked = self.runtime.spawn(async move {
+        let asked = self.runtime.spawn(boxed(async move {
             let answer = exchange(&connection, body, urgency).await;
             drop(room);
             answer
-        });
+        }));
         match timeout_at(until, asked).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(RequestError::Lost { why: "the agent is stopping".into(), may_have_run: true }),

@@ -16,6 +16,7 @@ use crate::{
 };
 use odeon_protocol::{
     ConventionId, NodeId, PROTOCOL_VERSION,
+    erase::boxed,
     limits::{HANDSHAKES_MAX, JOINS_MAX},
 };
 use parking_lot::Mutex;
@@ -232,7 +233,7 @@ impl Endpoint {
             #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => return port.listen(acceptor),
         };
-        let task = tokio::spawn(accept_all(endpoint.clone(), shared.clone(), acceptor));
+        let task = tokio::spawn(boxed(accept_all(endpoint.clone(), shared.clone(), acceptor)));
         if let Some(before) = shared.accepting.lock().replace(task) {
             before.abort();
         }
@@ -414,13 +415,13 @@ async fn accept_all(endpoint: quinn::Endpoint, shared: Arc<EndpointState>, accep
         let large = shared.settings.large.as_ref().filter(|_| is_large_id(&incoming.orig_dst_cid()));
         let runtime = large.cloned().unwrap_or_else(runtime::Handle::current);
         let (shared, acceptor) = (shared.clone(), acceptor.clone());
-        runtime.spawn(async move {
+        runtime.spawn(boxed(async move {
             let from = incoming.remote_address();
             if let Err(why) = accept_one(&shared, incoming, &*acceptor).await {
                 tracing::debug!(%from, why, "refused an incoming connection");
             }
             drop(slot);
-        });
+        }));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Answer, ClientProof, ClientRefusal, binding, relay};
 use crate::{BoxError, BoxFuture, socket::Socket};
-use odeon_protocol::{control::encode, directory::TokenId};
+use odeon_protocol::{control::encode, directory::TokenId, erase::boxed};
 use quinn::{Connection, VarInt};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -52,7 +52,7 @@ async fn run_protocol(connection: Connection, handler: Option<Arc<dyn AdmitClien
     match admitted {
         Ok(AdmittedClient { socket, .. }) => {
             connection.set_receive_window(RECEIVE_WINDOW);
-            tokio::spawn(relay(connection, (send, receive), socket));
+            tokio::spawn(boxed(relay(connection, (send, receive), socket)));
         }
         Err(refusal) => {
             tracing::warn!(%from, %token, why = refusal.text, "refused a remote client");

@@ -9,6 +9,7 @@ use crate::rollout::{
 use odeon_protocol::{
     control::encode,
     deployment::{DescribedShape, ValueRole},
+    erase::CollectTree,
     hash::{fnv1a, fnv1a_from},
     limits::SCHEMA_RECORDS_MAX,
     shape::{SavedField, Shape, ShapeField, StateSchema, read_fields},
@@ -103,7 +104,7 @@ impl SchemaRecords {
     /// Returns the records of these types.
     #[must_use]
     pub fn of_types(&self, types: &[String]) -> Self {
-        Self(types.iter().filter_map(|name| Some((name.clone(), self.0.get(name)?.clone()))).collect())
+        Self(types.iter().filter_map(|name| Some((name.clone(), self.0.get(name)?.clone()))).collect_tree())
     }
 
     /// Returns whether a type has ever been durable.
@@ -116,7 +117,7 @@ impl SchemaRecords {
     #[must_use]
     pub fn for_deployed(&self, build: &WorkerSchema, generation: u64) -> Self {
         let record = |name: &String, schema| (name.clone(), SchemaRecord::new(schema, self.0.get(name), generation));
-        Self(self.changed(build).map(|(name, schema)| record(name, schema)).collect())
+        Self(self.changed(build).map(|(name, schema)| record(name, schema)).collect_tree())
     }
 
     /// Returns how the recorded schema would lose a value of a state that is being imported.

@@ -11,6 +11,7 @@ use crate::rollout::{
     stored_messages::{MessageLoss, MessageScan},
 };
 use odeon_protocol::{
+    erase::CollectTree,
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
     workflow::WorkflowRecord,
@@ -92,7 +93,7 @@ impl ChangedTypes {
     /// Begins the review.
     #[must_use]
     pub fn review(&self) -> StartReview<'_> {
-        StartReview(self.0.iter().map(|changed| (&*changed.name, TypeReview::new(changed))).collect())
+        StartReview(self.0.iter().map(|changed| (&*changed.name, TypeReview::new(changed))).collect_tree())
     }
 }
 

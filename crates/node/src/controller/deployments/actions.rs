@@ -27,6 +27,7 @@ use odeon_protocol::{
     Serial,
     activity::Discard,
     control::{FromAgent, Signal, TypeInfo},
+    erase::CollectTree,
     level::ROLLOUTS_LEVEL,
     peer::HostOrder,
     rollout::FailureMark,
@@ -198,7 +199,7 @@ impl Controller {
                     .ok_or(ReviewError::WorkerExited)?;
                 let is_movable =
                     |info: &TypeInfo| info.policy.troupe.is_some() || worker.keeps_or_has_no_state(&info.name);
-                Ok(worker.types.iter().map(|info| (info.name.clone(), is_movable(info))).collect())
+                Ok(worker.types.iter().map(|info| (info.name.clone(), is_movable(info))).collect_tree())
             });
             let types = types.map_err(|error| error.to_string());
             controller.deployments.handle(&name, RolloutEvent::Checked(id, attempt, types));

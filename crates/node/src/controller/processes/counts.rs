@@ -5,7 +5,7 @@
 
 use super::ProcessTable;
 use crate::observe::metrics::Metrics;
-use odeon_protocol::{Counts, WorkerId};
+use odeon_protocol::{Counts, WorkerId, erase::CollectTree};
 use serde_json::{Map, Value, json};
 use std::collections::VecDeque;
 use tracing::error;
@@ -116,7 +116,7 @@ fn word(reason: odeon_protocol::Reason, count: u64) -> (String, Value) {
 }
 
 fn to_json(counts: &Counts) -> Map<String, Value> {
-    let returned: Map<_, _> = counts.returned.iter().map(|(reason, count)| word(*reason, *count)).collect();
+    let returned: Map<_, _> = counts.returned.iter().map(|(reason, count)| word(*reason, *count)).collect_tree();
     let numbers = [
         ("accepted", counts.accepted),
         ("settled", counts.settled),
@@ -130,7 +130,7 @@ fn to_json(counts: &Counts) -> Map<String, Value> {
         ("waiting", counts.waiting),
     ];
     let numbers = numbers.into_iter().map(|(name, count)| (name.to_owned(), count.into()));
-    numbers.chain([("returned".to_owned(), returned.into())]).collect()
+    numbers.chain([("returned".to_owned(), returned.into())]).collect_tree()
 }
 
 /// Messages that were outstanding when a process exited are reported as unknown.

@@ -3,7 +3,7 @@
 use super::{ProcessTable, Service, UnitState, WorkerProcess, WorkerUnit};
 use crate::{controller::records::Records, workers::Build};
 use odeon_cluster::{capability::Map, rollout::start::Admission};
-use odeon_protocol::{Direct, Reason, WorkerId, control::Refusal};
+use odeon_protocol::{Direct, Reason, WorkerId, control::Refusal, erase::CollectTree};
 use tracing::warn;
 
 /// Adds the advice for the operator to the reason why a build is refused.
@@ -133,7 +133,7 @@ impl ProcessTable {
     pub(in crate::controller) fn declared_capabilities(&self, found: Map) -> Map {
         let is_staged = |id| self.units.get(&id).is_some_and(|unit| unit.service == Service::Staged);
         let admitted = self.workers.values().filter(|worker| worker.is_admitted() && !is_staged(worker.unit));
-        admitted.flat_map(|worker| worker.capabilities.clone()).chain(found).collect()
+        admitted.flat_map(|worker| worker.capabilities.clone()).chain(found).collect_tree()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{ProcessTable, WorkerProcess};
 use crate::{controller::ActorRecord, host_query::StopScope};
-use odeon_protocol::{Serial, WorkerId, activity::Discard, state::UnsavedStates};
+use odeon_protocol::{Serial, WorkerId, activity::Discard, erase::CollectTree, state::UnsavedStates};
 use std::collections::BTreeMap;
 
 impl WorkerProcess {
@@ -76,7 +76,7 @@ impl ProcessTable {
             let unsaved = worker.unsaved.iter().filter(|of| only_type.is_none_or(|only| only == of.type_name));
             (*process, unsaved.cloned().collect())
         });
-        reported.collect()
+        reported.collect_tree()
     }
 }
 

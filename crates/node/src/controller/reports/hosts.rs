@@ -6,6 +6,7 @@ use odeon_convention::{HostState, HostStatus};
 use odeon_protocol::{
     NodeId,
     api::{HostRow, MissingLink},
+    erase::CollectTree,
 };
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ pub(super) fn rows(
     members.sort_by(|one, other| one.name.cmp(&other.name));
     // A host that has rejoined under its old name is listed only once.
     let present: BTreeSet<String> =
-        members.iter().filter(|host| host.state != HostState::Left).map(|host| host.name.clone()).collect();
+        members.iter().filter(|host| host.state != HostState::Left).map(|host| host.name.clone()).collect_tree();
     members.retain(|host| host.state != HostState::Left || !present.contains(&host.name));
     let rows = members.into_iter().map(|host| {
         let ((actors, workers), capabilities) = if host.node == me {
@@ -38,7 +39,7 @@ pub(super) fn rows(
             state: host.state.word().to_owned(),
             role: host.role.word().to_owned(),
             address: host.address,
-            capabilities: capabilities.into_iter().map(|(key, value)| (key, fact(&value))).collect(),
+            capabilities: capabilities.into_iter().map(|(key, value)| (key, fact(&value))).collect_tree(),
             actors,
             workers,
             round_trip_ms: host.round_trip.map(|time| time.as_secs_f64() * 1e3),

@@ -7,6 +7,7 @@ use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time,
     api::TroupeRow,
     control::{Placed, Refusal, Signal},
+    erase::CollectTree,
     peer::PeerReply,
 };
 use std::{collections::BTreeSet, mem, time::Duration};
@@ -96,7 +97,7 @@ impl Troupes {
     pub(in crate::controller) fn rows(&self) -> Vec<TroupeRow> {
         let rows = self.kept.iter().map(|(serial, troupe)| {
             let members: BTreeSet<_> =
-                troupe.places().into_iter().map(|place| Address::Direct(place).to_string()).collect();
+                troupe.places().into_iter().map(|place| Address::Direct(place).to_string()).collect_tree();
             TroupeRow {
                 address: Address::Troupe(self.here.place(serial)).to_string(),
                 type_name: troupe.spec.type_name.to_string(),

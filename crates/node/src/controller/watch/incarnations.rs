@@ -1,7 +1,7 @@
 //! Tracks which incarnations of other agents are permanently dead, and which hosts have lost their lease. It does no I/O.
 
 use odeon_cluster::directory::{Member, Standing};
-use odeon_protocol::{Boot, NodeId};
+use odeon_protocol::{Boot, NodeId, erase::CollectTree};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// As the last dead incarnation, this marks all incarnations as dead, including future ones.
@@ -54,7 +54,7 @@ impl Incarnations {
 
     /// Takes the current members, and returns what has changed.
     pub(super) fn follow(&mut self, members: &[HostLife]) -> Vec<LifeChange> {
-        let (nodes, mut changes): (BTreeSet<_>, _) = (members.iter().map(|host| host.node).collect(), Vec::new());
+        let (nodes, mut changes): (BTreeSet<_>, _) = (members.iter().map(|host| host.node).collect_tree(), Vec::new());
         for (node, boot) in self.boots.extract_if(.., |node, _| !nodes.contains(node)).collect::<Vec<_>>() {
             if !self.is_dead(node, boot) {
                 self.dead.insert(node, boot);
@@ -79,11 +79,11 @@ impl Incarnations {
     /// Returns the members whose lease was lost since the last call. A name may already have a new address, so its state alone does
     /// not distinguish a lost instance from a stopped one.
     pub(super) fn lost_leases<'a>(&mut self, members: impl Iterator<Item = &'a Member>) -> BTreeSet<NodeId> {
-        let now = members.map(|member| (member.node, member.generation)).collect();
+        let now = members.map(|member| (member.node, member.generation)).collect_tree();
         let before = std::mem::replace(&mut self.generations, now);
         let has_grown =
             |(node, generation): &(&NodeId, &u64)| before.get(node).is_some_and(|before| before < *generation);
-        self.generations.iter().filter(has_grown).map(|(node, _)| *node).collect()
+        self.generations.iter().filter(has_grown).map(|(node, _)| *node).collect_tree()
     }
 }
 

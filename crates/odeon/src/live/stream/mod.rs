@@ -15,6 +15,7 @@ use crate::{
 use futures_core::Stream;
 use odeon_protocol::{
     FailureDetail, Reason,
+    erase::boxed,
     stream::{BATCH_TIMEOUT, KEEP_ALIVE_INTERVAL, STREAM_FINGERPRINT},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error as _};
@@ -115,13 +116,13 @@ fn explain(error: Error) -> Error {
 
 fn keep_alive(source: &RawRef) -> Option<AbortHandle> {
     let (system, source) = (source.system()?.clone(), source.clone());
-    let task = system.tokio.clone().spawn(async move {
+    let task = system.tokio.clone().spawn(boxed(async move {
         loop {
             system.timers.sleep(KEEP_ALIVE_INTERVAL).await;
             // A failure also shows in the next batch.
             drop(Tell::new(&source, KeepAlive, TellPath::to_any()).now());
         }
-    });
+    }));
     Some(task.abort_handle())
 }
 

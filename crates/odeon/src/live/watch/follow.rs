@@ -14,7 +14,7 @@ use crate::{
     sending::Ask,
     system::SystemInner,
 };
-use odeon_protocol::{Address, Backoff, Direct, ExitCause};
+use odeon_protocol::{Address, Backoff, Direct, ExitCause, erase::boxed};
 use std::{
     future::pending,
     mem,
@@ -82,11 +82,11 @@ pub(super) fn start(system: &Arc<SystemInner>, target: RawRef, notice: Arc<Notic
         _ => Err(SentAsk::new(&target, Question::Locate, None)),
     };
     let follower = Follower { system: system.clone(), notice: notice.clone() };
-    let task = system.tokio.spawn(async move {
+    let task = system.tokio.spawn(boxed(async move {
         if let Some(cause) = follower.run(&target, exit, location).await {
             follower.notice.terminate(cause);
         }
-    });
+    }));
     notice.set_task(task.abort_handle());
 }
 

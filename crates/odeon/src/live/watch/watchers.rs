@@ -12,7 +12,7 @@ use crate::{
     message::Message,
     schema::{Fingerprint, Schema},
 };
-use odeon_protocol::{Direct, ExitCause, limits::WATCHERS_MAX};
+use odeon_protocol::{Direct, ExitCause, erase::boxed, limits::WATCHERS_MAX};
 use serde::{Deserialize, Serialize};
 use std::{
     mem,
@@ -178,7 +178,7 @@ pub(crate) fn notify(head: &Head, Watchers(mut watchers): Watchers, cause: &Exit
         return watchers.into_iter().for_each(|remote| remote.notify(&cause));
     }
     // Replies have priority over messages, so this one would overtake the actor's last messages.
-    head.system.tokio.spawn(async move {
+    head.system.tokio.spawn(boxed(async move {
         for _ in 0..LAST_MESSAGES_WAIT.as_millis() / POLL_INTERVAL.as_millis() {
             if !system.backend().has_outstanding(serial) {
                 break;
@@ -186,7 +186,7 @@ pub(crate) fn notify(head: &Head, Watchers(mut watchers): Watchers, cause: &Exit
             system.timers.sleep(POLL_INTERVAL).await;
         }
         watchers.into_iter().for_each(|remote| remote.notify(&cause));
-    });
+    }));
 }
 
 #[cfg(test)]

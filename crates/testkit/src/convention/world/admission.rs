@@ -4,7 +4,7 @@ use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::machine::SimulatedHost;
 use odeon_cluster::directory::{Joiner, Role};
 use odeon_node::{convention::admit_simulated, identity::Belonging};
-use odeon_protocol::{Boot, NodeId, Time, level::FEATURE_LEVEL};
+use odeon_protocol::{Boot, NodeId, Time, erase::boxed, level::FEATURE_LEVEL};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
@@ -102,7 +102,7 @@ impl ConventionWorld {
         let outcome = answer.clone();
         self.machines[leader].within(|handle| {
             let handle = handle.clone();
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let evicted = match was {
                     Some(was) => handle.evict(was).await.map_err(|error| error.to_string()),
                     None => Ok(()),
@@ -112,7 +112,7 @@ impl ConventionWorld {
                     Err(why) => Err(why),
                 };
                 *outcome.lock() = Some(belonging);
-            });
+            }));
         });
         answer
     }

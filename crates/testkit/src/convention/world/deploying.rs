@@ -5,6 +5,7 @@ use crate::convention::{checks::Trouble, savers::SAVERS};
 use odeon_cluster::{capability::Map, rollout::DeployDuty};
 use odeon_protocol::{
     deployment::{DeployRequest, DeploymentRecord, RolloutStage},
+    erase::boxed,
     operator::OperatorCommand,
     state::hex,
 };
@@ -56,7 +57,7 @@ impl ConventionWorld {
                 ))
                 .await
         };
-        machine.within(|_| tokio::spawn(deployed));
+        machine.within(|_| tokio::spawn(boxed(deployed)));
     }
 
     /// Kills the old worker, the new worker, the agent or the leader.

@@ -4,7 +4,10 @@
 
 use super::{AGREEMENT_TIMEOUT, ConventionWorld, admission::Newcomer, breaking::ActiveFault};
 use crate::convention::faults::ConventionFault;
-use odeon_protocol::peer::{PeerReply, PeerRequest, Renewal, Renewed};
+use odeon_protocol::{
+    erase::boxed,
+    peer::{PeerReply, PeerRequest, Renewal, Renewed},
+};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
@@ -74,10 +77,10 @@ impl ConventionWorld {
         self.machines[host].within(|handle| {
             let handle = handle.clone();
             let renewal = Renewal { node: handle.me(), boot: handle.boot(), generation: 1, number: 1 };
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let answer = handle.call(leader, PeerRequest::Renew(renewal), AGREEMENT_TIMEOUT).await;
                 answers.lock().extend(answer);
-            });
+            }));
         });
     }
 

@@ -3,7 +3,7 @@
 use super::{AGREEMENT_TIMEOUT, ConventionWorld, breaking::ActiveFault};
 use crate::convention::faults::ConventionFault;
 use odeon_cluster::directory::{Command, TokenId};
-use odeon_protocol::{Time, control::Value};
+use odeon_protocol::{Time, control::Value, erase::boxed};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The zones of the hosts.
@@ -75,7 +75,7 @@ impl ConventionWorld {
         let write = |handle: &odeon_node::convention::ConventionHandle| {
             let handle = handle.clone();
             // A leader that was cut off does not reply.
-            tokio::spawn(async move { drop(handle.propose(Command::RevokeToken { token: TokenId(1) }).await) });
+            tokio::spawn(boxed(async move { drop(handle.propose(Command::RevokeToken { token: TokenId(1) }).await) }));
         };
         leader.map(|machine| machine.within(write));
     }

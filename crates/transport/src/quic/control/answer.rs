@@ -7,7 +7,7 @@ use crate::quic::{
     connection::{CloseCode, Peer},
     message,
 };
-use odeon_protocol::limits::CONTROL_BYTES_MAX;
+use odeon_protocol::{erase::boxed, limits::CONTROL_BYTES_MAX};
 use std::{io, sync::Arc};
 
 /// Accepts streams until the connection closes, and serves each one in its own task. QUIC's stream limit bounds the number of tasks that
@@ -16,7 +16,7 @@ pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve:
     let (room, peer) = (Arc::<RequestPermits>::default(), Arc::new(peer));
     while let Ok((send, receive)) = connection.accept_bi().await {
         let (connection, peer, serve, room) = (connection.clone(), peer.clone(), serve.clone(), room.clone());
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let outcome = answer(&peer, &*serve, (send, receive), &room).await;
             if let Err(why) = outcome {
                 if matches!(why.kind(), io::ErrorKind::InvalidData) {
@@ -24,7 +24,7 @@ pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve:
                 }
                 tracing::debug!(node = %peer.node, %why, "request aborted");
             }
-        });
+        }));
     }
 }
 

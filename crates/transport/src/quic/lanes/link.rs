@@ -8,6 +8,7 @@ use super::{
 use crate::frame_io::memory;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use odeon_protocol::{
+    erase::boxed,
     frame::Splitter,
     limits::{CHUNK_BYTES, LANES, LARGE_LANE},
 };
@@ -109,7 +110,7 @@ pub(super) fn attach(shared: &Arc<LanesInner>, connection: Connection) {
     link.generation += 1;
     carrier.connected.store(false, Ordering::Release);
     // The tasks must not keep the lanes alive. The guard aborts them when the last handle is dropped.
-    link.task = Some(tokio::spawn(run(shared.clone(), connection, link.generation)).abort_handle());
+    link.task = Some(tokio::spawn(boxed(run(shared.clone(), connection, link.generation))).abort_handle());
 }
 
 async fn run(shared: Arc<LanesInner>, connection: Connection, generation: u64) {
@@ -164,11 +165,11 @@ async fn carry(
     let (progress, read) = Default::default();
     let state = ConnectionState { shared: shared.clone(), connection: inner, kind, progress, read };
     for lane in lanes_of(kind) {
-        tasks.spawn(write_lane(state.clone(), lane, firsts[lane]));
+        tasks.spawn(boxed(write_lane(state.clone(), lane, firsts[lane])));
     }
-    tasks.spawn(read_acks(state.clone(), acks_in));
-    tasks.spawn(write_acks(state.clone(), acks_out));
-    tasks.spawn(accept_lanes(state, peer.session, early));
+    tasks.spawn(boxed(read_acks(state.clone(), acks_in)));
+    tasks.spawn(boxed(write_acks(state.clone(), acks_out)));
+    tasks.spawn(boxed(accept_lanes(state, peer.session, early)));
     shared.carrier(kind).connected.store(true, Ordering::Release);
     // The connection closes as soon as any task finishes.
     match tasks.join_next().await {

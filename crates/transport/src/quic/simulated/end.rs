@@ -3,7 +3,7 @@
 use super::{PacketBody, SimulatedPort};
 use crate::quic::{CloseCode, ConnectionClosed, Peer, Publisher, RequestError, ServePeer};
 use bytes::Bytes;
-use odeon_protocol::NodeId;
+use odeon_protocol::{NodeId, erase::boxed};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -167,24 +167,24 @@ impl ConnectionEnd {
             PacketBody::Datagram(body) => serve.datagram(&self.peer, body),
             PacketBody::Request { id, subscribes: false, body } => {
                 let answering = serve.request(&self.peer, body);
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     let body = answering.await;
                     end.send(PacketBody::Answer { id, body });
-                });
+                }));
             }
             PacketBody::Request { id, body, .. } => {
                 let gone = Arc::new(Notify::new());
                 // The peer chose this id. It cannot collide with this end's ids, which have the other parity.
                 self.streams.lock().insert(id, EndStream::Served(gone.clone()));
                 let serving = serve.subscribe(&self.peer, body, Publisher::simulated(end.clone(), id));
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     tokio::select! {
                         () = serving => {}
                         () = gone.notified() => {}
                     }
                     end.streams.lock().remove(&id);
                     end.send(PacketBody::Finished { id });
-                });
+                }));
             }
             _ => {}
         }

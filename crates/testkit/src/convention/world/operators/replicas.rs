@@ -2,6 +2,7 @@
 
 use crate::convention::machine::SimulatedHost;
 use odeon_protocol::{
+    erase::boxed,
     peer::{PeerReply, PeerRequest},
     replica::{ReplicaReply, ReplicaReport, ReplicaRequest},
 };
@@ -36,13 +37,13 @@ impl ReplicaWatch {
         for (host, machine) in machines.iter().enumerate() {
             machine.within(|handle| {
                 let (handle, arrived) = (handle.clone(), self.arrived.clone());
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     let asked =
                         handle.call(handle.me(), PeerRequest::Replica(ReplicaRequest::Report), Duration::from_secs(1));
                     if let Ok(PeerReply::Replica(ReplicaReply::Report(report))) = asked.await {
                         arrived.lock().insert(host, report);
                     }
-                });
+                }));
             });
         }
         Ok(())
