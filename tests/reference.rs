@@ -114,7 +114,7 @@ fn assert_documented(subject: &str, in_source: &Names, on_page: &Names, minimum:
 #[test]
 fn every_agent_setting_is_documented() {
     let page = read("docs/configuration.md");
-    let arguments = source("crates/cli/src/args/agent.rs");
+    let arguments = source("crates/commands/src/args/agent.rs");
     // Each piece ends with a field's attributes, and the next piece begins with that field's name.
     let pieces: Vec<_> = body(&arguments, "struct AgentArgs").split("pub(crate) ").collect();
     let visible = pieces.windows(2).filter(|pair| !pair[0].contains("hide = true"));
@@ -123,7 +123,7 @@ fn every_agent_setting_is_documented() {
     let listed = listed.iter().filter_map(|flag| flag.split(' ').next()).map(str::to_owned).collect();
     assert_documented("flags in configuration.md", &flags, &listed, 20);
 
-    let settings = source("crates/cli/src/commands/settings.rs");
+    let settings = source("crates/commands/src/commands/settings.rs");
     let fields = body(&settings, "struct File ").lines().map(|line| identifier(line.trim_start()));
     let keys = fields.filter(|key| !key.is_empty()).map(str::to_owned).collect();
     assert_documented("keys in configuration.md", &keys, &column(&page, "Agent settings", 1), 20);

@@ -14,7 +14,7 @@ use std::{
 ///
 /// The arrows that are absent matter most: `cluster` decides without doing, `odeon` does not know `node`, and `node`
 /// knows no user type. A new crate or a new arrow needs a decision record.
-const ARROWS: [(&str, &[&str]); 20] = [
+const ARROWS: [(&str, &[&str]); 21] = [
     ("odeon-protocol", &[]),
     ("odeon-macros", &[]),
     ("odeon-cluster", &["odeon-protocol"]),
@@ -44,7 +44,8 @@ const ARROWS: [(&str, &[&str]); 20] = [
     ("poll", &["odeon"]),
     ("probe", &["odeon"]),
     ("shop", &["odeon"]),
-    ("odeon-cli", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll"]),
+    ("odeon-cli", &["odeon-commands"]),
+    ("odeon-commands", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll"]),
     (
         "odeon-testkit",
         &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-node", "odeon", "poll", "probe", "odeon-cli"],

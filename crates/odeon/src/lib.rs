@@ -52,6 +52,7 @@ extern crate self as odeon;
 
 mod actor;
 mod backend;
+#[cfg(feature = "bench")]
 #[doc(hidden)]
 pub mod bench;
 pub mod client;

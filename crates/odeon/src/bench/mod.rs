@@ -1,11 +1,13 @@
-//! In-process benchmarks of the runtime, used by `odeon bench` and for checking changes to the core.
+//! The runtime's part of `odeon bench`: the in-process benchmarks, and the workers for those between processes.
 //!
-//! Each benchmark creates its own system, performs one warm-up run and several measured runs, and returns the medians. Use a release
+//! Each in-process benchmark creates its own system, performs one warm-up run and several measured runs, and returns the medians. Use a release
 //! build, because results from a debug build are not meaningful.
 
 mod actors;
+mod between;
 mod paths;
 
+pub use between::{ask_by_http, driver_worker, durable_worker, echo_worker};
 pub use paths::{ask, busy, create, crowd, fan_in, idle, lifecycle, ring, tell};
 
 use std::time::Instant;

@@ -1,8 +1,11 @@
 //! Actors for cross-process benchmarks: a driver in one worker and an echo actor in another.
 
-pub(crate) mod durable;
+mod durable;
+mod http;
 
-use odeon::prelude::*;
+pub use http::ask_by_http;
+
+use crate::{Worker, prelude::*};
 use std::time::Instant;
 
 const OUTSTANDING: usize = 1000;
@@ -12,6 +15,21 @@ const CROWD: usize = 10_000;
 const BURST: usize = 50;
 /// How long handlers block their threads before the measurement starts.
 const BLOCKING_HEAD_START: Duration = Duration::from_secs(1);
+
+/// Returns the worker that sends the messages and measures them.
+pub fn driver_worker() -> Worker {
+    crate::worker![Driver, Asker, durable::DurableDriver]
+}
+
+/// Returns the worker that receives the messages.
+pub fn echo_worker() -> Worker {
+    crate::worker![Echo, Named]
+}
+
+/// Returns the worker with the durable counters.
+pub fn durable_worker() -> Worker {
+    crate::worker![durable::Counter, durable::IdleCounter]
+}
 
 /// A 64-byte message that the echo counts.
 #[message]
@@ -78,7 +96,7 @@ impl Echo {
             std::hint::black_box((0..1000).map(std::hint::black_box).sum::<u64>());
         }
     }
-    async fn ask_neighbour(&mut self, run: AskNeighbour, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn ask_neighbour(&mut self, run: AskNeighbour, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let neighbour = ctx.create::<Self>(()).await?;
         ask_in_turn(&neighbour, Duration::from_millis(run.ms), Some(BURST)).await
     }
@@ -96,7 +114,7 @@ impl Named {
 }
 
 /// The results of one run. Times are in microseconds.
-#[odeon::data]
+#[crate::data]
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
     /// Messages or asks per second.
@@ -120,7 +138,7 @@ impl Measured {
 }
 
 /// Sends sequential asks to `echo` for `limit`, and then stops it. If `burst` is set, pauses after every `burst` asks.
-async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> odeon::Result<Measured> {
+async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> crate::Result<Measured> {
     let (from, mut times) = (Instant::now(), Vec::new());
     while times.is_empty() || from.elapsed() < limit {
         let start = Instant::now();
@@ -136,7 +154,7 @@ async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize
 }
 
 /// Waits until the echoes have handled every message, and then stops them.
-async fn count(echoes: &[ActorRef<Echo>], sent: u64, from: Instant) -> odeon::Result<Measured> {
+async fn count(echoes: &[ActorRef<Echo>], sent: u64, from: Instant) -> crate::Result<Measured> {
     let mut counted = 0;
     for echo in echoes {
         counted += echo.ask(Counted).timeout(Duration::from_secs(30)).await?;
@@ -214,7 +232,7 @@ pub(crate) struct Driver {
 /// A running [`AskMany`] measurement.
 #[derive(Debug)]
 struct Run {
-    reply: odeon::ReplyTo<Measured>,
+    reply: crate::ReplyTo<Measured>,
     from: Instant,
     left: usize,
     asks: u64,
@@ -224,7 +242,7 @@ struct Run {
 // The request for the next run can arrive while the exit notifications of a whole `CROWD` are still in the mailbox.
 #[actor("bench.driver", mailbox = 16_384)]
 impl Driver {
-    async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
         let mut sent = 0;
@@ -237,7 +255,7 @@ impl Driver {
         count(&[echo], sent, from).await
     }
 
-    async fn tell_text(&mut self, run: TellText, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn tell_text(&mut self, run: TellText, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
         let (mut sent, text) = (0, "x".repeat(run.bytes));
@@ -248,7 +266,7 @@ impl Driver {
         count(&[echo], sent, from).await
     }
 
-    async fn tell_crowd(&mut self, run: TellCrowd, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn tell_crowd(&mut self, run: TellCrowd, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let mut crowd = Vec::with_capacity(CROWD);
         for _ in 0..CROWD {
             crowd.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
@@ -264,7 +282,7 @@ impl Driver {
         count(&crowd, sent, from).await
     }
 
-    async fn ask_new(&mut self, run: AskNew, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn ask_new(&mut self, run: AskNew, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
         let (mut times, mut asked, me) = (Vec::new(), Vec::new(), ctx.me().address());
         while from.elapsed() < limit {
@@ -281,12 +299,12 @@ impl Driver {
         Ok(measured)
     }
 
-    async fn ask_one(&mut self, run: AskOne, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn ask_one(&mut self, run: AskOne, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         ask_in_turn(&echo, Duration::from_millis(run.ms), None).await
     }
 
-    async fn ask_beside(&mut self, run: AskBeside, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
+    async fn ask_beside(&mut self, run: AskBeside, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let mut holders = Vec::new();
         for _ in 0..run.holders + 2 {
             holders.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
@@ -305,7 +323,7 @@ impl Driver {
         Ok(Measured { p99_inside: inside.p99, ..measured })
     }
 
-    async fn ask_many(&mut self, run: AskMany, ctx: &mut Context<Self>) -> odeon::Result<odeon::Deferred> {
+    async fn ask_many(&mut self, run: AskMany, ctx: &mut Context<Self>) -> crate::Result<crate::Deferred> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let (reply, deferred) = ctx.defer();
         self.run = Some(Run { reply, from: Instant::now(), left: OUTSTANDING, asks: 0, failure: None });
@@ -354,7 +372,7 @@ pub(crate) struct Asker;
 
 #[actor("bench.asker")]
 impl Asker {
-    async fn go(&mut self, go: Go, ctx: &mut Context<Self>) -> odeon::Result {
+    async fn go(&mut self, go: Go, ctx: &mut Context<Self>) -> crate::Result {
         let (from, limit) = (Instant::now(), Duration::from_millis(go.ms));
         let (mut asks, mut failure) = (0, None);
         while failure.is_none() && from.elapsed() < limit {

@@ -1,7 +1,8 @@
-//! Keeps log filters working that name a layer of the agent as a module of `odeon_node`, where it was until 0.1.2.
+//! Keeps log filters working that name a module as it was called in 0.1.2, before the agent and the commands were split into crates.
 
 /// Each earlier target, with the target that its lines have now.
-const MOVED_TARGETS: [(&str, &str); 5] = [
+const MOVED_TARGETS: [(&str, &str); 6] = [
+    ("odeon::commands", "odeon_commands::commands"),
     ("odeon_node::convention", "odeon_convention"),
     ("odeon_node::identity", "odeon_convention::identity"),
     ("odeon_node::reserve", "odeon_sys::reserve"),
@@ -18,7 +19,8 @@ pub(super) fn of_agent(given: Option<&str>) -> Option<String> {
 /// target overrides an earlier one.
 fn with_moved_targets(filter: &str) -> String {
     let (mut broad, mut exact) = (Vec::new(), Vec::new());
-    for directive in filter.split(',').map(str::trim).filter(|directive| directive.starts_with("odeon_node")) {
+    let may_have_moved = |directive: &&str| directive.starts_with("odeon_node") || directive.starts_with("odeon::");
+    for directive in filter.split(',').map(str::trim).filter(may_have_moved) {
         let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
         for (earlier, current) in MOVED_TARGETS {
             match directive.strip_prefix(earlier) {
@@ -39,6 +41,7 @@ mod tests {
     fn an_earlier_module_also_selects_its_crate() {
         let filter = "info,odeon_node::convention=debug,worker=warn";
         assert_eq!(with_moved_targets(filter), format!("odeon_convention=debug,{filter}"));
+        assert!(with_moved_targets("odeon::commands::agent=off").starts_with("odeon_commands::commands::agent=off,"));
         assert_eq!(
             with_moved_targets("odeon_node::states::replica"),
             "odeon_store::replica,odeon_node::states::replica"

@@ -1,13 +1,7 @@
 //! The built-in workers: poll for the demo, and three for cross-process benchmarks.
 
-use crate::{
-    bench_actors::{
-        Asker, Driver, Echo, Named,
-        durable::{Counter, DurableDriver, IdleCounter},
-    },
-    failure::{CommandFailure, CommandOutcome},
-};
-use odeon::Worker;
+use crate::failure::{CommandFailure, CommandOutcome};
+use odeon::{Worker, bench};
 
 /// Runs the built-in worker `name` until its agent stops it.
 pub(crate) fn run(name: &str) -> CommandOutcome {
@@ -18,9 +12,9 @@ pub(crate) fn run(name: &str) -> CommandOutcome {
 pub(crate) fn built_in(name: &str) -> Result<Worker, CommandFailure> {
     match name {
         "poll" => Ok(poll::worker()),
-        "bench-driver" => Ok(odeon::worker![Driver, Asker, DurableDriver]),
-        "bench-echo" => Ok(odeon::worker![Echo, Named]),
-        "bench-durable" => Ok(odeon::worker![Counter, IdleCounter]),
+        "bench-driver" => Ok(bench::driver_worker()),
+        "bench-echo" => Ok(bench::echo_worker()),
+        "bench-durable" => Ok(bench::durable_worker()),
         other => Err(CommandFailure::usage(format!(
             "worker: there is no built-in worker {other:?}. Choose poll, bench-driver, bench-echo or bench-durable"
         ))),

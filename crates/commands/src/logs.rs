@@ -1,6 +1,7 @@
 //! Shows the logs of several agents together, and prefixes each line with its host. The log files are left in place.
 
 use crate::output;
+use odeon_protocol::erase::boxed;
 use std::{
     fs::File,
     io::{BufRead, BufReader},
@@ -26,7 +27,7 @@ impl Logs {
     /// Prints the lines that are appended to `file`, until this process exits.
     pub(crate) fn follow(&self, host: &str, file: PathBuf) {
         let (all, host) = (self.all.clone(), host.to_owned());
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let Ok(file) = File::open(&file) else {
                 return output::note(format!("{host} | cannot open the log {}", file.display()));
             };
@@ -44,7 +45,7 @@ impl Logs {
                     Err(error) => return output::note(format!("{host} | cannot read the log: {error}")),
                 }
             }
-        });
+        }));
     }
 
     /// From now on everything is shown.

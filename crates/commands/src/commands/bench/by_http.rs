@@ -2,13 +2,11 @@
 
 use super::between::anonymous;
 use crate::{client::AgentClient, failure::CommandFailure};
-use http_body_util::{BodyExt, Full};
-use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
-use hyper_util::rt::TokioIo;
+use odeon::bench::ask_by_http;
 use odeon_protocol::api::request;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};
-use tokio::{net::TcpStream, task::JoinSet, time::Instant};
+use tokio::{task::JoinSet, time::Instant};
 
 /// The number of persistent connections. Each has one ask in flight.
 const CONNECTIONS: usize = 32;
@@ -20,7 +18,7 @@ pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duratio
     let from = Instant::now();
     let mut asking = JoinSet::new();
     for _ in 0..CONNECTIONS {
-        asking.spawn(ask(agent, path.clone(), from + length));
+        asking.spawn(ask_by_http(agent, path.clone(), from + length));
     }
     let mut times = Vec::new();
     while let Some(asked) = asking.join_next().await {
@@ -35,31 +33,4 @@ pub(super) async fn run(client: &AgentClient, agent: SocketAddr, length: Duratio
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e6;
     Ok(json!({ "rate": rate, "p50": at(0.5), "p99": at(0.99) }))
-}
-
-type HttpFailure = Box<dyn std::error::Error + Send + Sync>;
-
-async fn ask(agent: SocketAddr, path: String, until: Instant) -> Result<Vec<Duration>, HttpFailure> {
-    let stream = TcpStream::connect(agent).await?;
-    stream.set_nodelay(true)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task finishes when `sender` is dropped.
-    tokio::spawn(connection);
-    let body = Bytes::from(json!({ "item": { "a": vec![1; 8] } }).to_string());
-    let mut times = Vec::new();
-    while times.is_empty() || Instant::now() < until {
-        let request = Request::post(&path)
-            .header("host", agent.to_string())
-            .header("content-type", "application/json")
-            .body(Full::new(body.clone()))?;
-        let start = Instant::now();
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let said = answer.into_body().collect().await?.to_bytes();
-        if status != StatusCode::OK {
-            return Err(format!("the agent responded with {status}: {}", String::from_utf8_lossy(&said)).into());
-        }
-        times.push(start.elapsed());
-    }
-    Ok(times)
 }

@@ -13,7 +13,7 @@ use crate::{
     systemd::Systemd,
 };
 use odeon_node::{Agent, AgentConfig, AgentEnd, Interpreters, RecentLog, StartError, convention};
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{erase::boxed, operator::OperatorCommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
     io::{Read, stdin},
@@ -47,7 +47,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     let recent_log = start_log(&process);
     log_panics();
     let pythons = process.python.all().await.map_err(|why| CommandFailure::usage(format!("agent: --python: {why}")))?;
-    tokio::spawn(orphans::reap());
+    tokio::spawn(boxed(orphans::reap()));
     open_more_files();
     let mut input_ended = pin!(end_of_input(args.stop_on_eof)?);
     let embed = args.embed.clone();

@@ -10,7 +10,10 @@ use crate::{
     signals::StopSignals,
 };
 use control::{Control, Request};
-use odeon_protocol::api::{WorkerRow, request};
+use odeon_protocol::{
+    api::{WorkerRow, request},
+    erase::CollectTree,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -84,7 +87,7 @@ async fn show(hosts: &LocalHosts, as_json: bool) -> CommandOutcome {
     let mut shown = Vec::new();
     for host in &hosts.all {
         let workers: Vec<WorkerRow> = host.client().await?.call(request::Workers).await?;
-        let listeners: BTreeMap<_, _> = workers.into_iter().flat_map(|worker| worker.listeners).collect();
+        let listeners: BTreeMap<_, _> = workers.into_iter().flat_map(|worker| worker.listeners).collect_tree();
         shown.push(json!({
             "name": host.name, "pid": host.pid(), "http": format!("http://{}", host.http), "serves": listeners,
             "dashboard": host.dashboard(),

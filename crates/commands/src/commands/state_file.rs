@@ -16,6 +16,7 @@ use odeon_protocol::{
     ParseAddressError,
     address::check_name,
     api::{NameRow, StateStore, Status, TypeRow, request},
+    erase::CollectTree,
     nesting,
     operator::ImportedState,
     state::{hex, unhex},
@@ -216,13 +217,17 @@ impl KnownNames {
         let names: Vec<NameRow> = client.call(request::Names).await?;
         let types: Vec<TypeRow> = client.call(request::Types).await?;
         Ok(Self {
-            running: names.iter().filter(|row| !may_run && row.state == "live").map(|row| row.name.clone()).collect(),
+            running: names
+                .iter()
+                .filter(|row| !may_run && row.state == "live")
+                .map(|row| row.name.clone())
+                .collect_tree(),
             types: types
                 .into_iter()
                 .map(|row| row.type_name)
                 .chain(names.iter().map(|row| row.type_name.clone()))
-                .collect(),
-            type_of: names.into_iter().map(|row| (row.name, row.type_name)).collect(),
+                .collect_tree(),
+            type_of: names.into_iter().map(|row| (row.name, row.type_name)).collect_tree(),
         })
     }
 
