@@ -129,7 +129,8 @@ require_docker() {
 # Builds the programs and the test targets that need optimization. It does nothing if they are up to date.
 # It omits `crawl` and `flights`, because they have many dependencies and only two long steps run them.
 step_optimized() {
-  cargo build --profile optimized --quiet --bin odeon --bin probe --bin poll --bin chat --test scenarios --test namespaces
+  cargo build --profile optimized --quiet --bin odeon --bin probe --bin poll --bin chat \
+    --test scenarios --test namespaces --test simulations
 }
 
 # Runs tests of the target `scenarios`. The arguments go to the test executable.
