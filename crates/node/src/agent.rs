@@ -142,8 +142,8 @@ impl Agent {
         Self::assemble(config, RouterThread::current(), convention, machine).await
     }
 
-    /// Boxes the start. An async function is compiled by the crate that polls it, so each caller would otherwise compile the controller's
-    /// loop and the HTTP server again, at its own optimization level.
+    /// Boxes the startup future. An async function is compiled by the crate that polls it, so each caller would otherwise compile the
+    /// controller's loop and the HTTP server again, at its own optimization level.
     fn assemble(
         config: AgentConfig,
         thread: RouterThread,

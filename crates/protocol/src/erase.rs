@@ -13,8 +13,8 @@ pub fn boxed<T>(future: impl Future<Output = T> + Send + 'static) -> Pin<Box<dyn
 pub trait CollectTree: Iterator + Sized {
     /// Has the same result as `collect`, but inserts the items one by one.
     ///
-    /// `collect` sorts the items first, and compiles about 15 kB of sorting code for each type of iterator. Use it only for collections
-    /// that are large and built often.
+    /// `collect` sorts the items first, and compiles about 15 kB of sorting code for each type of iterator. Prefer `collect` only for
+    /// collections that are large and built often.
     fn collect_tree<C: Default + Extend<Self::Item>>(self) -> C {
         let mut tree = C::default();
         tree.extend(self);

@@ -23,9 +23,9 @@ pub struct NamedExit<'a> {
     pub cause: &'a ExitCause,
     /// Why the actor was stopping.
     pub stops: StopCause,
-    /// Whether its start has found that there is no such actor.
+    /// Whether its `start` hook reported that the actor does not exist.
     pub not_found: bool,
-    /// Whether something had told it to stop.
+    /// Whether it received a stop request.
     pub told_to_stop: bool,
     /// Whether it has deleted its state.
     pub is_deleted: bool,
@@ -47,7 +47,7 @@ pub struct NamedExit<'a> {
     pub is_fenced: bool,
 }
 
-/// What becomes of the name.
+/// The outcome for the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameFate<'a> {
     /// The actor starts again.

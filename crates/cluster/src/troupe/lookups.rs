@@ -32,7 +32,7 @@ pub struct Lookup {
     until: Time,
 }
 
-/// What follows from an answer.
+/// The next step after a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LookupOutcome {
     /// Send this request before the router learns of any member.
@@ -65,7 +65,7 @@ impl Lookups {
         Some(Lookup { troupe, grow, known: Vec::new(), until: now + IDLE_MEMBERS_WAIT })
     }
 
-    /// Takes an answer. `wants_more` is whether the troupe has room, and more messages wait for it than it has members.
+    /// Handles a reply. `wants_more` is whether the troupe has room, and more messages wait for it than it has members.
     pub fn answered(&mut self, lookup: Lookup, members: Vec<Direct>, wants_more: bool, now: Time) -> LookupOutcome {
         let grow_next = self.in_flight.remove(&lookup.troupe) == Some(true);
         if wants_more && members.len() > lookup.known.len() && now < lookup.until {

@@ -105,7 +105,7 @@ impl HostCapabilities {
         std::mem::replace(&mut self.effective, now) != self.effective
     }
 
-    /// Takes a reloaded configuration, which has effect after the next `update`.
+    /// Stores a reloaded configuration. It takes effect at the next `update`.
     fn configure(&mut self, configured: Map) -> Result<(), CapabilityError> {
         let new = self.own.configured_as(configured);
         new.over(&Map::new())?;
@@ -113,7 +113,7 @@ impl HostCapabilities {
         Ok(())
     }
 
-    /// Takes an operator's changes, which have effect after the next `update`.
+    /// Stores an operator's changes. They take effect at the next `update`.
     fn change(&mut self, declared: &Map, changes: Changes) -> Result<(), Refusal> {
         if let Some((key, _)) =
             changes.iter().find(|(key, value)| value.is_none() && !self.effective.contains_key(*key))

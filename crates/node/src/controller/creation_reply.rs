@@ -55,21 +55,22 @@ mod tests {
     use super::*;
     use odeon_cluster::names::by_key;
     use odeon_protocol::{Address, Direct};
-    use tokio::time::advance;
+    use tokio::{sync::oneshot, time::advance};
 
     #[tokio::test(start_paused = true)]
     async fn only_a_late_anonymous_actor_is_stopped() {
         let (anonymous, named) = (Address::Direct(Direct::NONE), Address::named("t/key", false));
         for (address, is_late, stops) in [(anonymous.clone(), false, 0), (anonymous, true, 1), (named, true, 0)] {
             let (events, spec) = (Arc::new(Queue::default()), by_key("t/key").unwrap());
-            let reply =
-                undo_if_late(events.clone(), &spec, Box::new(move |result| assert_eq!(result.is_err(), is_late)));
+            let (sender, mut replied) = oneshot::channel();
+            let reply = undo_if_late(events.clone(), &spec, Box::new(move |result| _ = sender.send(result.is_err())));
             advance(wait_of(&spec) / if is_late { 1 } else { 2 }).await;
             reply(Ok(Placement {
                 placed: Placed { address, created: true, host: String::new() },
                 place: Direct::NONE,
                 epoch: 0,
             }));
+            assert_eq!(replied.try_recv(), Ok(is_late));
             assert_eq!(events.take_now().len(), stops);
         }
     }

@@ -15,7 +15,7 @@ impl Here {
         Direct { node: self.node, boot: self.boot, serial }
     }
 
-    /// Returns whether an address belongs to this incarnation. One of an earlier incarnation on this host does not.
+    /// Returns whether an address belongs to this incarnation. Addresses of earlier incarnations on this host do not.
     pub(super) fn contains(self, place: Direct) -> bool {
         place.node == self.node && place.boot == self.boot
     }

@@ -46,7 +46,7 @@ impl Inspector {
         }
     }
 
-    /// Returns the means to ask the selected workers.
+    /// Returns a handle for querying the selected workers.
     pub(super) fn local_workers(&self, processes: &ProcessTable, is_asked: &dyn Fn(WorkerId) -> bool) -> LocalWorkers {
         let workers = processes.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
         let workers = workers.map(|(process, worker)| AskedWorker {
@@ -96,7 +96,7 @@ impl Inspector {
         failures
     }
 
-    /// Takes a worker's periodic report.
+    /// Handles a worker's periodic report.
     pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) {
         let (Ok(mut report), true) = (serde_json::from_str::<Activity>(json), processes.workers.contains_key(&process))
         else {

@@ -66,7 +66,7 @@ impl Deployments {
         let mut unsaved = retired.filter_map(|(_, process)| processes.workers.get(&process?)?.protected());
         let cause = stops::describe(unsaved.find(|of| of.seconds >= BLOCKED_AFTER.as_secs())?);
         let is_discarding = convention.directory(|directory| self.is_discarding(directory, name));
-        // It must not advise to repeat the command, because a second rollback would go back one more version.
+        // Do not suggest repeating the command, because a second rollback would go back one more version.
         let remedy = "The host continues by itself once that is fixed. To give up an actor's changes since its last save, \
                       run `odeon stop NAME --discard-unsaved`";
         (!is_discarding).then(|| format!("waiting to stop the previous worker, because {cause}. {remedy}"))

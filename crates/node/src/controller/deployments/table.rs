@@ -45,7 +45,7 @@ pub(super) struct Deployment {
     replaced: Vec<WorkerLaunch>,
 }
 
-/// What has to happen to the workers from `--worker` that have the types of a deployment.
+/// The action for the workers from `--worker` that have the types of a deployment.
 pub(super) enum Replacement {
     /// The offered version replaces these units.
     Retire(Vec<(u32, WorkerLaunch)>),

@@ -9,7 +9,7 @@ use crate::{
 use odeon_protocol::{
     ExitCause, Time, WorkerId,
     api::{Event, EventKind},
-    control::Signal,
+    control::{Signal, encode},
 };
 use std::collections::BTreeSet;
 use tracing::warn;
@@ -128,8 +128,10 @@ impl Controller {
 
     /// Kills all named actors, because this host has lost their names.
     pub(in crate::controller) fn end_named(&mut self) {
+        // The signal is encoded once, because there may be a million actors.
+        let body = encode(&Signal::Kill);
         for (serial, _) in self.records.named() {
-            self.signal(*serial, &Signal::Kill);
+            self.parts.router.signal(self.here.place(*serial), None, &body);
         }
         self.troupes.named().into_iter().for_each(|serial| self.on_troupe(TroupeEvent::LeaseLost(serial)));
         self.later(END_WAIT, |controller| {

@@ -124,7 +124,7 @@ impl ProcessTable {
         }
     }
 
-    /// Takes a worker's list of its actors. Returns the active ones, each with the id that `odeon workers` shows.
+    /// Handles a worker's list of its actors. Returns the active ones, each with the id that `odeon workers` shows.
     pub(in crate::controller) fn listed(
         &mut self,
         process: WorkerId,

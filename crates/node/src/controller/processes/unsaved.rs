@@ -108,7 +108,7 @@ mod tests {
         assert!(table.stopped_by(&actor, None).is_empty());
         assert!(
             table.stopped_by(&StopScope::Deployment("w".into(), None), None).is_empty(),
-            "a --worker is no deployment"
+            "a --worker is not a deployment"
         );
     }
 }

@@ -69,7 +69,7 @@ impl Reporter {
         }
     }
 
-    /// Returns the means to ask all hosts.
+    /// Returns a handle for querying all hosts.
     pub(super) fn observer(&self) -> Observer {
         Observer { convention: self.convention.clone(), states: self.states.clone() }
     }

@@ -84,7 +84,7 @@ pub(in crate::controller) enum TroupeAction {
         members: Vec<Direct>,
         has_room: bool,
     },
-    /// Have the router return the messages for the troupe.
+    /// Return the troupe's queued messages to their senders.
     ReturnMessages {
         troupe: Direct,
         why: Refusal,

@@ -23,7 +23,7 @@ pub(in crate::controller) struct Troupes {
     host_name: String,
     kept: Keeper,
     pub(super) lookups: Lookups,
-    /// The zero of the clock of `kept` and `lookups`.
+    /// The origin of the clock of `kept` and `lookups`.
     started: Instant,
     /// The actions of the event that is being handled.
     actions: Vec<TroupeAction>,
@@ -222,7 +222,7 @@ impl Troupes {
         Ok(())
     }
 
-    /// Continues whatever has waited for the attempt to add a member.
+    /// Resumes the operation that requested the member.
     fn finish_growth(&mut self, serial: Serial, purpose: Purpose, result: Result<(), Refusal>) {
         let troupe = self.here.place(serial);
         match (purpose, result) {

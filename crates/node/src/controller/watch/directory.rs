@@ -105,10 +105,12 @@ impl Controller {
         let mut names = scan.begin_pass(changed, || {
             let mut all = router.names_where(|_| true);
             all.extend(self.records.named().filter_map(|(_, record)| record.name.clone()));
-            convention.directory(|directory| {
+            // `all` may be large, so it does not grow while the directory is locked.
+            let unheld: Vec<_> = convention.directory(|directory| {
                 let mine = directory.names_of(me).map(|record| &record.name);
-                all.extend(mine.filter(|name| self.names.held(name).is_none()).cloned());
+                mine.filter(|name| self.names.held(name).is_none()).cloned().collect()
             });
+            all.extend(unheld);
             all
         });
         lost.extend(unplaced.into_iter().flatten().filter(|node| *node != me));

@@ -16,7 +16,7 @@ const SCANNED_PER_PASS: usize = 4 << 10;
 /// A name and the address that the router has or had for it.
 pub(super) type KnownAddress = (Arc<str>, NamePlace);
 
-/// What the name directory says about a [`KnownAddress`].
+/// The state of a [`KnownAddress`] according to the name directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AddressState {
     /// It is current, or the local view of the name directory does not know it yet.
@@ -94,7 +94,7 @@ impl NameScan {
         self.needs_full_scan || !self.unscanned.is_empty()
     }
 
-    /// Forgets the replaced addresses that the name directory knows to be over, and returns the lost ones among them. `states_of`
+    /// Forgets the replaced addresses that the name directory shows as outdated, and returns the lost ones among them. `states_of`
     /// returns the state of each address.
     pub(super) fn take_lost(&mut self, states_of: impl FnOnce(&[KnownAddress]) -> Vec<AddressState>) -> Vec<Direct> {
         let (states, mut lost) = (states_of(&self.replaced), Vec::new());
