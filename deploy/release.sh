@@ -6,15 +6,14 @@ cd "$(dirname "$0")/.."
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 target=$(rustc -vV | sed -n 's/^host: //p')
 name=odeon-$version-$target
-built=${CARGO_TARGET_DIR:-target}/release/odeon
+built=${CARGO_TARGET_DIR:-target}/dist/odeon
 
-cargo rustc --release -p odeon-cli --bin odeon -- -C target-feature=+crt-static
+cargo rustc --profile dist -p odeon-cli --bin odeon -- -C target-feature=+crt-static
 if ldd "$built" 2>/dev/null | grep -q '=>'; then echo "$built is not statically linked"; exit 1; fi
 
 rm -rf dist
 mkdir -p "dist/$name/completions" dist/image/empty
 cp "$built" LICENSE-APACHE LICENSE-MIT README.md deploy/odeon.service "dist/$name"
-strip "dist/$name/odeon" 2>/dev/null || true
 for shell in bash zsh fish; do "$built" completions $shell >"dist/$name/completions/odeon.$shell"; done
 "$built" man "dist/$name/man"
 

@@ -8,9 +8,9 @@ FROM ${BUILD_BASE} AS build
 WORKDIR /src
 COPY . .
 # Link statically, so that the image needs no shared libraries.
-RUN cargo rustc --release -p odeon-cli --bin odeon -- -C target-feature=+crt-static \
- && cargo rustc --release -p poll --bin poll -- -C target-feature=+crt-static \
- && mkdir -p /out/empty && cp target/release/odeon target/release/poll /out/
+RUN cargo rustc --profile dist -p odeon-cli --bin odeon -- -C target-feature=+crt-static \
+ && cargo rustc --profile dist -p poll --bin poll -- -C target-feature=+crt-static \
+ && mkdir -p /out/empty && cp target/dist/odeon target/dist/poll /out/
 
 FROM ${RUN_BASE}
 COPY --from=build /out/odeon /out/poll /
