@@ -7,7 +7,11 @@ fn an_undeclared_rename_is_refused_until_the_operator_accepts_the_loss() {
     let convention = bank("first", &[]);
     let h1 = &convention.agents[0];
     says(&deploy_account(h1, "--dry-run renamed"), false, "field `cents` is removed and `balance` is added");
+    says(&h1.odeon(&["deployments"]), true, "the last dry run did not pass");
+    let events = h1.odeon(&["events"]).out;
+    assert!(events.contains("rollout of version 1") && !events.contains("rollout of version 2"), "{events}");
     says(&deploy_account(h1, "amount"), false, "field `cents` is removed and `amount` is added");
+    says(&h1.odeon(&["deployments"]), true, "the last rollout failed");
     assert_eq!(pay(h1, "ann", 1), 501);
     says(&deploy_account(h1, "--allow-data-loss renamed"), true, "DATA LOSS: the state of probe.account");
     assert_eq!(balance(h1, "ann"), 0);

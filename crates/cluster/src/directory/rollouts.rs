@@ -31,6 +31,18 @@ impl Directory {
         self.history_of(name)?.entries.last().filter(|entry| entry.outcome == RolloutOutcome::Running)
     }
 
+    /// Returns whether the running rollout, or else the last one, is a dry run. Only a dry run ends without an entry in the history.
+    #[must_use]
+    pub fn is_last_rollout_dry(&self, name: &str) -> bool {
+        let Some(record) = self.deployments().get(name) else { return false };
+        let lacks_entry =
+            |history: &DeploymentHistory| history.entries.last().is_none_or(|entry| entry.attempt != record.attempts);
+        record
+            .rollout
+            .as_ref()
+            .map_or_else(|| self.history_of(name).is_some_and(lacks_entry), |rollout| rollout.dry_run)
+    }
+
     /// Returns the name under which a type, or a global name that begins with a type, is stored. It differs for a renamed type.
     #[must_use]
     pub fn stored_name(&self, name: &str) -> Option<String> {

@@ -48,7 +48,8 @@ pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
         let stopped_on = stopped.map(|host| convention.host_name(*host)).collect();
-        Deployment { stopped_on, ..deployment_entry(name, record, &reports) }
+        let dry_run = directory.is_last_rollout_dry(name);
+        Deployment { dry_run, stopped_on, ..deployment_entry(name, record, &reports) }
     };
     Ok(directory.deployments().iter().map(entry).collect())
 }
@@ -67,6 +68,7 @@ fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) ->
         next: rollout.map(|rollout| rollout.version.number),
         checking: rollout.is_some_and(|rollout| rollout.hosts.iter().any(|host| host.stage == RolloutStage::Preparing)),
         attempt: record.attempts,
+        dry_run: false,
         types: record.types.keys().map(ToString::to_string).collect(),
         error: record.error.clone(),
         plan: (!plans.is_empty()).then(|| plan.into_iter().cloned().collect()),

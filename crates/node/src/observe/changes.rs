@@ -34,6 +34,9 @@ impl ClusterView {
         replicas.sort_unstable();
         let rollouts = directory.deployments().keys().flat_map(|name| {
             let entries = directory.history_of(name).into_iter().flat_map(|history| &history.entries);
+            // A dry run has an entry while it runs.
+            let is_dry = directory.is_last_rollout_dry(name);
+            let entries = entries.filter(move |entry| !(is_dry && entry.outcome == RolloutOutcome::Running));
             entries.map(|entry| ((name.clone(), entry.attempt), entry.clone()))
         });
         Self {

@@ -24,6 +24,8 @@ pub struct Deployment {
     pub checking: bool,
     /// The number of rollouts so far.
     pub attempt: u64,
+    /// Whether the last rollout is a dry run. `error` is then the reason why the version would be refused.
+    pub dry_run: bool,
     /// Its actor types.
     pub types: Vec<String>,
     /// Why the last rollout failed.

@@ -124,6 +124,25 @@ fn hosts_switch_one_after_the_other_and_a_failure_reverts_them_if_it_can() {
 }
 
 #[test]
+fn a_failed_dry_run_is_told_apart_from_a_failed_rollout() {
+    let mut cluster = Cluster::with(&[1]);
+    assert!(!cluster.directory.is_last_rollout_dry("a"));
+    for is_dry in [true, false, true] {
+        cluster.options.dry_run = is_dry;
+        let Ok(Response::Begin(attempt, rollout, terms, _)) = cluster.respond(build(2)) else { panic!("it begins") };
+        cluster.directory.apply(&Command::Rollout {
+            name: "a".into(),
+            attempt,
+            step: RolloutStep::Begin(rollout, terms),
+        });
+        assert_eq!(cluster.directory.is_last_rollout_dry("a"), is_dry);
+        cluster.step(DeployStep::Failed("refused".into()));
+        assert!(cluster.directory.deployments()["a"].error.is_some());
+        assert_eq!(cluster.directory.is_last_rollout_dry("a"), is_dry);
+    }
+}
+
+#[test]
 fn a_dry_run_leaves_no_trace_and_one_rollout_runs_at_a_time() {
     let mut cluster = Cluster::with(&[1]);
     cluster.options.dry_run = true;

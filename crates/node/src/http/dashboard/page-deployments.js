@@ -58,6 +58,8 @@ function condition(deployment) {
 function overview(deployment) {
   const { version, next, hosts, stopped_on: stoppedOn } = deployment;
   const switched = hosts.filter((host) => host.version === next).length;
+  const [errorTone, errorTitle] = deployment.dry_run ? ['plain', 'The last dry run did not pass, and changed nothing. ']
+    : ['bad', 'The last rollout failed. '];
   return [
     facts([
       ['Status', condition(deployment)],
@@ -69,7 +71,7 @@ function overview(deployment) {
     ]),
     next != null && notice('busy', h('strong', null, `${switched} of ${plural(hosts.length, 'host')} switched to version ${next}. `),
       prose(`\`odeon rollback ${deployment.name}\` aborts the rollout.`)),
-    deployment.error && notice('bad', h('strong', null, 'The last rollout failed. '), prose(sentence(deployment.error))),
+    deployment.error && notice(errorTone, h('strong', null, errorTitle), prose(sentence(deployment.error))),
     stoppedOn.length > 0 && notice('warn', `The version of a stopped rollout still runs on ${list(stoppedOn)}.`),
   ];
 }
