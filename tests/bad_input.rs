@@ -180,6 +180,18 @@ fn workers_that_cannot_run() {
 }
 
 #[test]
+fn an_oversized_message_is_refused_as_not_run() {
+    let convention = Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8")]);
+    let host = &convention.agents[0];
+    let file = host.data.join("large.json");
+    std::fs::write(&file, format!(r#"{{"text": "{}"}}"#, "x".repeat(65 << 20))).expect("it can be written");
+    for verb in ["ask", "tell"] {
+        let ran = host.odeon(&[verb, "probe.counter/a", "Add", &format!("@{}", file.display())]);
+        assert!(ran.code == 1 && ran.err.contains("but the limit is") && !ran.err.contains("may have run"), "{ran:?}");
+    }
+}
+
+#[test]
 fn garbage_on_the_sockets_is_harmless() {
     let convention = Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8")]);
     let host = &convention.agents[0];

@@ -16,6 +16,7 @@ use odeon_protocol::{
     control::{self, FromAgent, ToAgent, Welcome},
     erase::boxed,
     frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
+    limits::BODY_BYTES_MAX,
     stream::STREAM_FINGERPRINT,
     workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
 };
@@ -220,6 +221,12 @@ impl JsonClient {
     }
 
     async fn exchange(&self, number: u64, frame: Frame, wait: Duration) -> Result<Response, Failure> {
+        // The agent would close the connection, which fails all other requests on it too.
+        let bytes = frame.body_slice().len();
+        if bytes > BODY_BYTES_MAX {
+            let text = format!("the message is {bytes} bytes, but the limit is {BODY_BYTES_MAX}");
+            return Err(Failure::not_run(Reason::TooBig, text));
+        }
         let (sender, response) = oneshot::channel();
         self.requests.lock().waiting.insert(number, sender);
         let _forget = Forget(&self.requests, number);
