@@ -176,6 +176,10 @@ fn workers_that_cannot_run() {
     assert_ne!(ran.code, 0, "{ran:?}");
     assert!(ran.err.contains("not-executable"), "{ran:?}");
     assert_eq!(host.odeon(&["run", "/does/not/exist"]).code, 1);
+    for program in ["/bin/true", "/bin/false"] {
+        let ran = host.odeon(&["run", program]);
+        assert!(ran.code == 1 && ran.err.contains("is not running") && ran.err.contains("workers stop w"), "{ran:?}");
+    }
     assert_eq!(host.odeon(&["status"]).code, 0);
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
     Ok(())
 }
 
-/// Stops a new worker and fails if its build is refused.
+/// Fails if a new worker does not start. A worker whose build is refused is also stopped.
 async fn await_review(client: &AgentClient, id: &str) -> CommandOutcome {
     let deadline = Instant::now() + REVIEW_WAIT;
     while Instant::now() < deadline {
@@ -75,6 +75,12 @@ async fn await_review(client: &AgentClient, id: &str) -> CommandOutcome {
             // It would keep the host from being ready.
             client.call(request::StopWorker { id: id.to_owned(), discard_unsaved: false }).await?;
             return Err(refused);
+        }
+        if let Some(why) = worker.why.as_ref().filter(|_| worker.state == "waiting") {
+            // It is not stopped, because the cause may be temporary, such as a database that is still starting.
+            return Err(CommandFailure::failed(format!(
+                "run: worker {id} is not running: {why}. The agent keeps restarting it until you run `odeon workers stop {id}`"
+            )));
         }
         if worker.review.is_none() && worker.state != "starting" {
             return Ok(());
