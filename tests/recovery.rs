@@ -104,6 +104,15 @@ fn recover(convention: &mut Convention) -> Instant {
 }
 
 #[test]
+fn recovery_does_not_list_former_members_as_evicted() {
+    let mut convention = Convention::start(3, &[]);
+    convention.agents[0].json(&["evict", "h3", "--force"]);
+    convention.agents.iter_mut().for_each(|agent| agent.kill());
+    let ran = odeon(&["recover", "--data", text(&convention.agents[0].data), "--yes"]);
+    assert!(ran.code == 0 && ran.out.contains("evicts      h2\n"), "{ran:?}");
+}
+
+#[test]
 fn a_surviving_voter_recovers_the_names_and_refuses_the_lost_voters() {
     let Loss { mut convention, names, anonymous, old } = lose_two_of_three();
     let boot = boot_of(&convention.agents[3], "h4");

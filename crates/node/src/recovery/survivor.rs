@@ -250,7 +250,9 @@ impl Survivor {
         let name = |node: &NodeId| {
             directory.member(*node).map_or_else(|| format!("node {node}"), |member| member.name.clone())
         };
-        let mut lost: Vec<String> = self.lost().iter().map(name).collect();
+        // A former member is already gone, and its name may now belong to another host, even to this one.
+        let is_current = |node: &&NodeId| directory.member(**node).is_none_or(|member| member.standing == Standing::In);
+        let mut lost: Vec<String> = self.lost().iter().filter(is_current).map(name).collect();
         lost.sort_unstable();
         let copies = directory.state_copies();
         let store = match directory.state_database() {
