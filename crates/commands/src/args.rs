@@ -285,7 +285,7 @@ pub(crate) enum Command {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove another host from the cluster permanently.
+    /// Remove a host from the cluster permanently.
     ///
     /// The command waits until the state replica of that host has been replaced.
     Evict {

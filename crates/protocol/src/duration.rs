@@ -12,7 +12,7 @@ pub enum ParseDurationError {
     #[error("expected a number and a unit: 250ms, 5s")]
     Number,
     /// The duration is too long.
-    #[error(transparent)]
+    #[error("the duration is too long")]
     Range(#[from] TryFromFloatSecsError),
 }
 

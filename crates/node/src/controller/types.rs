@@ -127,10 +127,7 @@ impl Types {
     /// Returns the combined host requirement of the creation and the type.
     pub(super) fn requires_of(&self, spec: &Spec) -> Result<Requirement, Refusal> {
         let policy = self.policy_of(spec);
-        policy
-            .requires
-            .parse()
-            .map_err(|error| Refusal::new(Reason::Decode, format!("the requirement cannot be parsed: {error}")))
+        policy.requires.parse::<Requirement>().map_err(|error| Refusal::new(Reason::Decode, error.to_string()))
     }
 
     /// Returns an actor's policy. The creation's policy replaces the type's, unless it contains only a requirement. In that case the
