@@ -123,6 +123,9 @@ async fn a_reminder_that_every_message_sets_again_still_fires() {
     for _ in 0..4 {
         order.ask(Pay).await.unwrap();
     }
+    // The next save shows that the worker has received this commit. Until then, the store is still slow from its point of view.
+    agent.commit_saves_of("reminders.lazy/busy");
+    until("the next save has begun", || agent.held_saves() > 0).await;
     agent.commit_saves();
     for _ in 0..60 {
         order.ask(Pay).await.unwrap();
