@@ -1,8 +1,12 @@
 //! Tests the figures and the inspections with real actors.
 
 use super::{inspect, stuck::BusyActors};
-use crate::{core::ActorType, json, prelude::*};
-use odeon_protocol::{activity::HandlerActivity, api::ListQuery, limits::HANDLER_STUCK};
+use crate::{core::ActorType, json, prelude::*, testing::TestSystem};
+use odeon_protocol::{
+    activity::HandlerActivity,
+    api::ListQuery,
+    limits::{HANDLER_STUCK, WORK_STUCK},
+};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
@@ -72,6 +76,18 @@ impl Slow {
     fn work(&mut self, _: Work) {}
 }
 
+#[data]
+#[derive(Default)]
+struct Relay {}
+
+#[actor("test.relay", durable = "always")]
+impl Relay {
+    fn work(&mut self, Work(panics): Work, ctx: &mut Context<Self>) {
+        assert!(!panics, "this delivery always panics");
+        ctx.deliver(&ctx.named::<Self>("receiver"), Work(true));
+    }
+}
+
 async fn until<T>(mut found: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -132,6 +148,19 @@ async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
     until(|| (inner.registry.len() == 1).then_some(())).await;
     assert!(busy.scan(inner, began + 2 * HANDLER_STUCK).is_empty() && busy.is_empty());
     assert!(inner.activity.unfinished.lock().is_empty() && inner.activity.probes.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_failing_delivery_is_reported_during_its_backoff() {
+    let system = TestSystem::new();
+    let delayed = || Vec::from_iter(system.inner.activity.report(Vec::new()).delayed);
+    system.named::<Relay>("sender").ask(Work(false)).await.unwrap();
+    // The attempts around this time are at about 10 s and 20 s.
+    let early = Duration::from_secs(11);
+    system.advance(early).await;
+    assert!(delayed().is_empty());
+    system.advance(WORK_STUCK - early).await;
+    assert_eq!(delayed(), ["test.relay/sender"]);
 }
 
 #[test]

@@ -35,6 +35,8 @@ const URGENT_HOUSEKEEPING_DELAY: Duration = Duration::from_millis(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A delivery is logged after this many failures, and whenever their number has doubled.
 const STUCK_FAILURES: u32 = 8;
+/// Work of this age is reported to the agent, so that the agent is watching it by the time it counts as stuck.
+const DELAYED_AFTER: Duration = WORK_STUCK.saturating_sub(RESUME_DELAY);
 /// An actor whose outbox stays full for this long refuses messages instead of letting them wait.
 const FULL_WAIT: Duration = Duration::from_secs(1);
 
@@ -146,9 +148,17 @@ impl Workflow<'_> {
     /// Asks the agent to watch this actor if work that began at `since` is about to count as stuck. The due index does not show such
     /// work, because each attempt postpones the actor's due time.
     pub(super) fn report_if_delayed(&self, since: UnixMillis) {
-        if workflow::after(since, WORK_STUCK - RESUME_DELAY) <= self.head.system.clock.now() {
+        if workflow::after(since, DELAYED_AFTER) <= self.head.system.clock.now() {
             self.head.system.activity.delayed(self.head);
         }
+    }
+
+    /// Reports a failing delivery that is delayed, or returns when it will be. Its next attempt may come much later than that.
+    fn watch_failing_delivery(&self) -> Option<UnixMillis> {
+        let oldest = self.state.record.outbox.values().next().filter(|oldest| oldest.failures > 0)?;
+        let now = self.head.system.clock.now();
+        self.report_if_delayed(oldest.made_at);
+        Some(workflow::after(oldest.made_at, DELAYED_AFTER)).filter(|at| *at > now)
     }
 
     fn log_if_stuck(&self, ids: &[DeliveryId]) {
@@ -204,6 +214,7 @@ impl Workflow<'_> {
             receipts.map(|expires| time.monotonic_at(expires)),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
             self.state.housekeeping.map(|(_, at)| at),
+            self.watch_failing_delivery().map(|delayed| time.monotonic_at(delayed)),
         ];
         let Some(at) = times.into_iter().flatten().min() else { return };
         if at <= now.as_nanos() {
