@@ -60,13 +60,13 @@ pub(crate) async fn run(client: &AgentClient, path: &Path, args: &[String], as_j
         .map_err(|why| CommandFailure::usage(format!("run: {why}")))?;
     let (RunReply { id, .. }, done) =
         client.call_with_json(request::Run { path: command.path, args: command.args }).await?;
-    await_review(client, &id).await?;
+    await_start(client, &id).await?;
     print_done(&done, as_json, &format!("worker {id} runs {}", path.display()));
     Ok(())
 }
 
 /// Fails if a new worker does not start. A worker whose build is refused is also stopped.
-async fn await_review(client: &AgentClient, id: &str) -> CommandOutcome {
+async fn await_start(client: &AgentClient, id: &str) -> CommandOutcome {
     let deadline = Instant::now() + REVIEW_WAIT;
     while Instant::now() < deadline {
         let workers: Vec<WorkerRow> = client.call(request::Workers).await?;

@@ -1,7 +1,7 @@
 //! Golden vectors that pin the encoding of each control message. Changing one breaks every worker that was built earlier.
 
 use super::*;
-use crate::state::SaveId;
+use crate::{frame::Codec, state::SaveId};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
