@@ -2,8 +2,10 @@
 
 use crate::{
     boards::{self, Game, names_on, score, worker},
-    harness::{Agent, Convention, executable, terminate, wait_for},
+    harness::{Agent, Convention, Ran, executable, signal, terminate, wait_for},
 };
+use rustix::process::Signal;
+use std::process::{Command, Stdio};
 
 /// Restarts the voters one after the other with this version, under load.
 fn roll(convention: &mut Convention, version: u8) {
@@ -86,4 +88,21 @@ fn hosts_that_all_stop_at_once_keep_each_others_last_saves() {
     convention.agents.iter_mut().for_each(|agent| agent.again(&args));
     convention.agents.iter_mut().for_each(Agent::ready);
     boards().for_each(|board| assert_eq!(convention.agents[0].ask(&board, "Show", ""), 1, "{board}"));
+}
+
+#[test]
+fn a_drain_continues_after_ctrl_c() {
+    let convention =
+        Convention::one(&["--worker", executable("probe").to_str().expect("UTF-8"), "--capability", "here=true"]);
+    let h1 = &convention.agents[0];
+    h1.json(&["create", "probe.parent", "--name", "parent"]);
+    h1.ask("parent", "Spawn", r#"{"n": 1, "type": "probe.echo", "requires": "here"}"#);
+    let mut command = Command::new(executable("odeon"));
+    command.args(["drain", "h1", "--timeout", "1m"]).env("ODEON_AGENT", h1.data.join("agent.sock"));
+    let drain = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("odeon starts");
+    let is_draining = || h1.json(&["hosts"])[0]["state"] == "draining";
+    wait_for("the drain to begin", || is_draining().then_some(()));
+    signal(drain.id().into(), Signal::INT);
+    let ran = Ran::new(drain.wait_with_output().expect("it exits"));
+    assert!(ran.code == 130 && ran.err.contains("odeon undrain h1") && is_draining(), "{ran:?}");
 }

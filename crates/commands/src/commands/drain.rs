@@ -1,10 +1,11 @@
 //! `odeon drain HOST`, `odeon undrain HOST`, `odeon move TARGET HOST`.
 
 use crate::{
-    client::AgentClient,
+    client::{AgentClient, INTERRUPTED},
     commands::{doctor::convention::many, lists::print_done},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
+    signals::StopSignals,
 };
 use odeon_protocol::{
     api::{DrainReport, Moved, request},
@@ -44,6 +45,17 @@ pub(crate) async fn drain(
     if !as_json {
         output::line(describe_plan(host, &plan));
     }
+    let mut stops = StopSignals::new()?;
+    let mut ask = async |dry_run| {
+        tokio::select! {
+            biased;
+            report = ask(dry_run) => report,
+            () = stops.next() => {
+                output::note(format!("interrupted. {host} keeps draining until you run `odeon undrain {host}`"));
+                std::process::exit(INTERRUPTED)
+            }
+        }
+    };
     let (mut report, mut progressed, mut reported) = (ask(false).await?, Instant::now(), Instant::now());
     while report.moving + report.nameless > 0 {
         let left = format!("{} and {}", many(report.moving, "global name"), many(report.nameless, "anonymous actor"));
@@ -67,6 +79,11 @@ pub(crate) async fn drain(
             progressed = Instant::now();
         }
     }
+    print_outcome(host, plan, report, as_json)
+}
+
+/// Prints the result of a finished drain, and fails if actors have stayed.
+fn print_outcome(host: &str, plan: DrainReport, report: DrainReport, as_json: bool) -> CommandOutcome {
     // An actor that became unsavable during the drain is not in the plan.
     let blocked = report.staying_names.iter().find(|stays| !plan.staying_names.contains(stays));
     if let Some(stays) = blocked.filter(|_| !report.unsaved.is_empty()) {
