@@ -29,6 +29,7 @@ mod postgres;
 mod progress;
 mod rebalancing;
 mod recovery;
+mod seeds;
 mod states;
 mod store;
 mod upgrade;

@@ -83,7 +83,7 @@ const COMMANDS: &[(&str, &str)] = &[
 ];
 
 /// These commands use no agent.
-const WITHOUT_AGENT: [&str; 2] = ["new", "completions"];
+const WITHOUT_AGENT: [&str; 3] = ["new", "secret", "completions"];
 
 fn remotely(address: &str, token: &str, words: &[&str]) -> Ran {
     let mut command = Command::new(executable("odeon"));

@@ -6,6 +6,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`directory`] | the state machine behind the voters' log: members, global names and tokens |
+//! | [`forming`] | when seeds without data form a new cluster |
 //! | [`names`] | how a host acquires, holds and releases global names |
 //! | [`rollout`] | what a deployment will change, and how each host switches to it |
 //! | [`siblings`] | the processes of one worker on one host |
@@ -37,6 +38,8 @@ pub mod capability;
 pub mod directory;
 #[cfg(feature = "agent")]
 pub mod evacuation;
+#[cfg(feature = "agent")]
+pub mod forming;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;

@@ -70,6 +70,9 @@ pub(crate) enum Command {
         /// The folder.
         folder: PathBuf,
     },
+    /// Create the secret with which hosts form and join a cluster.
+    #[command(subcommand)]
+    Secret(SecretCommand),
     /// Create, list or revoke tokens.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -386,6 +389,18 @@ pub(crate) struct RestoreArgs {
     /// If the cluster used Postgres, write the states to this database, unless it already has states.
     #[arg(long, value_name = "postgres://…", env = "ODEON_STATE", hide_env_values = true)]
     pub(crate) state: Option<String>,
+}
+
+/// `odeon secret …`
+#[derive(Debug, Subcommand)]
+pub(crate) enum SecretCommand {
+    /// Print a new secret. Hosts that have it can vote, deploy and read the cluster's keys.
+    New,
+    /// Print the secret with which a host joins only as a member.
+    Member {
+        /// The file with the output of `odeon secret new`.
+        file: PathBuf,
+    },
 }
 
 /// `odeon token …`

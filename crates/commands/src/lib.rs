@@ -57,6 +57,7 @@ fn run(cli: Cli) -> CommandOutcome {
         Command::Completions { shell } => return manual::completions(*shell),
         Command::Man { folder } => return manual::pages(folder),
         Command::New { name, odeon } => return new::run(name, odeon.as_deref(), cli.global.json),
+        Command::Secret(command) => return commands::secret::run(command, cli.global.json),
         _ => {}
     }
     // A worker brings its own runtime.
@@ -214,6 +215,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         | Command::Completions { .. }
         | Command::Man { .. }
         | Command::New { .. }
+        | Command::Secret(_)
         | Command::Worker { .. } => Ok(()),
     }
 }

@@ -24,6 +24,10 @@ pub struct ConventionConfig {
     pub token: Option<String>,
     /// A file that contains the join token.
     pub token_file: Option<PathBuf>,
+    /// A file that contains the cluster's secret.
+    pub secret_file: Option<PathBuf>,
+    /// The number of seeds that form a new cluster together.
+    pub expect: Option<usize>,
     /// The files in which the agent keeps a valid join token, each with its role.
     pub token_out: Vec<(String, PathBuf)>,
     /// Whether the host votes but runs no actors.

@@ -1,6 +1,6 @@
 //! The errors of convention (cluster) operations.
 
-use crate::identity::DataDirError;
+use crate::{files::SecretFileError, identity::DataDirError};
 use odeon_protocol::{NodeId, Reason, control::Refusal, directory::Denied, failure_detail::QUORUM_UNREACHABLE};
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -79,6 +79,9 @@ pub enum ConventionStartError {
         /// The data directory.
         data: PathBuf,
     },
+    /// The secret file cannot be used.
+    #[error(transparent)]
+    Secret(#[from] SecretFileError),
     /// The UDP address could not be bound.
     #[error("cannot listen on {address}: {why}. Choose another address with --listen")]
     Listen {

@@ -1,6 +1,24 @@
-//! Reads the files in which operators keep tokens.
+//! Reads the files in which operators keep tokens and secrets.
 
-use std::{io, path::Path};
+use odeon_transport::seed::ClusterSecret;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Why a secret file cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use the secret file {}: {why}", file.display())]
+pub struct SecretFileError {
+    file: PathBuf,
+    why: io::Error,
+}
+
+/// Reads the cluster's secret.
+pub fn secret_in(file: &Path) -> Result<ClusterSecret, SecretFileError> {
+    let secret = text_of(file).and_then(|text| text.parse().map_err(io::Error::other));
+    secret.map_err(|why| SecretFileError { file: file.to_owned(), why })
+}
 
 /// Reads a file, without the byte order mark that some editors add.
 pub fn text_of(file: &Path) -> io::Result<String> {

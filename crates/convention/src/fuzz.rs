@@ -12,3 +12,9 @@ pub fn peer_message(bytes: &[u8]) {
         _ => again::<FollowStep>(body),
     }
 }
+
+/// Decodes a request to a seed, and a seed's reply.
+pub fn seed_message(bytes: &[u8]) {
+    again::<crate::seeds::SeedRequest>(bytes);
+    again::<crate::seeds::SeedReply>(bytes);
+}

@@ -280,6 +280,12 @@ impl ConventionHandle {
         crate::health::missing::list(&self.shared)
     }
 
+    /// Returns the join addresses that lead to another cluster, each with that cluster.
+    #[must_use]
+    pub fn other_clusters(&self) -> Vec<(String, ConventionId)> {
+        self.shared.other_clusters.lock().clone()
+    }
+
     /// Returns a summary of the cluster for operators.
     #[must_use]
     pub fn status(&self) -> Status {

@@ -14,6 +14,7 @@
 //! | `start`, `handle`, `tasks` | starting and stopping, and the interface for the rest of the agent |
 //! | `server` | answers the requests of other agents |
 //! | `doctor` | diagnostics |
+//! | `seeds` | forming and joining with the cluster's secret |
 //! | `membership` | membership, and how hosts join |
 //! | `log` | proposals, elections, leases and the change stream |
 //! | `health` | failure detection and capabilities |
@@ -45,6 +46,7 @@ mod orders;
 mod peers;
 mod raft;
 mod runtime;
+mod seeds;
 mod server;
 mod shared;
 #[cfg(feature = "simulation")]
@@ -59,7 +61,7 @@ pub use doctor::report::{
     CertificateReport, ClockReport, DialBack, DiskReport, DoctorFacts, HostReport, Silence, SocketReport, WriteTimes,
 };
 pub use error::{BootEnd, CallError, ConventionStartError, ProposeError, SUPERSEDED};
-pub use files::text_of;
+pub use files::{SecretFileError, secret_in, text_of};
 pub use handle::ConventionHandle;
 pub use health::{
     missing::MissingLink,

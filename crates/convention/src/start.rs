@@ -3,7 +3,7 @@
 use crate::{
     ConventionConfig,
     error::ConventionStartError,
-    files::kept_in,
+    files::{kept_in, secret_in},
     finish_recovery,
     handle::ConventionHandle,
     identity::{Belonging, DataDir},
@@ -15,6 +15,10 @@ use crate::{
     peers::connections::PeerConnections,
     probe::convention_at,
     raft::{copies::DirectoryCopies, group, leadership::LeadershipView},
+    seeds::{
+        desk::{SeedDesk, Stage},
+        newcomer::{Entry, Newcomer, await_other_seeds},
+    },
     server::{Server, accept::Entrance},
     shared::{
         ConventionCore,
@@ -30,10 +34,7 @@ use crate::{
     tasks,
 };
 use odeon_protocol::{ConventionId, NodeId, directory::Role, limits::DIAL_BACKS_MAX};
-use odeon_sys::{
-    clock::{random, wall},
-    task::boxed,
-};
+use odeon_sys::clock::{random, wall};
 use odeon_transport::{
     join::JoinToken,
     quic::{ConnectionPurpose, DialError, Endpoint, Settings},
@@ -51,7 +52,7 @@ use tokio::{
     net::lookup_host,
     runtime::{self, Runtime},
     sync::{Notify, Semaphore, mpsc, oneshot, watch},
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -86,13 +87,7 @@ pub async fn start(
             return Err(ConventionStartError::Refused(joining::NO_WITNESS.into()));
         }
         Some(belonging) => belonging,
-        None if config.bootstrap => {
-            check_no_token(config)?;
-            check_no_agent_responds(config).await?;
-            form(&data, &key)?
-        }
-        None if config.join.is_empty() => return Err(ConventionStartError::NoConvention(config.name.clone())),
-        None => joining::enter(config, &data, &key, &address_for_joining(config)).await?,
+        None => enter(config, &data, &key, &socket).await?,
     };
     let identity = identity(key, &belonging)?;
     let recovery = GoesBy::new(match &belonging.recovery_proof[..] {
@@ -104,14 +99,48 @@ pub async fn start(
     let endpoint = Endpoint::on(socket, identity, settings).map_err(|error| other(&error))?;
     if known {
         check_join_addresses(config, &endpoint).await?;
-    } else if config.bootstrap && !config.join.is_empty() {
-        tokio::spawn(boxed(look_for_other_cluster(config.clone(), endpoint.clone())));
+    }
+    // A member does not need the secret for itself, so it starts anyway.
+    if let Some(Err(error)) = config.secret_file.as_deref().map(secret_in) {
+        tracing::error!("{error}. No host can join through this one with the secret");
     }
     let runtimes = [runtime::Handle::current(), large];
     let medium = Medium::File(data.directory_file());
     let states = Medium::File(data.states_file());
-    spawn(ConventionStart { config: config.clone(), data, belonging, endpoint, recovery, medium, states, runtimes })
-        .await
+    let start =
+        ConventionStart { config: config.clone(), data, belonging, endpoint, recovery, medium, states, runtimes };
+    let handle = spawn(start).await?;
+    let stop_on_failure = handle.shared.stop.clone().drop_guard();
+    await_other_seeds(&handle.shared).await?;
+    stop_on_failure.disarm();
+    Ok(handle)
+}
+
+/// Forms or joins a cluster, for a host that belongs to none.
+async fn enter(
+    config: &ConventionConfig,
+    data: &DataDir,
+    key: &NodeKey,
+    socket: &UdpSocket,
+) -> Result<Belonging, ConventionStartError> {
+    if config.bootstrap {
+        check_no_token(config)?;
+        check_no_agent_responds(config).await?;
+        // The operator has given up on forming together with other seeds.
+        data.set_promise(None)?;
+        return form(data, key);
+    }
+    if config.join.is_empty() && config.expect != Some(1) {
+        return Err(ConventionStartError::NoConvention(config.name.clone()));
+    }
+    let Some(secret_file) = &config.secret_file else {
+        data.set_promise(None)?;
+        return joining::enter(config, data, key).await;
+    };
+    match (Newcomer { config, data, key, secret_file }).enter(socket).await? {
+        Entry::Joined(belonging) => Ok(belonging),
+        Entry::Founder => form(data, key),
+    }
 }
 
 /// Builds this agent's TLS identity.
@@ -142,19 +171,6 @@ async fn check_join_addresses(config: &ConventionConfig, endpoint: &Endpoint) ->
         }
     }
     elsewhere.map_or(Ok(()), Err)
-}
-
-/// Logs an error if another host formed a cluster at the same time, so that neither noticed the other.
-async fn look_for_other_cluster(config: ConventionConfig, endpoint: Endpoint) {
-    sleep(2 * PROBE_TIMEOUT).await;
-    if let Err(error) = check_join_addresses(&config, &endpoint).await {
-        tracing::error!(%error, "two separate clusters were formed. Use --bootstrap on only one host");
-    }
-}
-
-/// Returns the address to advertise while joining.
-fn address_for_joining(config: &ConventionConfig) -> String {
-    config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string())
 }
 
 /// Binds the UDP port before joining, because a host whose port is in use must not become a member. If the default port is in use, a free
@@ -343,6 +359,7 @@ pub(super) async fn build(
         peers: peers.clone(),
         seen: GossipView::new(me, boot),
         missing: MissingLinks::default(),
+        other_clusters: Mutex::default(),
         leading: Leading::default(),
         lease: watch::Sender::new(Lease::default()),
         over: watch::Sender::new(None),
@@ -359,7 +376,8 @@ pub(super) async fn build(
     peers.live_in(server.clone());
     let admission = Arc::new(JoinDesk { shared: Arc::downgrade(&shared), runtime: runtime::Handle::current() });
     let clients = Arc::new(ClientDesk { shared: Arc::downgrade(&shared), runtime: runtime::Handle::current() });
-    let acceptor = Arc::new(Entrance { peers: Arc::downgrade(&peers), server, admission, clients });
+    let seed = config.secret_file.map(|file| SeedDesk::new(me, file, Stage::Member(Arc::downgrade(&shared))));
+    let acceptor = Arc::new(Entrance { peers: Arc::downgrade(&peers), server, admission, clients, seed });
     let _router = router.enter();
     endpoint.listen(acceptor);
     Ok((shared, queue))

@@ -12,6 +12,7 @@ use crate::{
         token_out,
     },
     raft::{compaction, group::RaftGroup},
+    seeds::other_clusters,
     shared::{ConventionCore, proposals::Proposal},
     wire::{ConventionReply, Request},
 };
@@ -56,6 +57,10 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, q
     tasks.spawn(keep_up("facts", &shared, facts::spread));
     tasks.spawn(keep_up("certificates", &shared, move |shared| certificates::keep(shared, renews.clone())));
     tasks.spawn(keep_up("members", &shared, reconcile_members));
+    // A simulated agent has no socket to dial from.
+    if shared.peers.endpoint.socket().is_some() {
+        tasks.spawn(boxed(other_clusters::watch(shared.clone(), config.join.clone())));
+    }
     if let Some(group) = shared.group.clone() {
         tasks.spawn(boxed(compaction::run(group.clone())));
         tasks.spawn(boxed(leader::run(shared.clone(), group)));

@@ -7,7 +7,8 @@ use odeon_protocol::{
     control::Value,
     level::FEATURE_LEVEL,
     limits::{
-        CAPABILITIES_MAX, CAPABILITY_KEY_BYTES_MAX, CAPABILITY_VALUE_BYTES_MAX, HOST_NAME_BYTES_MAX, WORKERS_MAX,
+        CAPABILITIES_MAX, CAPABILITY_KEY_BYTES_MAX, CAPABILITY_VALUE_BYTES_MAX, HOST_NAME_BYTES_MAX, SEEDS_MAX,
+        WORKERS_MAX,
     },
 };
 use std::{
@@ -58,6 +59,10 @@ pub struct AgentConfig {
     pub token: Option<String>,
     /// A file that contains the join token. If it does not exist yet, the agent waits for it.
     pub token_file: Option<PathBuf>,
+    /// A file that contains the cluster's secret. The host joins with it instead of a token, and admits other hosts that have it.
+    pub secret_file: Option<PathBuf>,
+    /// The number of seeds in [`AgentConfig::join`]. They form a new cluster if all of them answer and none has data.
+    pub expect: Option<usize>,
     /// The files in which the agent keeps a valid join token, each with its role (`voter`, `member` or `client`).
     pub token_out: Vec<(String, PathBuf)>,
     /// The host's capabilities, which are matched against requirements such as `gpu >= 1`.
@@ -159,6 +164,8 @@ impl AgentConfig {
             join: Vec::new(),
             token: None,
             token_file: None,
+            secret_file: None,
+            expect: None,
             token_out: Vec::new(),
             capabilities: BTreeMap::new(),
             workers: Vec::new(),
@@ -189,6 +196,8 @@ impl AgentConfig {
             join: self.join.clone(),
             token: self.token.clone(),
             token_file: self.token_file.clone(),
+            secret_file: self.secret_file.clone(),
+            expect: self.expect,
             token_out: self.token_out.clone(),
             witness: self.witness,
             feature_level: self.feature_level,
@@ -229,8 +238,20 @@ impl AgentConfig {
         if let Some((flag, address)) = addresses.into_iter().find(|(_, address)| !has_port(address)) {
             return Err(ConfigError::Address { flag, address: address.clone() });
         }
+        self.check_seeds()?;
         self.check_paths()?;
         check_capabilities(&self.capabilities)
+    }
+
+    fn check_seeds(&self) -> Result<(), ConfigError> {
+        match self.expect {
+            Some(_) if self.bootstrap => Err(ConfigError::ExpectWithBootstrap),
+            Some(_) if self.secret_file.is_none() => Err(ConfigError::Needs("--expect", "--secret-file")),
+            Some(2..) if self.join.is_empty() => Err(ConfigError::Needs("--expect", "--join")),
+            // With more addresses than seeds, two groups of them could each form a cluster.
+            Some(count) if !(self.join.len().max(1)..=SEEDS_MAX).contains(&count) => Err(ConfigError::Expect(count)),
+            _ => Ok(()),
+        }
     }
 
     fn check_paths(&self) -> Result<(), ConfigError> {
@@ -287,6 +308,15 @@ pub enum ConfigError {
          address"
     )]
     HttpToken(SocketAddr),
+    /// The first option has no effect without the second.
+    #[error("{0} needs {1} too")]
+    Needs(&'static str, &'static str),
+    /// Both ways to form a cluster were chosen.
+    #[error("--expect and --bootstrap are two ways to form a cluster. Remove one of them")]
+    ExpectWithBootstrap,
+    /// The number of seeds is out of range, or is below the number of their addresses.
+    #[error("--expect {0} is invalid. Use the number of hosts in --join, which can be 1 to {SEEDS_MAX}")]
+    Expect(usize),
     /// An address has no port.
     #[error("{flag} {address:?} is not a valid address. Use host:port, with an IPv6 address in brackets")]
     Address {
@@ -349,6 +379,13 @@ mod tests {
         };
         check(|config| config.name = "two words".into(), "host name");
         check(|config| config.name.clear(), "host name");
+        check(|config| config.expect = Some(3), "--secret-file");
+        check(|config| (config.expect, config.bootstrap) = (Some(3), true), "--bootstrap");
+        for expect in [0, 1, SEEDS_MAX + 1] {
+            let (join, secret_file) = (vec!["a:1".into(), "b:1".into()], Some("secret".into()));
+            let config = AgentConfig { expect: Some(expect), join, secret_file, ..config() };
+            assert_eq!(config.validate(), Err(ConfigError::Expect(expect)));
+        }
         check(|config| config.http = Some(Bind::asked(([0, 0, 0, 0], 80).into())), "--http-token-file");
         check(|config| config.token_out = vec![("boss".into(), "f".into())], "boss");
         for address in ["10.0.0.1", "seed", "seed:0", ":7400", "::1:7400", "seed:port", ""] {

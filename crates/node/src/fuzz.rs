@@ -1,12 +1,17 @@
 //! Entry points through which `tests/fuzz` calls this crate's decoders. No input may make them panic. They are not part of the public API.
 
 use crate::{config::WorkerCommand, http, recovery};
-use odeon_convention::fuzz::peer_message;
+use odeon_convention::fuzz::{peer_message, seed_message};
 use odeon_protocol::fuzz::Target;
 
 /// Every decoder.
-pub const TARGETS: &[Target] =
-    &[("backup", backup), ("peer_message", peer_message), ("http", http::fuzz), ("worker_command", worker_command)];
+pub const TARGETS: &[Target] = &[
+    ("backup", backup),
+    ("peer_message", peer_message),
+    ("seed_message", seed_message),
+    ("http", http::fuzz),
+    ("worker_command", worker_command),
+];
 
 /// Decodes the bytes both as a whole backup file and as the contents of one.
 fn backup(bytes: &[u8]) {

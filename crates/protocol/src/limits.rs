@@ -277,6 +277,8 @@ pub const JOIN_ANSWER_BYTES_MAX: usize = 1 << 20;
 pub const HANDSHAKES_MAX: usize = 128;
 /// How many of those handshakes may be joins. The limit prevents slow joining hosts from locking out members.
 pub const JOINS_MAX: usize = HANDSHAKES_MAX / 4;
+/// The maximum number of seeds that form a cluster together.
+pub const SEEDS_MAX: usize = 15;
 /// The maximum number of hosts per second that one agent dials back to tell them whether they are reachable.
 pub const DIAL_BACKS_MAX: usize = 4;
 /// The maximum number of concurrent requests from one peer. Urgent and ordinary requests are counted separately.

@@ -17,6 +17,10 @@ pub enum Fault {
     NoFence,
     /// After a long partition, replies are dropped together with the messages.
     AnswersGivenUp,
+    /// A seed forms a cluster without the promises of the others.
+    FormWithoutPromises,
+    /// A seed that has promised itself to some hosts makes a promise to others.
+    PromiseTwice,
     /// A leader renews leases without confirming with a quorum that it still leads.
     RenewWithoutQuorum,
     /// A new leader immediately treats hosts that have not renewed with it as unresponsive.

@@ -5,6 +5,7 @@
 //! | [`convention`] | complete agents and their workers, under faults and an operator's actions |
 //! | [`links`] | the path of a message: the workers' links, the routers and the lanes between hosts |
 //! | [`states`] | durable actors and the state replicas, without agents |
+//! | [`forming`] | the decisions of seeds that form a cluster, without agents |
 //! | [`crowd`] | gossip between up to a thousand agents |
 //! | [`balance`] | that the message counters of all processes add up |
 //! | [`fuzz`] | every decoder, on a corpus and its mutations |
@@ -14,6 +15,7 @@
 pub mod balance;
 pub mod convention;
 pub mod crowd;
+pub mod forming;
 pub mod fuzz;
 pub mod links;
 pub mod panics;

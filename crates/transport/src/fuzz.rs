@@ -18,6 +18,7 @@ pub const TARGETS: &[Target] = &[
     ("join_request", fuzz_request),
     ("join_attempt", again::<JoinAttempt>),
     ("join_answer", again::<JoinAnswer>),
+    ("seed_proof", crate::seed::fuzz),
     ("certificate", certificate),
     ("greeting", quic::fuzz::greeting),
     ("message_head", quic::fuzz::message_head),

@@ -12,6 +12,7 @@
 //! | [`os`] | the system calls that differ between Linux and macOS |
 //! | [`tls`] | keys, certificates and the cluster's certificate authority (feature `quic`) |
 //! | [`join`] | tokens and the join protocol (feature `quic`) |
+//! | [`seed`] | the cluster's secret, and requests that prove it (feature `quic`) |
 //! | [`remote`] | the links of clients on machines without an agent (feature `quic`) |
 //! | [`quic`] | connections between agents (feature `quic`) |
 
@@ -34,6 +35,8 @@ pub mod os;
 pub mod quic;
 #[cfg(feature = "quic")]
 pub mod remote;
+#[cfg(feature = "quic")]
+pub mod seed;
 pub mod shared;
 pub mod socket;
 #[cfg(feature = "quic")]

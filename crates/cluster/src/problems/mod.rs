@@ -16,6 +16,7 @@ pub mod work;
 pub use watchlist::Watchlist;
 
 use odeon_protocol::{
+    ConventionId,
     api::{HostRow, MissingLink, PinnedNames, Problem, ProblemKind},
     limits::PROBLEMS_PER_KIND_MAX,
     workflow::UnixMillis,
@@ -40,6 +41,15 @@ impl FirstSeen {
         }
         problems
     }
+}
+
+/// Describes an agent of another cluster at one of a host's join addresses.
+#[must_use]
+pub fn of_other_cluster(address: &str, cluster: ConventionId) -> Problem {
+    let cause = format!("the agent at the join address {address} belongs to another cluster, {cluster}");
+    let remedy = "If the address is wrong, remove it from --join. Otherwise back up both clusters, choose one, and let the hosts \
+                  of the other join it with empty data directories";
+    Problem::new(ProblemKind::OtherCluster, address, cause, remedy)
 }
 
 /// Returns the problems of the membership, as the host `observer` sees it.

@@ -46,6 +46,12 @@ pub(crate) struct AgentArgs {
     /// A file with the join token. The agent waits until it exists [env: ODEON_TOKEN_FILE].
     #[arg(long, value_name = "F")]
     pub(crate) token_file: Option<PathBuf>,
+    /// A file with the secret from `odeon secret`. The host joins with it instead of a token, and admits others that have it.
+    #[arg(long, value_name = "F", env = "ODEON_SECRET_FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// The number of seeds in --join. They form a new cluster if all of them answer and none has data.
+    #[arg(long, value_name = "N", env = "ODEON_EXPECT")]
+    pub(crate) expect: Option<usize>,
     /// Keep a valid join token for this role in this file.
     #[arg(long, value_name = "ROLE=FILE", value_delimiter = ',', env = "ODEON_TOKEN_OUT")]
     pub(crate) token_out: Vec<String>,
@@ -123,8 +129,8 @@ pub(crate) struct AgentArgs {
     /// Run a built-in worker inside the agent's process (used by `odeon bench`).
     #[arg(long, hide = true, value_name = "NAME")]
     pub(crate) embed: Option<String>,
-    /// Bind the workers' declared loopback addresses on this one instead (used by `odeon dev`).
-    #[arg(long, hide = true, value_name = "IP")]
+    /// Bind the workers' declared loopback addresses on this one instead. Use 0.0.0.0 in a container.
+    #[arg(long, value_name = "IP", env = "ODEON_WORKER_HOST")]
     pub(crate) worker_host: Option<Ipv4Addr>,
     /// Read these settings from a TOML file. Flags and environment variables take precedence.
     #[arg(long, value_name = "FILE", env = "ODEON_CONFIG")]

@@ -197,7 +197,9 @@ fn open_more_files() {
 
 fn failure(error: &StartError) -> CommandFailure {
     let code = match error {
-        StartError::Config(_) => ExitStatus::Usage,
+        StartError::Config(_) | StartError::Convention(convention::ConventionStartError::Secret(_)) => {
+            ExitStatus::Usage
+        }
         StartError::States(_)
         | StartError::Convention(
             convention::ConventionStartError::Refused(_)

@@ -25,6 +25,7 @@ pub(crate) mod rebalance;
 pub(crate) mod recent;
 pub(crate) mod recovery;
 pub(crate) mod reminders;
+pub(crate) mod secret;
 pub(crate) mod settings;
 pub(crate) mod state;
 mod state_file;

@@ -13,7 +13,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     fmt::Display,
-    net::{Ipv6Addr, SocketAddr, ToSocketAddrs},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
 };
 
@@ -32,6 +32,9 @@ struct File {
     token: Option<String>,
     #[serde(alias = "token-file")]
     token_file: Option<PathBuf>,
+    #[serde(alias = "secret-file")]
+    secret_file: Option<PathBuf>,
+    expect: Option<usize>,
     #[serde(alias = "token-out")]
     token_out: Texts,
     #[serde(alias = "http-token-file")]
@@ -41,6 +44,8 @@ struct File {
     python: Texts,
     #[serde(alias = "worker-listen")]
     worker_listen: Texts,
+    #[serde(alias = "worker-host")]
+    worker_host: Option<Ipv4Addr>,
     state: Option<String>,
     rebalance: Option<toml::Value>,
     #[serde(alias = "archive-after")]
@@ -187,6 +192,8 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     let given = tokens.into_iter().find(|(token, file)| token.is_some() || file.is_some());
     let (token, token_file) = given.unwrap_or_default();
     (config.token, config.token_file) = (token, token_file.map(at_home));
+    config.secret_file = args.secret_file.or(file.secret_file).map(at_home);
+    config.expect = args.expect.or(file.expect);
     config.http_token_file = args.http_token_file.or(file.http_token_file).map(at_home);
     let token_out = pairs("--token-out", "ROLE=FILE", &or_else(args.token_out, file.token_out.0))?;
     config.token_out = token_out.into_iter().map(|(role, path)| (role, at_home(path.into()))).collect();
@@ -194,7 +201,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.capabilities = capabilities(&[file.capability.texts, or_else(args.capability, variable)].concat())?;
     let worker_listen = or_else(args.worker_listen, file.worker_listen.0);
     config.worker_listen = pairs("--worker-listen", "NAME=ADDR", &worker_listen)?.into_iter().collect();
-    config.worker_host = args.worker_host;
+    config.worker_host = args.worker_host.or(file.worker_host);
     let search = python::Search::new(or_else(args.python, file.python.0));
     config.workers = workers(&or_else(args.worker, file.worker.0), &search)?;
     Ok(config)
@@ -232,6 +239,9 @@ pub(crate) fn needing_restart(now: &AgentConfig, new: &AgentConfig) -> Vec<&'sta
         ("join", now.join == new.join),
         ("token", now.token == new.token),
         ("token_file", now.token_file == new.token_file),
+        ("secret_file", now.secret_file == new.secret_file),
+        ("expect", now.expect == new.expect),
+        ("worker_host", now.worker_host == new.worker_host),
         ("token_out", now.token_out == new.token_out),
         ("http_token_file", now.http_token_file == new.http_token_file),
         ("worker", now.workers == new.workers),

@@ -17,6 +17,7 @@
 //! - **ID-5.** A host that has learned that its log predates a recovery of the name directory refuses to start again.
 //! - **ID-6.** A log is never reused in another cluster, because its entries would be mistaken for that cluster's entries.
 
+use odeon_cluster::forming::Promise;
 use odeon_protocol::{Boot, ConventionId, NodeId};
 use parking_lot::Mutex;
 use rustix::{
@@ -194,6 +195,9 @@ struct IdentityRecord {
     /// The incarnations that stopped because the log has forked, latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     forks: Vec<(NodeId, Boot)>,
+    /// The seeds with which this host is forming a cluster. It is removed when all of them have joined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    promise: Option<Promise>,
 }
 
 /// An open data directory. Dropping it releases the lock.
@@ -250,6 +254,7 @@ impl DataDir {
                 belonging: None,
                 left: None,
                 forks: Vec::new(),
+                promise: None,
             },
         };
         let had_raft = record.belonging.as_ref().is_some_and(|belonging| belonging.raft);
@@ -292,6 +297,7 @@ impl DataDir {
             belonging,
             left: None,
             forks: Vec::new(),
+            promise: None,
         };
         write(path, &record)?;
         Ok(Self::of(path, record, lock))
@@ -403,6 +409,15 @@ impl DataDir {
     /// Returns `Io` for file system errors. The record in memory is then unchanged.
     pub fn update(&self, change: impl FnOnce(&mut Option<Belonging>)) -> Result<(), DataDirError> {
         self.change(|record| change(&mut record.belonging))
+    }
+
+    /// Returns the seeds with which this host is forming a cluster.
+    pub(crate) fn promise(&self) -> Option<Promise> {
+        self.record.lock().promise.clone()
+    }
+
+    pub(crate) fn set_promise(&self, promise: Option<Promise>) -> Result<(), DataDirError> {
+        self.change(|record| record.promise = promise)
     }
 
     /// Records that an incarnation of another host has stopped because the log has forked.

@@ -41,7 +41,6 @@ pub(crate) async fn enter(
     config: &ConventionConfig,
     data: &DataDir,
     key: &NodeKey,
-    address: &str,
 ) -> Result<Belonging, ConventionStartError> {
     let (mut waits, mut over) = (JoinWaits::of(data), None);
     let (joined, role) = loop {
@@ -54,7 +53,7 @@ pub(crate) async fn enter(
         if config.witness && role != Role::Voter {
             return Err(ConventionStartError::Refused(NO_WITNESS.into()));
         }
-        match by_token(config, (data, key, address), &token, &mut waits).await {
+        match try_addresses(&config.join, || request(config, data, key, &token), &mut waits).await {
             Ok(joined) => break (joined, role),
             // The agent that refreshes the token file may still be starting too, for example after a weekend.
             Err(error) if config.token.is_none() && error.is_of_token() && over.is_none() => {
@@ -63,46 +62,62 @@ pub(crate) async fn enter(
             Err(error) => return Err(ConventionStartError::Refused(error.to_string())),
         }
     };
+    store_membership(data, joined, role)
+}
+
+/// Records in the data directory that this host was admitted.
+pub(crate) fn store_membership(data: &DataDir, joined: Joined, role: Role) -> Result<Belonging, ConventionStartError> {
     let belonging = belonging(joined, role == Role::Voter);
     data.enter(belonging.clone())?;
     tracing::info!(convention = %belonging.convention, %role, "admitted to the cluster");
     Ok(belonging)
 }
 
-async fn by_token(
+/// Builds the request with which this host redeems a token.
+pub(crate) fn request<'a>(
     config: &ConventionConfig,
-    (data, key, address): (&DataDir, &NodeKey, &str),
-    token: &JoinToken,
-    waits: &mut JoinWaits,
-) -> Result<Joined, JoinError> {
-    let ask = || JoinAsk {
+    data: &DataDir,
+    key: &'a NodeKey,
+    token: &'a JoinToken,
+) -> JoinAsk<'a> {
+    JoinAsk {
         credentials: Credentials::Token(token),
         key,
         name: config.name.clone(),
-        address: address.to_owned(),
+        address: config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string()),
         boot: data.boot(),
         witness: config.witness,
         details: JoinDetails { level: config.feature_level }.write(),
         within: ATTEMPT_TIMEOUT,
-    };
-    try_addresses(&config.join, ask, waits).await
+    }
 }
 
 /// Reports why the join is waiting: in the log, and in a file that `odeon doctor` reads while it cannot reach the agent.
 #[derive(Default)]
-struct JoinWaits {
+pub(crate) struct JoinWaits {
     file: Option<PathBuf>,
     reported: String,
 }
 
 impl JoinWaits {
-    fn of(data: &DataDir) -> Self {
+    pub(crate) fn of(data: &DataDir) -> Self {
         Self { file: Some(data.path().join(WAITS)), reported: String::new() }
     }
 
     fn report(&mut self, through: &str, why: &dyn Display) {
         tracing::info!(%through, %why, "waiting to join the cluster");
-        let text = format!("{through}: {why}");
+        self.write(format!("{through}: {why}"));
+    }
+
+    /// Does the same as [`Self::report`] for a reason that covers all addresses, and logs it only if it has changed.
+    pub(crate) fn report_change(&mut self, why: String) {
+        if why != self.reported {
+            tracing::info!(%why, "waiting to join the cluster");
+            self.write(why);
+        }
+    }
+
+    fn write(&mut self, text: String) {
         if let Some(file) = self.file.as_ref().filter(|_| text != self.reported) {
             // The file is only a diagnostic aid, so errors are ignored.
             let _ = std::fs::write(file, &text);
@@ -281,11 +296,13 @@ mod tests {
             join: Vec::new(),
             token: Some(token),
             token_file: None,
+            secret_file: None,
+            expect: None,
             token_out: Vec::new(),
             witness: true,
             feature_level: odeon_protocol::level::FEATURE_LEVEL,
         };
-        let entered = timeout(ATTEMPT_TIMEOUT, enter(&config, &data, &key, "h1:7400")).await;
+        let entered = timeout(ATTEMPT_TIMEOUT, enter(&config, &data, &key)).await;
         let refused = entered.expect("no address is asked").unwrap_err().to_string();
         assert!(refused.contains("witness") && refused.contains("--role voter"), "{refused}");
     }

@@ -5,6 +5,7 @@ use odeon_cluster::directory::TokenId;
 use odeon_protocol::{
     NodeId,
     access::Access,
+    control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
@@ -40,6 +41,11 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// Opens a link for a remote client, and returns the client's end. Returns `None` if remote clients are not served.
     fn open_client(&self, _client: RemoteClient) -> Option<Socket> {
+        None
+    }
+
+    /// Evicts a dead host with the checks of `odeon evict`, because a new host has its name. Returns `None` if that is not supported.
+    fn evict_replaced(&self, _former: NodeId, _name: &str) -> Option<Answering<Result<(), Refusal>>> {
         None
     }
 }

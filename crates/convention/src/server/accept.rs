@@ -3,12 +3,14 @@
 use crate::{
     membership::{admission::JoinDesk, remote::ClientDesk},
     peers::connections::{Home, PeerConnections},
+    seeds::desk::SeedDesk,
     server::Server,
 };
 use odeon_transport::{
     join::Admit,
     quic::{Acceptor, Connection, ConnectionPurpose, Peer},
     remote::AdmitClient,
+    seed::ServeSeed,
     tls::Recovery,
 };
 use std::sync::{Arc, Weak};
@@ -20,6 +22,7 @@ pub(crate) struct Entrance {
     pub(crate) server: Arc<Server>,
     pub(crate) admission: Arc<JoinDesk>,
     pub(crate) clients: Arc<ClientDesk>,
+    pub(crate) seed: Option<Arc<SeedDesk>>,
 }
 
 impl Acceptor for Entrance {
@@ -45,5 +48,9 @@ impl Acceptor for Entrance {
 
     fn clients(&self) -> Option<Arc<dyn AdmitClient>> {
         Some(self.clients.clone())
+    }
+
+    fn seed(&self) -> Option<Arc<dyn ServeSeed>> {
+        Some(self.seed.clone()?)
     }
 }

@@ -23,6 +23,7 @@ use odeon_cluster::directory::{Command, Role};
 use odeon_protocol::{Boot, ConventionId, NodeId, Time};
 use odeon_sys::medium::Medium;
 use odeon_transport::tls::Identity;
+use parking_lot::Mutex;
 use std::{
     collections::BTreeSet,
     net::SocketAddr,
@@ -60,6 +61,8 @@ pub(crate) struct ConventionCore {
     pub(crate) peers: Arc<PeerConnections>,
     pub(crate) seen: GossipView,
     pub(crate) missing: MissingLinks,
+    /// The join addresses that lead to another cluster.
+    pub(crate) other_clusters: Mutex<Vec<(String, ConventionId)>>,
     pub(crate) leading: Leading,
     pub(crate) lease: watch::Sender<Lease>,
     pub(crate) over: watch::Sender<Option<BootEnd>>,

@@ -11,6 +11,7 @@ use odeon_convention::{Answering, PeerService, RemoteClient};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
     control::{FromAgent, Refusal, Spec},
+    operator::OperatorCommand,
     peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
 use odeon_router::{RouterHandle, Why};
@@ -61,6 +62,13 @@ impl PeerService for AgentPeerService {
     fn open_client(&self, client: RemoteClient) -> Option<Socket> {
         let is_open = !self.kit.is_closed.load(Ordering::Relaxed);
         is_open.then(|| self.kit.connect_as(ProcessGreeting::Remote(client)))
+    }
+
+    fn evict_replaced(&self, former: NodeId, name: &str) -> Option<Answering<Result<(), Refusal>>> {
+        // The command has the id, because the name may belong to the new host by the time it runs.
+        let command = OperatorCommand::Evict { host: former.to_string(), force: false, discard_unsaved: false };
+        let evicted = self.controller.operate(command, format!("the new host {name}, which replaces it"));
+        Some(Box::pin(async move { evicted.await.map_err(|_| stopping())?.map(drop) }))
     }
 }
 

@@ -40,6 +40,8 @@ pub enum Severity {
 pub enum ProblemKind {
     /// A host has stopped because it has changes that the voters have lost.
     Fork,
+    /// An agent of another cluster is at a join address.
+    OtherCluster,
     /// No quorum of the voters is reachable.
     NoLeader,
     /// Durable actors cannot start or save.
@@ -64,6 +66,8 @@ pub enum ProblemKind {
     Replica,
     /// A data directory is almost full.
     DiskFull,
+    /// A scheduled backup has failed.
+    BackupFailed,
     /// A voter's writes are slow.
     SlowDisk,
     /// A handler does not finish.

@@ -5,6 +5,7 @@
 mod balance;
 mod checks;
 mod first_seed;
+mod forming;
 mod ledger;
 mod outages;
 mod seeds;

@@ -25,6 +25,7 @@ mod wire;
 pub use client::{Credentials, JoinAsk, JoinError, Joined, join};
 pub(crate) use server::answer;
 pub use server::{Admit, JoinAttempt};
+pub(crate) use token::{CHECK_CHARACTERS, checksum};
 pub use token::{JoinToken, StoredSecret, TokenError};
 #[cfg(feature = "simulation")]
 pub(crate) use wire::fuzz_request;

@@ -13,7 +13,7 @@ const PREFIX: &str = "odeon1";
 /// 130 bits.
 const SECRET_CHARACTERS: usize = 26;
 /// A 20-bit checksum of the rest of the token, which detects copying errors.
-const CHECK_CHARACTERS: usize = 4;
+pub(crate) const CHECK_CHARACTERS: usize = 4;
 const ID_CHARACTERS: usize = 16;
 
 /// A join token with its secret. [`fmt::Display`] writes the whole token, and [`fmt::Debug`] hides the secret.
@@ -75,7 +75,7 @@ impl fmt::Debug for StoredSecret {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = format!("{}-{}", self.without_secret(), self.secret);
-        write!(f, "{text}{}", check(&text))
+        write!(f, "{text}{}", checksum(&text))
     }
 }
 
@@ -85,7 +85,8 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-fn check(text: &str) -> String {
+/// Returns the checksum that ends a token or a secret.
+pub(crate) fn checksum(text: &str) -> String {
     let mut check = base32::encode(&blake3::hash(text.as_bytes()).as_bytes()[..5]);
     check.truncate(CHECK_CHARACTERS);
     check

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     join::{self, Admit},
     remote::{self, AdmitClient},
+    seed::{self, ServeSeed},
     tls::{self, Identity, PeerCertificate, PeerVerifier, Recovery, TlsError},
 };
 use odeon_protocol::{
@@ -57,6 +58,11 @@ pub trait Acceptor: Send + Sync + 'static {
 
     /// Returns the handler of remote clients, or `None` if this agent accepts none.
     fn clients(&self) -> Option<Arc<dyn AdmitClient>> {
+        None
+    }
+
+    /// Returns the handler of requests that prove the cluster's secret, or `None` if this agent has no secret.
+    fn seed(&self) -> Option<Arc<dyn ServeSeed>> {
         None
     }
 }
@@ -167,7 +173,7 @@ impl Endpoint {
     /// Fails if the socket or the certificate is unusable. The socket is closed in that case.
     pub fn on(socket: UdpSocket, identity: Arc<Identity>, settings: Settings) -> Result<Self, EndpointError> {
         let [control, data, large] = ConnectionPurpose::PROTOCOLS;
-        let protocols = [control, data, large, join::PROTOCOL, remote::PROTOCOL];
+        let protocols = [control, data, large, join::PROTOCOL, remote::PROTOCOL, seed::PROTOCOL];
         let crypto = tls::server(&identity, &protocols)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         server.transport_config(settings.unauthenticated_transport()).max_incoming(4 * HANDSHAKES_MAX);
@@ -439,9 +445,10 @@ async fn accept_one(
             connection.close(CloseCode::Refused.into(), b"too many hosts are joining at once. Try again");
             return Err("too many hosts are joining at once".into());
         };
-        match protocol == remote::PROTOCOL {
-            true => remote::admit(connection, acceptor.clients()).await,
-            false => join::answer(&connection, acceptor.join()).await,
+        match &protocol[..] {
+            seed::PROTOCOL => seed::answer(&connection, acceptor.seed()).await,
+            remote::PROTOCOL => remote::admit(connection, acceptor.clients()).await,
+            _ => join::answer(&connection, acceptor.join()).await,
         }
         return Ok(());
     };
@@ -477,7 +484,7 @@ fn member(connection: &quinn::Connection) -> Result<PeerCertificate, String> {
     certificate(connection).inspect_err(|why| connection.close(CloseCode::NoCertificate.into(), why.as_bytes()))
 }
 
-fn certificate(connection: &quinn::Connection) -> Result<PeerCertificate, String> {
+pub(crate) fn certificate(connection: &quinn::Connection) -> Result<PeerCertificate, String> {
     let chain = connection.peer_identity().and_then(|identity| identity.downcast::<Vec<CertificateDer<'_>>>().ok());
     let leaf = chain.as_ref().and_then(|chain| chain.first());
     let leaf = leaf.ok_or("a member certificate is required. Join the cluster first")?;

@@ -36,6 +36,7 @@ mod yielding;
 
 pub use connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, ConnectionRank, Peer, stays};
 pub use control::{Control, DatagramError, Publisher, RequestError, ServePeer, Subscription, Urgency};
+pub(crate) use endpoint::certificate;
 pub use endpoint::{Acceptor, DialError, Endpoint};
 pub use lanes::{Lanes, Receive, SendError, Undelivered, lane_of};
 pub(crate) use settings::no_common_protocol;

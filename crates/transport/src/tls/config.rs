@@ -1,8 +1,11 @@
 //! The three TLS configurations: for a listening agent, a dialing agent and a joining host.
 
-use super::{Identity, PeerVerifier, PinVerifier, TlsError, provider};
+use super::{Identity, PeerVerifier, TlsError, provider};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use rustls::{client::Resumption, version::TLS13};
+use rustls::{
+    client::{Resumption, danger::ServerCertVerifier},
+    version::TLS13,
+};
 use std::sync::Arc;
 
 /// Returns the configuration for incoming connections. It picks up the identity's rotated certificates automatically.
@@ -38,7 +41,7 @@ pub(crate) fn client(
 }
 
 /// Returns the configuration for one dial by a joining host, which has no certificate yet.
-pub(crate) fn joiner(verifier: Arc<PinVerifier>, protocol: &[u8]) -> Result<QuicClientConfig, TlsError> {
+pub(crate) fn joiner(verifier: Arc<dyn ServerCertVerifier>, protocol: &[u8]) -> Result<QuicClientConfig, TlsError> {
     let failed = TlsError::failed("cannot configure TLS");
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])

@@ -9,6 +9,9 @@ use rcgen::{
 use rustls::pki_types::{CertificateSigningRequestDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::{fmt, sync::Arc};
 
+/// The DER that precedes the 32 bytes of an Ed25519 private key (RFC 8410).
+const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
 /// A node's Ed25519 key pair. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeKey {
@@ -35,6 +38,13 @@ impl NodeKey {
         let pair = KeyPair::from_pkcs8_pem_and_sign_algo(pem, &PKCS_ED25519)
             .map_err(|why| TlsError::malformed("node key")(&why))?;
         Self::of(pair)
+    }
+
+    /// Returns the key whose 32 private bytes are these.
+    pub(crate) fn from_private_bytes(bytes: &[u8; 32]) -> Result<Self, TlsError> {
+        let der = PrivatePkcs8KeyDer::from([PKCS8_PREFIX, bytes].concat());
+        let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
+        Self::of(pair.map_err(|why| TlsError::malformed("private key")(&why))?)
     }
 
     fn of(pair: KeyPair) -> Result<Self, TlsError> {

@@ -24,10 +24,13 @@ pub(crate) use config::{client, joiner, server};
 pub use identity::Identity;
 pub use key::{NodeKey, PublicKey};
 pub use recovery::{GoesBy, Recovery};
-pub(crate) use verify::{PeerVerifier, PinVerifier};
+pub(crate) use verify::{AnyCertificate, PeerVerifier, PinVerifier};
 
 use rustls::crypto::CryptoProvider;
 use std::sync::{Arc, LazyLock};
+
+/// The cluster in the certificate of an agent that belongs to none yet. No real cluster has this id.
+pub const NO_CONVENTION: odeon_protocol::ConventionId = odeon_protocol::ConventionId(0);
 
 /// A certificate in DER form.
 pub type Certificate = rustls::pki_types::CertificateDer<'static>;

@@ -2,7 +2,8 @@
 //! the certificate belongs to.
 
 use super::{
-    Certificate, Identity, PeerCertificate, Pin, TlsError, certificate::authority_convention, identity::store, provider,
+    Certificate, Identity, NO_CONVENTION, PeerCertificate, Pin, TlsError, certificate::authority_convention,
+    identity::store, provider,
 };
 use odeon_protocol::NodeId;
 use parking_lot::Mutex;
@@ -19,6 +20,36 @@ use rustls::{
 };
 use std::sync::Arc;
 use time::OffsetDateTime;
+
+/// The error for an agent whose certificate has [`NO_CONVENTION`]. It must not be mistaken for a member of another cluster.
+const NOT_JOINED: &str = "it has not joined a cluster yet";
+
+/// The methods that check a handshake's signature. They are the same in every verifier.
+macro_rules! verify_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            Err(tls13_required())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            cert: &CertificateDer<'_>,
+            dss: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13_signature(message, cert, dss, &provider().signature_verification_algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            provider().signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
 
 /// Verifies peers against an agent's identity, on either side of a handshake.
 ///
@@ -55,6 +86,7 @@ impl PeerVerifier {
         let convention = self.identity.convention();
         let Ok(peer) = PeerCertificate::read(end_entity) else { return Err(CertificateError::BadEncoding.into()) };
         let error = match self.wants {
+            _ if peer.convention == NO_CONVENTION => return Err(Error::General(NOT_JOINED.to_owned())),
             _ if peer.convention != convention => TlsError::OtherConvention { has: peer.convention, wants: convention },
             Some(node) if node != peer.node => TlsError::OtherKey { has: peer.node, wants: node },
             _ => return Ok(()),
@@ -82,27 +114,7 @@ impl ServerCertVerifier for PeerVerifier {
         verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now).map_err(explain_validity)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(tls13_required())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &provider().signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }
 
 impl ClientCertVerifier for PeerVerifier {
@@ -125,27 +137,7 @@ impl ClientCertVerifier for PeerVerifier {
         verifier.verify_client_cert(end_entity, &[], now).map_err(explain_validity)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(tls13_required())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &provider().signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }
 
 /// Verifies the agent that a joining host dials. Its root must be pinned, and must have signed its leaf.
@@ -187,6 +179,9 @@ impl ServerCertVerifier for PinVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let root = intermediates.last().ok_or(CertificateError::UnknownIssuer)?.clone().into_owned();
+        if authority_convention(&root) == Ok(NO_CONVENTION) {
+            return Err(Error::General(NOT_JOINED.to_owned()));
+        }
         let pin = Pin::of(&root);
         if !self.pins.contains(&pin) {
             self.found.lock().wrong = Some(pin);
@@ -205,27 +200,26 @@ impl ServerCertVerifier for PinVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
+    verify_signatures!();
+}
+
+/// Accepts any certificate whose key the peer has. It is only for [`crate::seed`], which authenticates the session afterwards.
+#[derive(Debug)]
+pub(crate) struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
         &self,
-        _: &[u8],
         _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(tls13_required())
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &provider().signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }
 
 /// Adds both times to an error about a certificate's validity period, because a clock may be wrong. The text is shown on both hosts.

@@ -139,6 +139,8 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::LargeState => "large state",
         ProblemKind::StateField => "state field",
         ProblemKind::SchemaChange => "schema change",
+        ProblemKind::OtherCluster => "cluster",
+        ProblemKind::BackupFailed => "backup",
         ProblemKind::Other => "problem",
     }
 }

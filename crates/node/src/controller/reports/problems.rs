@@ -71,6 +71,8 @@ impl Reporter {
         let losses = self.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
         found.extend(losses.iter().map(host::lost_changes));
         found.extend(self.schemas.records().problems(unix_now()).iter().map(|text| host::schema_change(text)));
+        let other_clusters = self.convention.other_clusters();
+        found.extend(other_clusters.iter().map(|(address, cluster)| problems::of_other_cluster(address, *cluster)));
         found.extend(host::of_disk(name, &resources, self.convention.write_latency()));
         found.extend(self.metrics.activity.lock().problems(name, now));
         HostProblems { problems: problems::combine(self.ages.own.stamp(found, name, now)), resources }
