@@ -5,6 +5,7 @@
 //! cargo test --profile optimized --test scenarios
 //! ```
 
+mod access;
 mod bad_input;
 mod boards;
 mod builds;

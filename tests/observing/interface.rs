@@ -63,7 +63,7 @@ fn a_misspelled_field_and_an_internal_message_are_noticed() {
     assert_eq!(post("tell/probe.desk/a/b/Nap", r#"{"millis": 3600000}"#).0, 202);
     assert_eq!(http(&office.address, "DELETE /v1/actors/probe.desk/a/b?kill=true", "").0, 202);
     wait_for("the end", || (office.get("/v1/actors/probe.desk/a/b")["status"] == "dormant").then_some(()));
-    assert_eq!(column(&office.get("/v1/events?actor=probe.desk/a/b"), "by"), ["an HTTP client of h1"]);
+    assert_eq!(column(&office.get("/v1/events?actor=probe.desk/a/b"), "by"), ["an HTTP client of h1 at 127.0.0.1"]);
     for missing in ["actors/nobody", "actors/odeon:1.2.3", "types/nothing", "deployments/nothing/history"] {
         assert_eq!(http(&office.address, &format!("GET /v1/{missing}"), "").0, 404, "{missing}");
     }

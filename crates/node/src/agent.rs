@@ -7,7 +7,7 @@ use crate::{
     controller::{AgentPeerService, Controller, ControllerHandle, Parts},
     deployments::schemas::SchemaFile,
     end::AgentEnd,
-    http,
+    http::{self, CredentialError, HttpPort, PortError},
     links::Backlog,
     observe::{
         events::{self, EventLog},
@@ -34,10 +34,14 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     thread::available_parallelism,
+    time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
+
+/// An agent that has not joined after this long opens its HTTP port. In an ordinary start, an open port means that all routes work.
+const PROBES_AFTER: Duration = Duration::from_secs(2);
 
 /// The reason why an agent failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -60,20 +64,24 @@ pub enum StartError {
         /// The underlying error.
         why: io::Error,
     },
-    /// The file with the HTTP bearer token is unusable.
-    #[error("--http-token-file {}: {why}", .file.display())]
-    HttpToken {
-        /// The token file.
-        file: PathBuf,
-        /// The underlying error.
-        why: io::Error,
-    },
+    /// The file with a token, the certificate or the key for HTTP is unusable.
+    #[error(transparent)]
+    HttpCredentials(CredentialError),
     /// The database for the states of durable actors is unusable.
     #[error("--state {0}")]
     States(StoreError),
     /// An operating system call failed.
     #[error("cannot start the agent: {0}")]
     System(#[from] io::Error),
+}
+
+impl From<PortError> for StartError {
+    fn from(error: PortError) -> Self {
+        match error {
+            PortError::Credentials(error) => Self::HttpCredentials(error),
+            PortError::Bind(address, why) => Self::Http { address, why },
+        }
+    }
 }
 
 /// A running agent. Dropping it asks it to stop.
@@ -83,6 +91,7 @@ pub struct Agent {
     ready: watch::Receiver<bool>,
     ended: watch::Receiver<Option<Result<(), AgentEnd>>>,
     stop: CancellationToken,
+    metrics: Arc<Metrics>,
     http: Option<SocketAddr>,
     socket: PathBuf,
     waits_for: watch::Receiver<Option<String>>,
@@ -119,10 +128,11 @@ impl Agent {
     pub async fn start_with_interpreters(config: AgentConfig, interpreters: Interpreters) -> Result<Self, StartError> {
         config.validate()?;
         let thread = RouterThread::start()?;
-        let convention = join(&thread, &config).await?;
+        let (convention, http) = join(&thread, &config).await?;
         let spawner = Spawner::start(config.data.clone())?;
         let cores = available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
-        Self::assemble(config, thread, convention, AgentMachine { spawner, cores, interpreters, has_files: true }).await
+        Self::assemble(config, thread, convention, AgentMachine { spawner, cores, interpreters, has_files: true, http })
+            .await
     }
 
     /// Starts a simulated agent, which runs entirely on the current runtime.
@@ -138,7 +148,7 @@ impl Agent {
     ) -> Result<Self, StartError> {
         let convention = odeon_convention::start_simulated(&config.convention(), simulated).await?;
         let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());
-        let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false };
+        let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false, http: None };
         Self::assemble(config, RouterThread::current(), convention, machine).await
     }
 
@@ -207,7 +217,8 @@ impl Agent {
             tracer: &tracer,
             stop: &stop,
         };
-        let opened = if machine.has_files { outside.open().await } else { Ok((config.socket_path(), None)) };
+        let opened =
+            if machine.has_files { outside.open(machine.http).await } else { Ok((config.socket_path(), None)) };
         let (socket, http) = match opened {
             Ok(open) => open,
             Err(error) => {
@@ -218,7 +229,7 @@ impl Agent {
             }
         };
         let (over, ended) = watch::channel(None);
-        let ready = watch_ready(&handle.convention, states.clone(), waits_for.clone(), metrics);
+        let ready = watch_ready(&handle.convention, states.clone(), waits_for.clone(), metrics.clone());
         let (convention, path) = (handle.convention.clone(), socket.clone());
         tokio::spawn(boxed(async move {
             let how = finish(controller, convention, &states, path).await;
@@ -226,7 +237,7 @@ impl Agent {
             // There may be no receiver.
             let _ = over.send(Some(how));
         }));
-        Ok(Self { handle, ready, ended, stop, http, socket, waits_for, log_levels: Mutex::new(log_levels) })
+        Ok(Self { handle, ready, ended, stop, metrics, http, socket, waits_for, log_levels: Mutex::new(log_levels) })
     }
 
     /// Waits until the agent has joined the cluster and its workers are registered. Returns `false` if the agent stops first.
@@ -236,6 +247,11 @@ impl Agent {
             is = ready.wait_for(|ready| *ready) => is.is_ok(),
             _ = ended.wait_for(Option::is_some) => false,
         }
+    }
+
+    /// Reports the host as not ready from now on. It keeps serving, so that load balancers have time to notice.
+    pub fn announce_stop(&self) {
+        self.metrics.will_stop.store(true, Ordering::Relaxed);
     }
 
     /// Stops the agent gracefully. Its names move to other hosts, its workers stop, and then its links to other agents close.
@@ -340,6 +356,8 @@ struct AgentMachine {
     interpreters: Interpreters,
     /// Whether the machine has real files and sockets. It is `false` in a simulation.
     has_files: bool,
+    /// The HTTP port, if it was opened while the host waited to join.
+    http: Option<HttpPort>,
 }
 
 /// The parts that are needed to open the client socket and the HTTP interface.
@@ -353,23 +371,19 @@ struct LocalInterfaces<'a> {
 }
 
 impl LocalInterfaces<'_> {
-    async fn open(&self) -> Result<(PathBuf, Option<SocketAddr>), StartError> {
+    async fn open(&self, port: Option<HttpPort>) -> Result<(PathBuf, Option<SocketAddr>), StartError> {
         let path = self.config.socket_path();
         let listener = {
             let _router = self.thread.runtime().enter();
             clients::listen(&path).map_err(StartError::Socket)?
         };
         self.handle.kit.router.spawn(clients::accept(self.handle.kit.clone(), listener));
-        let token_file = self.config.http_token_file.as_ref().filter(|_| self.config.http.is_some());
-        let token =
-            token_file.map(|file| http::token(file).map_err(|why| StartError::HttpToken { file: file.clone(), why }));
-        let token = token.transpose()?;
-        let address = self.config.http.as_ref().map(|bind| bind.address);
-        let fault = |why| StartError::Http { address: address.unwrap_or_else(|| ([0, 0, 0, 0], 0).into()), why };
-        let Some(listener) = http::bind(self.config).await.map_err(fault)? else { return Ok((path, None)) };
-        let bound = listener.local_addr()?;
-        info!(address = %bound, "HTTP");
-        let (config, socket) = (self.config.clone(), self.handle.kit.connect());
+        let port = match port {
+            None => HttpPort::open(self.config).await?,
+            open => open,
+        };
+        let Some(port) = port else { return Ok((path, None)) };
+        let (bound, socket) = (port.address, self.handle.kit.connect());
         let parts = http::HttpParts {
             controller: self.handle.controller.clone(),
             convention: self.handle.convention.clone(),
@@ -378,7 +392,7 @@ impl LocalInterfaces<'_> {
             stop: self.stop.clone(),
         };
         tokio::spawn(boxed(async move {
-            if let Err(error) = http::serve(&config, token, listener, socket, parts).await {
+            if let Err(error) = http::serve(port, socket, parts).await {
                 warn!("the HTTP server failed: {error}");
             }
         }));
@@ -399,12 +413,30 @@ async fn keep_states(
     started.map_err(StartError::States)
 }
 
-/// Joins the cluster on the router's thread, because that thread must own the data connections. The future is boxed for the same reason
-/// as in [`Agent::assemble`].
-fn join(thread: &RouterThread, config: &AgentConfig) -> BoxFuture<'static, Result<ConventionHandle, StartError>> {
-    let (config, large) = (config.convention(), thread.large().clone());
-    let started = thread.runtime().spawn(boxed(async move { odeon_convention::start(&config, large).await }));
-    boxed(async move { Ok(started.await.map_err(io::Error::other)??) })
+/// Joins the cluster on the router's thread, because that thread must own the data connections. If that takes a while, it opens the HTTP port
+/// for probes. The future is boxed for the same reason as in [`Agent::assemble`].
+fn join<'a>(
+    thread: &RouterThread,
+    config: &'a AgentConfig,
+) -> BoxFuture<'a, Result<(ConventionHandle, Option<HttpPort>), StartError>> {
+    let (settings, large) = (config.convention(), thread.large().clone());
+    let started = thread.runtime().spawn(boxed(async move { odeon_convention::start(&settings, large).await }));
+    Box::pin(async move {
+        let mut port = None;
+        let answer_probes = async {
+            sleep(PROBES_AFTER).await;
+            port = HttpPort::open(config).await?;
+            if let Some(port) = &port {
+                port.serve_while_joining().await;
+            }
+            pending::<Result<(), StartError>>().await
+        };
+        let convention = tokio::select! {
+            started = started => started.map_err(io::Error::other)??,
+            Err(error) = answer_probes => return Err(error),
+        };
+        Ok((convention, port))
+    })
 }
 
 /// Runs the controller until it exits, and then shuts down the rest of the agent.

@@ -48,6 +48,12 @@ pub struct AgentConfig {
     pub http: Option<Bind>,
     /// The file with the bearer token for HTTP. If it does not exist, it is created so that only its owner can read it.
     pub http_token_file: Option<PathBuf>,
+    /// The same for a token that can neither change anything nor read states.
+    pub http_read_token_file: Option<PathBuf>,
+    /// The certificate chain for HTTPS, in PEM format.
+    pub http_cert: Option<PathBuf>,
+    /// The private key for HTTPS, in PEM format.
+    pub http_key: Option<PathBuf>,
     /// Whether to form a new cluster. Exactly one agent of a cluster does this, once.
     ///
     /// If the data directory belongs to a cluster that this agent formed earlier, the agent resumes that cluster. If it is empty, the agent
@@ -160,6 +166,9 @@ impl AgentConfig {
             socket: None,
             http: Some(Bind::default_at(Ipv4Addr::LOCALHOST, DEFAULT_HTTP_PORT)),
             http_token_file: None,
+            http_read_token_file: None,
+            http_cert: None,
+            http_key: None,
             bootstrap: false,
             join: Vec::new(),
             token: None,
@@ -216,12 +225,7 @@ impl AgentConfig {
     /// Returns the `ConfigError` for the first problem found.
     pub fn validate(&self) -> Result<(), ConfigError> {
         check_host_name(&self.name)?;
-        if let Some(http) = &self.http
-            && !http.address.ip().is_loopback()
-            && self.http_token_file.is_none()
-        {
-            return Err(ConfigError::HttpToken(http.address));
-        }
+        self.check_http()?;
         if let Some((role, _)) =
             self.token_out.iter().find(|(role, _)| !matches!(&**role, "voter" | "member" | "client"))
         {
@@ -241,6 +245,19 @@ impl AgentConfig {
         self.check_seeds()?;
         self.check_paths()?;
         check_capabilities(&self.capabilities)
+    }
+
+    fn check_http(&self) -> Result<(), ConfigError> {
+        let Some(Bind { address, .. }) = self.http else { return Ok(()) };
+        match (&self.http_token_file, &self.http_cert, &self.http_key) {
+            (None, ..) if !address.ip().is_loopback() => Err(ConfigError::HttpToken(address)),
+            (None, ..) if self.http_read_token_file.is_some() => {
+                Err(ConfigError::Needs("--http-read-token-file", "--http-token-file"))
+            }
+            (_, Some(_), None) => Err(ConfigError::Needs("--http-cert", "--http-key")),
+            (_, None, Some(_)) => Err(ConfigError::Needs("--http-key", "--http-cert")),
+            _ => Ok(()),
+        }
     }
 
     fn check_seeds(&self) -> Result<(), ConfigError> {
@@ -379,6 +396,8 @@ mod tests {
         };
         check(|config| config.name = "two words".into(), "host name");
         check(|config| config.name.clear(), "host name");
+        check(|config| config.http_cert = Some("cert".into()), "--http-key");
+        check(|config| config.http_read_token_file = Some("token".into()), "needs --http-token-file");
         check(|config| config.expect = Some(3), "--secret-file");
         check(|config| (config.expect, config.bootstrap) = (Some(3), true), "--bootstrap");
         for expect in [0, 1, SEEDS_MAX + 1] {

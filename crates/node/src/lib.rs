@@ -50,6 +50,7 @@ pub use agent::{Agent, StartError};
 pub use builds::Interpreters;
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use end::AgentEnd;
+pub use http::CredentialError;
 pub use observe::{OtlpEndpoint, OtlpEndpointError, RecentLog};
 pub use odeon_cluster::{capability, problems, requirement};
 pub use odeon_convention::{self as convention, identity};

@@ -58,6 +58,15 @@ pub(crate) struct AgentArgs {
     /// A file with the bearer token for HTTP. It is created if it is absent. It is required unless --http is a loopback address.
     #[arg(long, value_name = "F", env = "ODEON_HTTP_TOKEN_FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
+    /// The same for a token that opens the metrics, the lists and the dashboard, but changes nothing and reads no state.
+    #[arg(long, value_name = "F", env = "ODEON_HTTP_READ_TOKEN_FILE")]
+    pub(crate) http_read_token_file: Option<PathBuf>,
+    /// Serve HTTPS with this certificate chain in PEM format. Certificates and tokens are read again when they change.
+    #[arg(long, value_name = "F", env = "ODEON_HTTP_CERT")]
+    pub(crate) http_cert: Option<PathBuf>,
+    /// The private key of --http-cert in PEM format.
+    #[arg(long, value_name = "F", env = "ODEON_HTTP_KEY")]
+    pub(crate) http_key: Option<PathBuf>,
     /// A capability of this host, whose value is a boolean, a number or a string [env: ODEON_CAPABILITY, separated by commas].
     #[arg(long, value_name = "K=V")]
     pub(crate) capability: Vec<String>,
@@ -119,6 +128,9 @@ pub(crate) struct AgentArgs {
     /// The log format: `text` or `json` [default: text].
     #[arg(long, value_name = "FORMAT", env = "ODEON_LOG_FORMAT")]
     pub(crate) log_format: Option<String>,
+    /// After SIGTERM, keep serving for this long while /readyz fails, so that load balancers can react [default: 0s].
+    #[arg(long, value_name = "DURATION", env = "ODEON_STOP_DELAY")]
+    pub(crate) stop_delay: Option<String>,
     /// Leave the cluster when the agent stops. Use it for hosts that never return, such as temporary containers.
     #[arg(long, env = "ODEON_LEAVE_ON_STOP", value_parser = BoolishValueParser::new(), hide_possible_values = true,
           value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]

@@ -87,8 +87,8 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
                     }
                 }
                 ended = agent.wait() => break ended,
-                () = stops.next() => return stop_gracefully(&agent, &mut stops, process.leave_on_stop).await,
-                () = &mut input_ended => return stop_gracefully(&agent, &mut stops, process.leave_on_stop).await,
+                () = stops.next() => return stop_gracefully(&agent, &mut stops, &process).await,
+                () = &mut input_ended => return stop_gracefully(&agent, &mut stops, &process).await,
                 () = hangups.next() => {
                     config = read_again(&agent, config, args.clone());
                     if let Ok(new) = settings::process_settings(&args) {
@@ -150,7 +150,7 @@ fn read_again(agent: &Agent, config: AgentConfig, args: AgentArgs) -> AgentConfi
         Ok(new) => new,
         Err(why) => {
             tracing::error!(
-                "SIGHUP: failed to reload the configuration: {why}. Only `log` and `leave_on_stop` may have changed"
+                "SIGHUP: failed to reload the configuration: {why}. Only `log`, `stop_delay` and `leave_on_stop` may have changed"
             );
             return config;
         }
@@ -163,7 +163,11 @@ fn read_again(agent: &Agent, config: AgentConfig, args: AgentArgs) -> AgentConfi
     AgentConfig { capabilities: new.capabilities, ..config }
 }
 
-async fn stop_gracefully(agent: &Agent, stops: &mut signals::StopSignals, leaves: bool) -> CommandOutcome {
+async fn stop_gracefully(
+    agent: &Agent,
+    stops: &mut signals::StopSignals,
+    process: &settings::ProcessSettings,
+) -> CommandOutcome {
     tracing::info!("stopping; send a second signal to exit immediately");
     Systemd::stopping();
     // Ignore an immediate duplicate, because `timeout` signals both the process and its group.
@@ -172,7 +176,11 @@ async fn stop_gracefully(agent: &Agent, stops: &mut signals::StopSignals, leaves
         stops.next().await;
     };
     let stop = async {
-        if leaves && let Err(failure) = leave(agent).await {
+        agent.announce_stop();
+        sleep(process.stop_delay).await;
+        if process.leave_on_stop
+            && let Err(failure) = leave(agent).await
+        {
             tracing::warn!("failed to leave the cluster, so this host is still a member: {}", failure.text);
         }
         agent.stop().await;

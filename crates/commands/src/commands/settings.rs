@@ -15,6 +15,7 @@ use std::{
     fmt::Display,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// The file's keys: those of the flags, with underscores or dashes.
@@ -39,6 +40,14 @@ struct File {
     token_out: Texts,
     #[serde(alias = "http-token-file")]
     http_token_file: Option<PathBuf>,
+    #[serde(alias = "http-read-token-file")]
+    http_read_token_file: Option<PathBuf>,
+    #[serde(alias = "http-cert")]
+    http_cert: Option<PathBuf>,
+    #[serde(alias = "http-key")]
+    http_key: Option<PathBuf>,
+    #[serde(alias = "stop-delay")]
+    stop_delay: Option<String>,
     capability: CapabilitySettings,
     worker: Texts,
     python: Texts,
@@ -170,10 +179,8 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
         Some("off" | "false") => false,
         Some(other) => return Err(CommandFailure::usage(format!("agent: --rebalance {other}: expected on or off"))),
     };
-    if let Some(text) = args.archive_after.or(file.archive_after) {
-        config.tiers.archive_after =
-            duration::parse(&text).map_err(|why| CommandFailure::usage(format!("agent: --archive-after: {why}")))?;
-    }
+    let archive_after = duration_of("--archive-after", args.archive_after.or(file.archive_after))?;
+    config.tiers.archive_after = archive_after.unwrap_or(config.tiers.archive_after);
     config.tiers.dormant_max = args.dormant_max.or(file.dormant_max).unwrap_or(config.tiers.dormant_max);
     read_tracing(&mut config, args.otlp_endpoint.or(file.otlp_endpoint), args.trace_sample.or(file.trace_sample))?;
     config.advertise = args.advertise.or(file.advertise);
@@ -195,6 +202,9 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.secret_file = args.secret_file.or(file.secret_file).map(at_home);
     config.expect = args.expect.or(file.expect);
     config.http_token_file = args.http_token_file.or(file.http_token_file).map(at_home);
+    config.http_read_token_file = args.http_read_token_file.or(file.http_read_token_file).map(at_home);
+    config.http_cert = args.http_cert.or(file.http_cert).map(at_home);
+    config.http_key = args.http_key.or(file.http_key).map(at_home);
     let token_out = pairs("--token-out", "ROLE=FILE", &or_else(args.token_out, file.token_out.0))?;
     config.token_out = token_out.into_iter().map(|(role, path)| (role, at_home(path.into()))).collect();
     let variable = from_environment("ODEON_CAPABILITY").map(split_at_commas).unwrap_or_default();
@@ -205,6 +215,11 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     let search = python::Search::new(or_else(args.python, file.python.0));
     config.workers = workers(&or_else(args.worker, file.worker.0), &search)?;
     Ok(config)
+}
+
+fn duration_of(flag: &str, text: Option<String>) -> Result<Option<Duration>, CommandFailure> {
+    let parsed = text.as_deref().map(duration::parse).transpose();
+    parsed.map_err(|why| CommandFailure::usage(format!("agent: {flag}: {why}")))
 }
 
 fn workers(texts: &[String], search: &python::Search) -> Result<Vec<WorkerCommand>, CommandFailure> {
@@ -244,6 +259,9 @@ pub(crate) fn needing_restart(now: &AgentConfig, new: &AgentConfig) -> Vec<&'sta
         ("worker_host", now.worker_host == new.worker_host),
         ("token_out", now.token_out == new.token_out),
         ("http_token_file", now.http_token_file == new.http_token_file),
+        ("http_read_token_file", now.http_read_token_file == new.http_read_token_file),
+        ("http_cert", now.http_cert == new.http_cert),
+        ("http_key", now.http_key == new.http_key),
         ("worker", now.workers == new.workers),
         ("worker_listen", now.worker_listen == new.worker_listen),
         ("state", now.state == new.state),
@@ -265,6 +283,7 @@ pub(crate) struct ProcessSettings {
     pub(crate) log: Option<String>,
     pub(crate) log_format: odeon::log::Format,
     pub(crate) leave_on_stop: bool,
+    pub(crate) stop_delay: Duration,
     pub(crate) python: python::Search,
 }
 
@@ -283,7 +302,8 @@ pub(crate) fn process_settings(args: &AgentArgs) -> Result<ProcessSettings, Comm
     };
     let leave_on_stop = args.leave_on_stop.or(file.leave_on_stop).unwrap_or(false);
     let python = python::Search::new(or_else(args.python.clone(), file.python.0));
-    Ok(ProcessSettings { log: args.log.clone().or(file.log), log_format, leave_on_stop, python })
+    let stop_delay = duration_of("--stop-delay", args.stop_delay.clone().or(file.stop_delay))?.unwrap_or_default();
+    Ok(ProcessSettings { log: args.log.clone().or(file.log), log_format, leave_on_stop, stop_delay, python })
 }
 
 /// Converts lossily. A token that is not valid UTF-8 is then rejected as an invalid token.

@@ -100,11 +100,16 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
     ] {
         let (config, _dir) = settings();
         let thread = RouterThread::start().unwrap();
-        let convention = join(&thread, &config).await.unwrap();
+        let (convention, http) = join(&thread, &config).await.unwrap();
         convention.end_incarnation(reason);
         let spawner = Spawner::start(config.data.clone()).unwrap();
-        let machine =
-            AgentMachine { spawner, cores: 1, interpreters: crate::builds::Interpreters::default(), has_files: true };
+        let machine = AgentMachine {
+            spawner,
+            cores: 1,
+            interpreters: crate::builds::Interpreters::default(),
+            has_files: true,
+            http,
+        };
         let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();
         assert_eq!(timeout(SOON, agent.wait()).await, Ok(Err(expected)));
     }
@@ -229,12 +234,13 @@ async fn with_worker() -> Played {
         workers::SimulatedProcess { pid: 1, socket, kill: CancellationToken::new(), ended }
     }));
     let thread = RouterThread::start().unwrap();
-    let convention = join(&thread, &config).await.unwrap();
+    let (convention, http) = join(&thread, &config).await.unwrap();
     let machine = AgentMachine {
         spawner: Spawner::Simulated(spawn),
         cores: 1,
         interpreters: crate::builds::Interpreters::default(),
         has_files: false,
+        http,
     };
     let agent = Agent::assemble(config, thread, convention, machine).await.unwrap();
     let (mut worker, end) = processes.recv().await.unwrap();

@@ -1,10 +1,10 @@
 //! The routes that create and stop actors, and that send messages to them.
 
-use super::{HttpError, HttpState, WAIT_MAX, address, bad_query, duration, live, no_such_page, switch};
+use super::{Caller, HttpError, HttpState, WAIT_MAX, address, bad_query, duration, live, no_such_page, switch};
 use axum::{
     Json,
     body::Bytes,
-    extract::{FromRequestParts, Path, Query, State},
+    extract::{self, FromRequestParts, Path, Query, State},
     http::{HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
@@ -16,7 +16,7 @@ use odeon_protocol::{
     limits::{ARGS_BYTES_MAX, ASK_WAIT, HTTP_CREATION_BYTES_MAX, TELL_WAIT},
     operator::OperatorCommand,
     trace::Span,
-    workflow::check_idempotency_key,
+    workflow::{WORKFLOW_MESSAGE, check_idempotency_key},
 };
 use odeon_transport::json_client::{JsonMessage, JsonReply};
 use serde::Deserialize;
@@ -134,6 +134,10 @@ impl MessageQuery {
 fn split<'a>(shared: &HttpState, path: &'a str, query: &MessageQuery) -> Result<(Address, &'a str), HttpError> {
     let (target, message) =
         path.rsplit_once('/').filter(|(_, message)| !message.is_empty()).ok_or_else(no_such_page)?;
+    if message == WORKFLOW_MESSAGE {
+        let text = format!("{message} is internal to Odeon, so it cannot be sent over HTTP");
+        return Err(HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, "unsupported", text));
+    }
     let target = address(&shared.stored_name(target.to_owned()))?;
     let may_create = query.create.is_none() || switch("create", query.create.as_deref())?;
     Ok((if may_create { target } else { target.existing() }, message))
@@ -231,6 +235,7 @@ pub(super) async fn stop(
     State(shared): State<Arc<HttpState>>,
     Path(target): Path<String>,
     Query(query): Query<StopQuery>,
+    extract::Extension(caller): extract::Extension<Caller>,
 ) -> Result<StatusCode, HttpError> {
     let target = address(&shared.stored_name(target))?.to_string();
     let command = match (switch("kill", query.kill.as_deref())?, switch("delete", query.delete.as_deref())?) {
@@ -239,11 +244,9 @@ pub(super) async fn stop(
         (false, true) => OperatorCommand::Delete { name: target, force: false },
         (false, false) => OperatorCommand::Stop { target, forget: false, discard_unsaved: false },
     };
-    let is_missing = match command {
-        OperatorCommand::Delete { .. } => !shared.get::<DeleteReply>(command).await?.deleted,
-        _ => shared.admin(command).await.map(|_| false)?,
-    };
-    if is_missing {
+    let deletes = matches!(command, OperatorCommand::Delete { .. });
+    let reply = shared.change(command, caller).await?;
+    if deletes && !DeleteReply::deserialize(reply).is_ok_and(|reply| reply.deleted) {
         return Err(HttpError::new(
             StatusCode::NOT_FOUND,
             "no_such_actor",

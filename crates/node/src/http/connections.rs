@@ -10,8 +10,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use odeon_protocol::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_WAIT, HTTP_UNREAD_FOR};
 use odeon_sys::task::boxed;
 use rustix::net::sockopt::set_tcp_user_timeout;
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::Semaphore,
     time::{sleep, timeout},
@@ -31,7 +32,7 @@ pub(super) fn most() -> usize {
 }
 
 /// Serves until `stop` is cancelled, and then finishes the requests that are in flight.
-pub(super) async fn serve(listener: TcpListener, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
+pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
     let most = most();
     let room = Arc::new(Semaphore::new(most));
     loop {
@@ -45,11 +46,11 @@ pub(super) async fn serve(listener: TcpListener, pipeline: Arc<RequestPipeline>,
             () = stop.cancelled() => break,
         };
         match accepted {
-            Ok((stream, _)) => {
+            Ok((stream, from)) => {
                 let (pipeline, stop) = (pipeline.clone(), stop.clone());
                 tokio::spawn(boxed(async move {
                     let _place = place;
-                    one(stream, pipeline, stop).await;
+                    one(stream, from.ip().to_canonical(), pipeline, stop).await;
                 }));
             }
             Err(error) => {
@@ -62,16 +63,32 @@ pub(super) async fn serve(listener: TcpListener, pipeline: Arc<RequestPipeline>,
     let _ = room.acquire_many(u32::try_from(most).unwrap_or(u32::MAX)).await;
 }
 
-async fn one(stream: TcpStream, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
+async fn one(stream: TcpStream, ip: IpAddr, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
     // A failure only increases latency.
     let _ = stream.set_nodelay(true);
     // Otherwise a client that stops reading would keep its place permanently.
     let _ = set_tcp_user_timeout(&stream, HTTP_UNREAD_FOR.as_millis() as u32);
+    let Some(tls) = pipeline.rules.credentials.tls.as_ref().map(|tls| tls.get().clone()) else {
+        return serve_requests(stream, ip, pipeline, stop).await;
+    };
+    match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, tls.accept(stream))).await {
+        Some(Ok(Ok(stream))) => Box::pin(serve_requests(stream, ip, pipeline, stop)).await,
+        Some(Ok(Err(error))) => tracing::debug!(%ip, %error, "the TLS handshake of an HTTP client failed"),
+        Some(Err(_)) | None => {}
+    }
+}
+
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    ip: IpAddr,
+    pipeline: Arc<RequestPipeline>,
+    stop: CancellationToken,
+) {
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(HTTP_HEAD_WAIT);
     let service = service_fn(move |request| {
         let pipeline = pipeline.clone();
-        async move { Ok::<_, Infallible>(pipeline.respond(request).await) }
+        async move { Ok::<_, Infallible>(pipeline.respond(request, ip).await) }
     });
     let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
@@ -86,15 +103,14 @@ async fn one(stream: TcpStream, pipeline: Arc<RequestPipeline>, stop: Cancellati
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::guard::AccessRules;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
     async fn a_connection_above_the_limit_is_served_when_another_closes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, rules) = (listener.local_addr().unwrap(), AccessRules { names: Vec::new(), token: None });
-        let pipeline = RequestPipeline::new(rules, Arc::default(), axum::Router::new());
-        tokio::spawn(serve(listener, Arc::new(pipeline), CancellationToken::new()));
+        let address = listener.local_addr().unwrap();
+        let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), axum::Router::new());
+        tokio::spawn(async move { serve(&listener, Arc::new(pipeline), CancellationToken::new()).await });
         let request = async || {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();

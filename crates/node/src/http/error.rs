@@ -48,7 +48,9 @@ impl From<Refusal> for HttpError {
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let retry = is_worth_retrying(self.status.as_u16(), self.may_have_run).then_some([(header::RETRY_AFTER, "1")]);
-        (self.status, retry, Json(self.body())).into_response()
+        let challenge = (self.status == StatusCode::UNAUTHORIZED)
+            .then_some([(header::WWW_AUTHENTICATE, r#"Bearer realm="odeon""#)]);
+        (self.status, retry, challenge, Json(self.body())).into_response()
     }
 }
 

@@ -1,46 +1,69 @@
 //! Access control for the HTTP interface.
 //!
-//! - An unknown `Host` header is refused. Otherwise a web page in the operator's browser could reach the agent under its own domain name
-//!   (DNS rebinding). IP addresses are accepted.
-//! - A bearer token is required outside of loopback.
+//! - A bearer token is required outside of loopback. The read-only token opens only the routes that [`is_readable`] lists.
+//! - If no token is required, an unknown `Host` header is refused. Otherwise a web page in the operator's browser could reach the agent under
+//!   its own domain name (DNS rebinding). IP addresses are accepted.
 //! - A POST must either be JSON, or have no body and not come from a web page. This prevents cross-site requests, because a page cannot
 //!   send JSON to another origin without permission.
 
-use super::error::HttpError;
+use super::{credentials::Credentials, error::HttpError};
 use axum::http::{HeaderMap, Method, StatusCode, header};
-use odeon_convention::text_of;
-use std::{
-    fs::OpenOptions,
-    io::{self, Write as _},
-    net::IpAddr,
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
-};
+use std::net::IpAddr;
+
+/// What a request may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rights {
+    Read,
+    Full,
+}
+
+/// The sender of a request. Handlers find it in the request's extensions.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Caller {
+    pub(super) rights: Rights,
+    pub(super) ip: IpAddr,
+}
 
 /// The access rules of one HTTP interface.
-#[derive(Debug)]
+#[derive(Default)]
 pub(super) struct AccessRules {
     /// Names under which the agent may be addressed.
     pub(super) names: Vec<String>,
-    /// The bearer token, if one is required.
-    pub(super) token: Option<String>,
+    pub(super) credentials: Credentials,
+}
+
+/// Returns whether the read-only token may get this path. Topics and dead letters contain messages. Logs and the arguments in a deployment's
+/// history may contain secrets.
+fn is_readable(path: &str) -> bool {
+    let Some(list) = path.strip_prefix("/v1/") else { return matches!(path, "/metrics" | "/openapi.json") };
+    matches!(list.split('/').next(), Some("actors" | "types"))
+        || matches!(list, "status" | "stats" | "hosts" | "names" | "troupes" | "workers")
+        || matches!(list, "reminders" | "deliveries" | "events" | "deployments")
 }
 
 impl AccessRules {
-    /// Returns the error for a request that is not allowed.
-    pub(super) fn refuses(&self, method: &Method, path: &str, headers: &HeaderMap) -> Option<HttpError> {
-        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    /// Returns the rights of a request, or why it is not allowed.
+    pub(super) fn check(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Rights, HttpError> {
         // Health probes can use any host name, and these endpoints reveal nothing sensitive.
-        let open = matches!(path, "/healthz" | "/readyz");
-        if !open && !self.knows(host) {
-            let text = format!("the Host header {host:?} does not match this agent. Use its IP address or its name");
-            return Some(HttpError::new(StatusCode::MISDIRECTED_REQUEST, "unknown_host", text));
+        if matches!(path, "/healthz" | "/readyz") {
+            return Ok(Rights::Read);
         }
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        if self.credentials.token.is_none() && !self.knows(host) {
+            let text = format!(
+                "the Host header {host:?} does not match this agent. Use its IP address or its name, or set --http-token-file"
+            );
+            return Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, "unknown_host", text));
+        }
+        let only_reads = matches!(*method, Method::GET | Method::HEAD);
         // The files of the dashboard contain no data, and include its login page.
-        let is_static = method == Method::GET && (matches!(path, "/" | "/ui") || path.starts_with("/ui/"));
-        if !open && !is_static && !self.token.as_ref().is_none_or(|token| has_token(headers, token)) {
-            let text = "a valid bearer token is required. See --http-token-file";
-            return Some(HttpError::new(StatusCode::UNAUTHORIZED, "token", text));
+        if only_reads && (matches!(path, "/" | "/ui") || path.starts_with("/ui/")) {
+            return Ok(Rights::Read);
+        }
+        let rights = self.rights(headers)?;
+        if rights == Rights::Read && !(only_reads && is_readable(path)) {
+            let text = "the read-only token does not permit this. Use the token in --http-token-file";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, "read_only", text));
         }
         let json = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).is_some_and(|kind| {
             kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json")
@@ -50,9 +73,22 @@ impl AccessRules {
             && !headers.contains_key("sec-fetch-site");
         if method == Method::POST && !json && !bare {
             let text = "the Content-Type must be application/json";
-            return Some(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", text));
+            return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", text));
         }
-        None
+        Ok(rights)
+    }
+
+    fn rights(&self, headers: &HeaderMap) -> Result<Rights, HttpError> {
+        let Credentials { token, read_token, .. } = &self.credentials;
+        // If both files have the same token by mistake, it only reads.
+        if read_token.as_ref().is_some_and(|token| has_token(headers, &token.get())) {
+            Ok(Rights::Read)
+        } else if token.as_ref().is_none_or(|token| has_token(headers, &token.get())) {
+            Ok(Rights::Full)
+        } else {
+            let text = "a valid bearer token is required. See --http-token-file";
+            Err(HttpError::new(StatusCode::UNAUTHORIZED, "token", text))
+        }
     }
 
     pub(super) fn knows(&self, host: &str) -> bool {
@@ -77,42 +113,29 @@ fn has_token(headers: &HeaderMap, token: &str) -> bool {
     given.len() == token.len() && differs == 0
 }
 
-/// Reads the token from the file. If the file does not exist, creates it with a random token.
-pub(crate) fn token(path: &Path) -> io::Result<String> {
-    match text_of(path) {
-        Ok(text) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),
-        Ok(_) => {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the file is empty. Remove it, or write a token to it",
-            ));
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
-    let token: String = (0..4).map(|_| format!("{:016x}", rand::random::<u64>())).collect();
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    writeln!(file, "{token}")?;
-    Ok(token)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::credentials::open_token;
     use axum::response::IntoResponse;
 
     fn refused(guard: &AccessRules, method: &Method, path: &str, headers: &[(&'static str, &str)]) -> Option<u16> {
         let mut map = HeaderMap::new();
         headers.iter().for_each(|(name, value)| drop(map.insert(*name, value.parse().unwrap())));
-        guard.refuses(method, path, &map).map(|error| error.into_response().status().as_u16())
+        guard.check(method, path, &map).err().map(|error| error.into_response().status().as_u16())
     }
 
     fn guard(token: Option<&str>) -> AccessRules {
-        AccessRules { names: vec!["eu-1".into()], token: token.map(str::to_owned) }
+        let token = token.map(|token| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, token).unwrap();
+            open_token("--http-token-file", file.path()).unwrap()
+        });
+        AccessRules { names: vec!["eu-1".into()], credentials: Credentials { token, ..Credentials::default() } }
     }
 
     #[test]
-    fn only_known_hosts_are_served() {
+    fn only_known_hosts_are_served_without_a_token() {
         for (host, expected) in [
             ("127.0.0.1:7480", None),
             ("[::1]:7480", None),
@@ -123,6 +146,8 @@ mod tests {
         ] {
             assert_eq!(refused(&guard(None), &Method::GET, "/v1/status", &[("host", host)]), expected, "{host:?}");
             assert_eq!(refused(&guard(None), &Method::GET, "/healthz", &[("host", host)]), None, "{host:?}");
+            let headers = [("host", host), ("authorization", "Bearer secret")];
+            assert_eq!(refused(&guard(Some("secret")), &Method::GET, "/v1/status", &headers), None, "{host:?}");
         }
         assert_eq!(refused(&guard(None), &Method::GET, "/readyz", &[]), None);
     }
@@ -156,14 +181,5 @@ mod tests {
         assert_eq!(post(&[]), None);
         assert_eq!(post(&[("content-type", "text/plain")]), Some(415));
         assert_eq!(post(&[("origin", "http://evil.example")]), Some(415));
-    }
-
-    #[test]
-    fn the_token_is_created_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("token");
-        let made = token(&path).unwrap();
-        assert_eq!(made.len(), 64);
-        assert_eq!(token(&path).unwrap(), made);
     }
 }

@@ -40,7 +40,8 @@ impl EventStreams {
             let _held = &permit;
             Ok::<_, Infallible>(event)
         });
-        Sse::new(events).keep_alive(KeepAlive::default()).into_response()
+        // Without this header, nginx holds the events back until its buffer is full.
+        ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
     }
 }
 

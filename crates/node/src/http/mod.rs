@@ -2,6 +2,7 @@
 //!
 //! | module | responsibility |
 //! |---|---|
+//! | `port`, `credentials` | the listener, its tokens and its certificate |
 //! | `connections`, `pipeline`, `body`, `guard` | the steps that every request passes through, including access control |
 //! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `live` | topics and streaming replies, as server-sent events |
@@ -13,17 +14,18 @@
 mod actors;
 mod body;
 mod connections;
+mod credentials;
 mod dashboard;
 mod error;
 mod guard;
 mod live;
 mod openapi;
 mod pipeline;
+mod port;
 mod queries;
 mod workflows;
 
 use crate::{
-    config::AgentConfig,
     controller::{ControllerHandle, Placement},
     inner_client,
     observe::{
@@ -39,9 +41,9 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+pub use credentials::CredentialError;
 use error::HttpError;
-use guard::AccessRules;
-pub(crate) use guard::token;
+use guard::Caller;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, Reason,
@@ -50,12 +52,12 @@ use odeon_protocol::{
     operator::OperatorCommand,
 };
 use odeon_transport::{json_client::JsonClient, socket::Socket};
-use pipeline::RequestPipeline;
+pub(crate) use port::{HttpPort, PortError};
 use queries::{answer, list};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{io, sync::Arc, time::Duration};
-use tokio::{net::TcpListener, sync::oneshot, time::timeout};
+use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The longest wait for a reply.
@@ -81,41 +83,14 @@ pub(crate) struct HttpParts {
     pub(crate) stop: CancellationToken,
 }
 
-/// Binds the listener. If the default port is in use, a free port is used instead.
-pub(crate) async fn bind(config: &AgentConfig) -> io::Result<Option<TcpListener>> {
-    let Some(bind) = &config.http else { return Ok(None) };
-    match (TcpListener::bind(bind.address).await, bind.fallback()) {
-        (Err(error), Some(other)) if error.kind() == io::ErrorKind::AddrInUse => {
-            let listener = TcpListener::bind(other).await?;
-            tracing::info!(
-                taken = %bind.address,
-                address = %listener.local_addr()?,
-                "the default HTTP port is in use; using another port"
-            );
-            Ok(Some(listener))
-        }
-        (bound, _) => bound.map(Some),
-    }
-}
-
-/// Serves until the agent stops. `token` is the required bearer token, and `socket` is the gateway's link to its agent.
-pub(crate) async fn serve(
-    config: &AgentConfig,
-    token: Option<String>,
-    listener: TcpListener,
-    socket: Socket,
-    parts: HttpParts,
-) -> io::Result<()> {
+/// Serves until the agent stops. `socket` is the gateway's link to its agent.
+pub(crate) async fn serve(port: HttpPort, socket: Socket, parts: HttpParts) -> io::Result<()> {
     let HttpParts { controller, convention, metrics, tracer, stop } = parts;
-    let advertised =
-        config.advertise.as_deref().and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
-    let names = [Some(config.name.clone()), advertised].into_iter().flatten().collect();
     let gateway = Arc::new(inner_client::connect(socket, "http").await?);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
     let routes =
         routes(Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams }));
-    let pipeline = RequestPipeline::new(AccessRules { names, token }, metrics, routes);
-    connections::serve(listener, Arc::new(pipeline), stop).await;
+    port.serve(routes, metrics, stop).await;
     Ok(())
 }
 
@@ -196,6 +171,12 @@ impl HttpState {
         reply_of(self.controller.operate(command, author)).await
     }
 
+    /// Executes a command that leaves an event.
+    async fn change(&self, command: OperatorCommand, caller: Caller) -> Result<Value, HttpError> {
+        let author = format!("an HTTP client of {} at {}", self.convention.name(), caller.ip);
+        reply_of(self.controller.operate(command, author)).await
+    }
+
     async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, HttpError> {
         let answer = serde_json::from_value(self.admin(command).await?);
         Ok(answer.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?)
@@ -250,7 +231,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         Ok(address) => assert_eq!(address.to_string().parse(), Ok(address)),
         Err(error) => assert_eq!(error.into_response().status(), StatusCode::NOT_FOUND),
     }
-    let guard = AccessRules { names: vec!["eu-1".to_owned()], token: None };
+    let guard = guard::AccessRules { names: vec!["eu-1".to_owned()], ..Default::default() };
     assert!(!guard.knows(text) || text.len() < 256, "no host name is that long");
 }
 

@@ -5,7 +5,7 @@
 use super::{
     body::{BodyBudget, BodyError},
     error::HttpError,
-    guard::AccessRules,
+    guard::{AccessRules, Caller},
 };
 use crate::observe::metrics::Metrics;
 use axum::{
@@ -18,26 +18,27 @@ use axum::{
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
 use odeon_protocol::limits::{BODY_BYTES_MAX, HTTP_BODY_WAIT};
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 use tokio::time::timeout;
 
 /// See the module documentation.
 pub(super) struct RequestPipeline {
-    rules: AccessRules,
+    pub(super) rules: Arc<AccessRules>,
     bodies: BodyBudget,
     metrics: Arc<Metrics>,
     routes: TowerToHyperService<Router>,
 }
 
 impl RequestPipeline {
-    pub(super) fn new(rules: AccessRules, metrics: Arc<Metrics>, routes: Router) -> Self {
+    pub(super) fn new(rules: Arc<AccessRules>, metrics: Arc<Metrics>, routes: Router) -> Self {
         Self { rules, bodies: BodyBudget::new(), metrics, routes: TowerToHyperService::new(routes) }
     }
 
-    pub(super) async fn respond(&self, request: Request<Incoming>) -> Response {
-        if let Some(error) = self.rules.refuses(request.method(), request.uri().path(), request.headers()) {
-            return error.into_response();
-        }
+    pub(super) async fn respond(&self, mut request: Request<Incoming>, ip: IpAddr) -> Response {
+        match self.rules.check(request.method(), request.uri().path(), request.headers()) {
+            Ok(rights) => request.extensions_mut().insert(Caller { rights, ip }),
+            Err(error) => return error.into_response(),
+        };
         self.metrics.http_requests.add(1);
         explain(self.route(request).await)
     }

@@ -2,20 +2,20 @@
 //!
 //! A list is a JSON array. The position of its next page and the hosts that did not respond are in headers.
 
-use super::{HttpError, HttpState, bad_query, duration, switch};
+use super::{Caller, HttpError, HttpState, bad_query, duration, guard::Rights, switch};
 use axum::{
-    Json,
+    Extension, Json,
     extract::{Path, Query, State},
     http::HeaderValue,
     response::{IntoResponse, Response},
 };
 use odeon_protocol::{
-    api::{ListKind, ListQuery, Page, RecentQuery},
+    api::{ActorDetail, ListKind, ListQuery, Page, RecentQuery},
     operator::OperatorCommand,
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 type Shared = State<Arc<HttpState>>;
@@ -122,8 +122,16 @@ fn respond(Page { items, next, missing }: Page<Value>) -> Response {
     response
 }
 
-pub(super) async fn inspect(State(shared): Shared, Path(target): Path<String>) -> Result<Json<Value>, HttpError> {
-    Ok(Json(shared.admin(OperatorCommand::Inspect { target: shared.stored_name(target) }).await?))
+pub(super) async fn inspect(
+    State(shared): Shared,
+    Extension(caller): Extension<Caller>,
+    Path(target): Path<String>,
+) -> Result<Json<Value>, HttpError> {
+    let mut detail: ActorDetail = shared.get(OperatorCommand::Inspect { target: shared.stored_name(target) }).await?;
+    if caller.rights == Rights::Read && detail.state.take().is_some() {
+        detail.notes.push("the read-only token does not show the state".to_owned());
+    }
+    Ok(Json(json!(detail)))
 }
 
 pub(super) async fn describe_type(State(shared): Shared, Path(name): Path<String>) -> Result<Json<Value>, HttpError> {

@@ -1,8 +1,8 @@
 //! The routes that retry, return or cancel a delivery or a reminder.
 
-use super::{HttpError, HttpState, bad_query, switch};
+use super::{Caller, HttpError, HttpState, bad_query, switch};
 use axum::{
-    Json,
+    Extension, Json,
     extract::{Query, State},
 };
 use odeon_protocol::{
@@ -33,24 +33,40 @@ impl Parameters {
     }
 }
 
-pub(super) async fn retry_delivery(State(shared): State<Arc<HttpState>>, Query(given): Query<Parameters>) -> Outcome {
+pub(super) async fn retry_delivery(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
     let intervention = Intervention::RetryDelivery(given.id()?);
-    intervene(&shared, given.actor, intervention).await
+    intervene(&shared, caller, given.actor, intervention).await
 }
 
-pub(super) async fn return_delivery(State(shared): State<Arc<HttpState>>, Query(given): Query<Parameters>) -> Outcome {
+pub(super) async fn return_delivery(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
     let (id, force) = (given.id()?, switch("force", given.force.as_deref())?);
-    intervene(&shared, given.actor, Intervention::ReturnDelivery { id, force }).await
+    intervene(&shared, caller, given.actor, Intervention::ReturnDelivery { id, force }).await
 }
 
-pub(super) async fn retry_reminder(State(shared): State<Arc<HttpState>>, Query(given): Query<Parameters>) -> Outcome {
-    intervene(&shared, given.actor, Intervention::RetryReminder(required("key", given.key)?.into())).await
+pub(super) async fn retry_reminder(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
+    intervene(&shared, caller, given.actor, Intervention::RetryReminder(required("key", given.key)?.into())).await
 }
 
-pub(super) async fn cancel_reminder(State(shared): State<Arc<HttpState>>, Query(given): Query<Parameters>) -> Outcome {
-    intervene(&shared, given.actor, Intervention::CancelReminder(required("key", given.key)?.into())).await
+pub(super) async fn cancel_reminder(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
+    intervene(&shared, caller, given.actor, Intervention::CancelReminder(required("key", given.key)?.into())).await
 }
 
-async fn intervene(shared: &HttpState, actor: Option<String>, intervention: Intervention) -> Outcome {
-    Ok(Json(shared.admin(OperatorCommand::Intervene { name: required("actor", actor)?, intervention }).await?))
+async fn intervene(shared: &HttpState, caller: Caller, actor: Option<String>, intervention: Intervention) -> Outcome {
+    Ok(Json(shared.change(OperatorCommand::Intervene { name: required("actor", actor)?, intervention }, caller).await?))
 }

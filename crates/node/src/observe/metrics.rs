@@ -131,6 +131,8 @@ metrics! {
         pub(crate) resources: Mutex<odeon_protocol::api::HostResources>,
         /// Whether the agent has been ready since its start.
         pub(crate) has_started: AtomicBool,
+        /// Whether the agent is about to stop, so that load balancers should avoid it.
+        pub(crate) will_stop: AtomicBool,
     }
     /// Messages from this host's processes to other processes that were accepted for delivery.
     counter messages_accepted,

@@ -136,6 +136,7 @@ impl Reporter {
         let looping =
             processes.units.values().find(|unit| unit.is_offered() && unit.crashes.is_looping(odeon_sys::clock::now()));
         let waiting_for = match has_started {
+            _ if self.metrics.will_stop.load(Ordering::Relaxed) => Some("the agent is stopping".to_owned()),
             true => looping
                 .map(|unit| format!("the worker {}, which keeps crashing. See `odeon workers`", unit.launch.name))
                 .or_else(|| processes.awaited_build())

@@ -26,7 +26,7 @@ export function loginPage(wasRejected, onLogin) {
   };
   return h('form', { class: 'card login', onsubmit },
     h('h1', null, 'Log in'),
-    h('p', null, prose('This agent needs its HTTP token. You find it on the host, in the file that `--http-token-file` names.')),
+    h('p', null, prose('This agent needs its HTTP token. You find it on the host, in the file that `--http-token-file` or `--http-read-token-file` names.')),
     h('label', null, 'Token', input),
     result,
     h('button', { type: 'submit', class: 'solid' }, 'Log in'),

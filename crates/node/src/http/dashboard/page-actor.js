@@ -117,7 +117,7 @@ function summarize(actor) {
 
 function stateTable({ state }) {
   if (state == null) {
-    return empty('No saved state to show', 'Only a `durable` actor has one, after its first save. `odeon state list` lists them.');
+    return empty('No saved state to show', 'Only a `durable` actor has one, after its first save. The read-only token does not show it.');
   }
   const show = (value) => {
     const text = pretty(value);

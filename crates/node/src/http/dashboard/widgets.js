@@ -81,6 +81,7 @@ export function bind(page, element, feeds, render) {
 /** Renders the reply of a feed, or its loading or error state. After an error, the previous reply stays and is marked as outdated. */
 export function whenLoaded(feed, render) {
   const { value, error } = feed;
+  if (error?.status === 403) return empty('Not permitted', sentence(error.message));
   if (error?.status === 404) return empty('Not found', sentence(error.message));
   if (value === undefined && error) return empty('Loading failed', `${sentence(error.message)} \`odeon doctor\` checks the agent.`);
   if (value === undefined) return h('div', { class: 'loading', key: 'loading' }, 'Loading…');
