@@ -90,6 +90,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A reminder, a delivery or a deletion does not finish. Run odeon status."
+      - alert: OdeonBackupOld
+        expr: max(odeon_backup_interval_seconds) unless min(odeon_backup_age_seconds) < 2 * max(odeon_backup_interval_seconds)
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "No host has a recent scheduled backup. Run odeon status."
       - alert: OdeonClockWrong
         expr: odeon_clock_correction_seconds > 0
         for: 10m

@@ -2,7 +2,7 @@
 
 use crate::{
     figures,
-    harness::{Agent, executable, wait_for, wait_within},
+    harness::{Agent, Convention, executable, odeon, wait_for, wait_within},
     network::{HOSTS, run},
     world::{World, worker},
 };
@@ -114,4 +114,31 @@ fn a_deployment_to_a_noexec_disk_names_the_mount_option() {
 
 fn says(agent: &Agent, what: &str) -> Option<()> {
     agent.log().contains(what).then_some(())
+}
+
+#[test]
+#[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
+fn no_backup_is_removed_while_their_disk_is_full() {
+    run("ip link set lo up");
+    let place = tempfile::tempdir().expect("a folder");
+    let disk = Disk::of(&place.path().join("link"));
+    let folder = disk.root().join("backups");
+    let convention =
+        Convention::one(&["--backup-every", "1s", "--backup-keep", "1", "--backup-to", &folder.display().to_string()]);
+    let backups = || {
+        let files = fs::read_dir(&folder).into_iter().flatten().flatten().map(|file| file.path());
+        Vec::from_iter(files.filter(|file| file.extension().is_some_and(|extension| extension == "backup")))
+    };
+    let agent = &convention.agents[0];
+    let is_reported = || agent.json(&["status"])["problems"].to_string().contains("No space left");
+    wait_for("a backup", || backups().pop());
+    // A rotation that was in progress frees some space again.
+    let mut ballast = File::create(disk.root().join("ballast")).expect("a file");
+    wait_for("the problem", || (io::copy(&mut io::repeat(0), &mut ballast).is_err() && is_reported()).then_some(()));
+    let [kept] = &backups()[..] else { panic!("expected one backup: {:?}", backups()) };
+    wait_for("more attempts", || (agent.log().matches("scheduled backup has failed").count() >= 3).then_some(()));
+    let [file, data] = [kept, &place.path().join("restored")].map(|path| path.display().to_string());
+    assert_eq!(odeon(&["restore", &file, "--data", &data, "--name", "h2", "--force"]).code, 0);
+    ballast.set_len(0).expect("it can be truncated");
+    wait_for("the backups to resume", || (!is_reported() && !kept.exists()).then_some(()));
 }

@@ -1,7 +1,8 @@
 //! Backups, exports and imports of states.
 
 use super::*;
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+use crate::harness::{Ran, free_address, http};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 
 /// Kills every host, restores a backup on a new one, and starts that. Returns the output of `odeon restore`.
 #[track_caller]
@@ -12,7 +13,7 @@ pub(crate) fn restore(convention: &mut Convention, backup: &Path, flags: &[&str]
     let restored =
         odeon(&[&["restore", text(backup), "--data", text(&data), "--name", &name, "--force"], flags].concat());
     assert_eq!(restored.code, 0, "{restored:?}");
-    let mut agent = Agent::spawn_at(&name, &crate::harness::free_address(&ip), &data, agent_args);
+    let mut agent = Agent::spawn_at(&name, &free_address(&ip), &data, agent_args);
     agent.ready();
     convention.agents.push(agent);
     restored.out
@@ -107,4 +108,65 @@ fn an_import_replaces_the_states_of_running_actors() {
     }
     agent.json(&["state", "forget", &counter("a")]);
     assert_eq!(value(agent, "a"), 0, "an imported state can be deleted");
+}
+
+#[test]
+fn a_standbys_backup_goes_through_pipes_and_a_truncated_one_leaves_nothing() {
+    let mut convention = Convention::start(2, &worker());
+    let standby = &convention.agents[1];
+    raise(standby, "a", 100);
+    // This state spans several parts of the stream.
+    standby.json(&["run", worker()[1], "--", "pressure"]);
+    standby.ask("probe.saver/large", "Pad", r#"{"bytes": 700000}"#);
+    let mut command = Command::new(executable("odeon"));
+    command.args(["backup", "-"]).env("ODEON_AGENT", standby.data.join("agent.sock"));
+    let backup = wait_for("the standby's log", || command.output().ok().filter(|ran| ran.status.success())).stdout;
+    let (file, (name, ip, data)) = (beside(standby, "backup"), convention.next_place());
+    convention.agents.iter_mut().for_each(Agent::kill);
+    let restore_from = |bytes: &[u8]| {
+        fs::write(&file, bytes).expect("it can be written");
+        let mut command = Command::new(executable("odeon"));
+        command.args(["restore", "-", "--force", "--name", &name, "--data", text(&data)]);
+        Ran::new(command.stdin(fs::File::open(&file).expect("it exists")).output().expect("odeon starts"))
+    };
+    assert!(restore_from(&backup[..backup.len() - 1]).err.contains("truncated"));
+    assert_eq!(files_in(&data), [data.join("lock")]);
+    assert!(restore_from(&backup).out.contains("Restored 2 states"));
+    let restored = Agent::spawn_at(&name, &free_address(&ip), &data, &worker());
+    assert_eq!(value(&restored, "a"), 100);
+}
+
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path()));
+    files.retain(|file| file.extension().is_none_or(|extension| extension != "new"));
+    files.sort();
+    files
+}
+
+#[test]
+fn scheduled_backups_are_rotated_pause_without_a_quorum_and_restore() {
+    let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address("127.0.0.1"));
+    let schedule = |every| {
+        let args =
+            ["--backup-every", every, "--backup-to", text(folder.path()), "--backup-keep", "2", "--http", &address];
+        [&args[..], &worker()].concat()
+    };
+    let mut convention = three_with_a_counter();
+    convention.agents[0].stop();
+    convention.restart(0, &schedule("1s"));
+    let first = wait_for("a backup", || files_in(folder.path()).pop());
+    wait_for("the rotation", || (!first.exists()).then_some(()));
+    convention.agents[1..].iter_mut().for_each(Agent::kill);
+    let has_failed = || convention.agents[0].json(&["status"])["problems"].to_string().contains("backup_failed");
+    wait_for("the problem", || has_failed().then_some(()));
+    let kept = files_in(folder.path());
+    assert_eq!(kept.len(), 2, "{kept:?}");
+
+    // A restarted agent finds the age in its files.
+    convention.agents[0].kill();
+    convention.agents[0].again(&schedule("1h"));
+    wait_for("the port", || std::net::TcpStream::connect(&address).ok());
+    wait_for("the age", || http(&address, "GET /metrics", "").1.contains("\nodeon_backup_age_seconds ").then_some(()));
+    restore(&mut convention, &kept[1], &[], &worker());
+    assert_eq!(value(&convention.agents[3], "a"), 100);
 }

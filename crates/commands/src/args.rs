@@ -329,9 +329,9 @@ pub(crate) enum Command {
     },
     /// Write the names, the states and the deployed builds to one file.
     ///
-    /// Run it on a voter. The file contains private keys, so protect every copy.
+    /// Run it on a voter or a standby. The file contains private keys, so protect every copy.
     Backup {
-        /// The file.
+        /// The file, or `-` for standard output.
         file: PathBuf,
         /// Overwrite an existing file.
         #[arg(long)]
@@ -372,7 +372,7 @@ pub(crate) enum Command {
 /// `odeon restore`
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// The backup, or `-` for standard input.
     pub(crate) file: PathBuf,
     /// The data directory to create. It has to be empty or absent.
     #[arg(long, value_name = "DIR", env = "ODEON_DATA")]

@@ -459,7 +459,7 @@ impl ConventionHandle {
     /// if a quorum confirms this agent as the leader, or if its leader is replicating to it.
     ///
     /// # Errors
-    /// Returns `NoBackup` if this host is not a voter.
+    /// Returns `NoBackup` if this host is neither a voter nor a standby.
     pub async fn backup(&self) -> Result<(Backup, bool), NoBackup> {
         crate::log::backup::take(&self.shared).await
     }

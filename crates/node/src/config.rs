@@ -80,6 +80,8 @@ pub struct AgentConfig {
     /// The database that stores the states of durable actors. If it is `None`, the built-in store is used. It must be the same on every
     /// host.
     pub state: Option<odeon_store::PostgresUrl>,
+    /// The backups that this host takes by itself.
+    pub backups: Option<BackupSchedule>,
     /// Whether the host is a witness, which votes in the name directory's Raft group but runs no actors.
     pub witness: bool,
     /// Whether a worker may start although it seems to rename a stored field without `was`, which resets the value.
@@ -103,6 +105,17 @@ pub struct AgentConfig {
     /// The feature level that the agent announces. Only tests change it. See [`FEATURE_LEVEL`].
     #[doc(hidden)]
     pub feature_level: u16,
+}
+
+/// When and where a host writes backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupSchedule {
+    /// The time between two backups. It is at least a second, because the files are named after their time.
+    pub interval: Duration,
+    /// The folder, which is created if it is missing.
+    pub folder: PathBuf,
+    /// The number of this host's backups that are kept.
+    pub keep: usize,
 }
 
 /// A worker executable and its arguments.
@@ -180,6 +193,7 @@ impl AgentConfig {
             workers: Vec::new(),
             worker_listen: BTreeMap::new(),
             state: None,
+            backups: None,
             witness: false,
             allow_data_loss: false,
             troupe_idle: Duration::from_secs(30),
@@ -241,6 +255,9 @@ impl AgentConfig {
         let addresses = addresses.chain(self.advertise.iter().map(|address| ("--advertise", address)));
         if let Some((flag, address)) = addresses.into_iter().find(|(_, address)| !has_port(address)) {
             return Err(ConfigError::Address { flag, address: address.clone() });
+        }
+        if self.backups.as_ref().is_some_and(|backups| backups.interval.as_secs() == 0 || backups.keep == 0) {
+            return Err(ConfigError::BackupSchedule);
         }
         self.check_seeds()?;
         self.check_paths()?;
@@ -334,6 +351,9 @@ pub enum ConfigError {
     /// The number of seeds is out of range, or is below the number of their addresses.
     #[error("--expect {0} is invalid. Use the number of hosts in --join, which can be 1 to {SEEDS_MAX}")]
     Expect(usize),
+    /// The interval or the number of backups is too small.
+    #[error("--backup-every must be at least 1s, and --backup-keep at least 1")]
+    BackupSchedule,
     /// An address has no port.
     #[error("{flag} {address:?} is not a valid address. Use host:port, with an IPv6 address in brackets")]
     Address {

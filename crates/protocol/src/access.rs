@@ -46,6 +46,8 @@ impl Access {
             Command::EndImport | Command::AdoptStore { .. } => Self::Admin,
             #[cfg(feature = "next-level")]
             Command::Note { .. } => Self::Admin,
+            // A backup has the cluster's private key.
+            Command::StreamBackup { .. } | Command::ReadBackup { .. } => Self::Local,
             // These refer to the files or the machine of the caller.
             Command::Run { .. } | Command::Backup { .. } | Command::Leave { .. } | Command::Doctor => Self::Local,
         }

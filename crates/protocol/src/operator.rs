@@ -303,6 +303,18 @@ pub enum OperatorCommand {
         #[serde(default)]
         without_states: bool,
     },
+    /// Begin a backup that the caller fetches with [`Self::ReadBackup`]. The reply is the id of its stream.
+    #[serde(rename = "backup stream")]
+    StreamBackup {
+        /// Leave the states out.
+        without_states: bool,
+    },
+    /// The next part of a backup's stream.
+    #[serde(rename = "backup read")]
+    ReadBackup {
+        /// The id of the stream.
+        stream: u64,
+    },
     /// One line about each `leave`, `evict` and `backup` that is running in this agent.
     Progress,
     /// One page of the persisted states, ordered by name.

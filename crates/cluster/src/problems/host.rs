@@ -86,6 +86,14 @@ pub fn schema_change(text: &str) -> Problem {
     Problem::new(ProblemKind::SchemaChange, text, text, "If that is not intended, start the previous build again")
 }
 
+/// Describes the failure of a host's last scheduled backup.
+#[must_use]
+pub fn failed_backup(host: &str, why: &str) -> Problem {
+    let remedy = "Remove the cause. The folder needs room for one backup more than --backup-keep. The agent retries within a \
+                  minute, and keeps the earlier backups";
+    Problem::new(ProblemKind::BackupFailed, host, format!("the scheduled backup on {host} has failed: {why}"), remedy)
+}
+
 /// Returns the problems of a host's disk. `write` is the sustained latency of a voter's writes.
 pub fn of_disk(host: &str, resources: &HostResources, write: Duration) -> impl Iterator<Item = Problem> + use<> {
     let space = resources.disk_free_bytes.zip(resources.disk_bytes);

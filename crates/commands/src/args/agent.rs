@@ -82,6 +82,15 @@ pub(crate) struct AgentArgs {
     /// Store the states of durable actors in Postgres. Use the same database on every host [default: on the voters' disks].
     #[arg(long, value_name = "postgres://…", env = "ODEON_STATE", hide_env_values = true)]
     pub(crate) state: Option<String>,
+    /// Write a backup into --backup-to at this interval, for example `1h`.
+    #[arg(long, value_name = "DURATION", env = "ODEON_BACKUP_EVERY")]
+    pub(crate) backup_every: Option<String>,
+    /// The folder for scheduled backups.
+    #[arg(long, value_name = "DIR", env = "ODEON_BACKUP_TO")]
+    pub(crate) backup_to: Option<PathBuf>,
+    /// How many of this host's scheduled backups to keep [default: 24].
+    #[arg(long, value_name = "N", env = "ODEON_BACKUP_KEEP")]
+    pub(crate) backup_keep: Option<usize>,
     /// Whether this host moves actors to hosts that have too few: `on` or `off` [default: on].
     #[arg(long, value_name = "on|off", env = "ODEON_REBALANCE")]
     pub(crate) rebalance: Option<String>,

@@ -114,6 +114,7 @@ const EXAMPLES: &[&str] = &[
     "state export states.jsonl",
     "state import states.jsonl --replace",
     "backup odeon.backup",
+    "backup - # for a pipe",
     "restore odeon.backup --name h1 --data /var/lib/odeon",
     "recover --data /var/lib/odeon",
     "log-level info,odeon_convention=debug",

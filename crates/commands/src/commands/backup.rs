@@ -1,15 +1,18 @@
 //! `odeon backup FILE` and `odeon restore FILE`.
 
-use super::recovery::{NOT_EXACTLY_ONCE, ago};
+use super::{
+    backup_pipes::{self, PIPE, SpooledInput},
+    recovery::{NOT_EXACTLY_ONCE, ago},
+};
 use crate::{
     args::RestoreArgs,
     client::AgentClient,
-    commands::{doctor::convention::many, lists::print_done},
+    commands::doctor::convention::many,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
 use odeon_node::recovery::{self, RestoreError, RestoreRequest, Restored, RestoredStates};
-use odeon_protocol::api::{ProblemKind, request};
+use odeon_protocol::api::{BackupReport, ProblemKind, request};
 use serde_json::json;
 use std::{
     path::Path,
@@ -26,15 +29,14 @@ pub(crate) async fn backup(
     without_states: bool,
     as_json: bool,
 ) -> CommandOutcome {
-    let absolute = std::path::absolute(file).map_err(|error| {
-        CommandFailure::usage(format!("backup: {}: {error}. Specify the path of a file", file.display()))
-    })?;
-    if absolute.is_dir() {
-        let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
-        return Err(CommandFailure::failed(text));
-    }
-    let name = format!("backup {}", absolute.display());
-    let (done, _) = client.operation(request::Backup { file: absolute, force, without_states }, &name).await?;
+    let is_piped = file == PIPE;
+    let done = match is_piped {
+        true if as_json => {
+            return Err(CommandFailure::usage("backup: --json cannot share standard output with the backup"));
+        }
+        true => backup_pipes::write(client, without_states).await?,
+        false => write_file(client, file, force, without_states).await?,
+    };
     let [names, hosts, builds, bytes] =
         [(done.names, "global name"), (done.hosts, "host"), (done.builds, "build"), (done.bytes as usize, "byte")]
             .map(|(count, noun)| many(count, noun));
@@ -44,9 +46,14 @@ pub(crate) async fn backup(
          The file contains the cluster's private key, so keep it secret.",
         file.display()
     );
-    print_done(&done, as_json, &text);
+    let say = |text: &str| if is_piped { output::note(text) } else { output::line(text) };
+    if as_json {
+        output::json(&done)
+    } else {
+        say(&text)
+    }
     if !done.fresh && !as_json {
-        output::line("warning: no quorum of the voters is reachable, so the backup may lack recent names and hosts");
+        say("warning: no quorum of the voters is reachable, so the backup may lack recent names and hosts");
     }
     if done.consistent == Some(false) {
         output::note(format!(
@@ -63,6 +70,24 @@ pub(crate) async fn backup(
         ));
     }
     Ok(())
+}
+
+async fn write_file(
+    client: &AgentClient,
+    file: &Path,
+    force: bool,
+    without_states: bool,
+) -> Result<BackupReport, CommandFailure> {
+    let absolute = std::path::absolute(file).map_err(|error| {
+        CommandFailure::usage(format!("backup: {}: {error}. Specify the path of a file", file.display()))
+    })?;
+    if absolute.is_dir() {
+        let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
+        return Err(CommandFailure::failed(text));
+    }
+    let name = format!("backup {}", absolute.display());
+    let (done, _) = client.operation(request::Backup { file: absolute, force, without_states }, &name).await?;
+    Ok(done)
 }
 
 /// Names the actors whose latest changes are not in a backup or an export.
@@ -84,6 +109,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
         .map(|url| url.parse())
         .transpose()
         .map_err(|why| CommandFailure::usage(format!("restore: --state: {why}")))?;
+    let spooled = (file == *PIPE).then(|| SpooledInput::read(&data)).transpose()?;
+    let file = spooled.as_ref().map_or(file, |spooled| spooled.0.clone());
     let (size, mut reported) = (file.metadata().map_or(0, |file| file.len()), Instant::now());
     let mut progress = |step: &str, bytes: u64| {
         if reported.elapsed() >= PROGRESS_INTERVAL {

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod backup;
+mod backup_pipes;
 pub(crate) mod bench;
 pub(crate) mod capability;
 pub(crate) mod dead_letters;

@@ -4,7 +4,7 @@ use crate::{args::AgentArgs, failure::CommandFailure, from_environment, python};
 use odeon::client::state_directory;
 use odeon_node::{
     capability,
-    config::{AgentConfig, Bind, DEFAULT_HTTP_PORT, DEFAULT_PORT, WorkerCommand},
+    config::{AgentConfig, BackupSchedule, Bind, DEFAULT_HTTP_PORT, DEFAULT_PORT, WorkerCommand},
     identity,
 };
 use odeon_protocol::{control::Value, duration};
@@ -17,6 +17,9 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
+
+/// The default of `--backup-keep`.
+const BACKUPS_KEPT: usize = 24;
 
 /// The file's keys: those of the flags, with underscores or dashes.
 #[derive(Debug, Default, Deserialize)]
@@ -48,6 +51,12 @@ struct File {
     http_key: Option<PathBuf>,
     #[serde(alias = "stop-delay")]
     stop_delay: Option<String>,
+    #[serde(alias = "backup-every")]
+    backup_every: Option<String>,
+    #[serde(alias = "backup-to")]
+    backup_to: Option<PathBuf>,
+    #[serde(alias = "backup-keep")]
+    backup_keep: Option<usize>,
     capability: CapabilitySettings,
     worker: Texts,
     python: Texts,
@@ -156,6 +165,7 @@ impl From<SettingValue> for CapabilitySettings {
 /// Returns a usage error if the file is unreadable, a key is unknown or a value cannot be parsed.
 pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     let file = args.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
+    let backups = backups(&args, &file)?;
     let data = args.data.or(file.data).map(at_home).or_else(state_directory).ok_or_else(|| {
         CommandFailure::usage(
             "agent: HOME is not set, so there is no default data directory. Specify one with --data DIR",
@@ -163,7 +173,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     })?;
     // A host that already has a data directory keeps its name.
     let name = args.name.or(file.name).or_else(|| identity::host_of(&data)).map_or_else(machine_name, Ok)?;
-    let mut config = AgentConfig::new(name, data);
+    let mut config = AgentConfig { backups, ..AgentConfig::new(name, data) };
     if let Some(text) = args.listen.or(file.listen) {
         config.listen = Bind::asked(resolve("--listen", &text, DEFAULT_PORT)?);
     }
@@ -217,6 +227,18 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     Ok(config)
 }
 
+fn backups(args: &AgentArgs, file: &File) -> Result<Option<BackupSchedule>, CommandFailure> {
+    let interval = duration_of("--backup-every", args.backup_every.as_ref().or(file.backup_every.as_ref()).cloned())?;
+    let folder = args.backup_to.as_ref().or(file.backup_to.as_ref()).cloned().map(at_home);
+    match (interval, folder, args.backup_keep.or(file.backup_keep)) {
+        (Some(interval), Some(folder), keep) => {
+            Ok(Some(BackupSchedule { interval, folder, keep: keep.unwrap_or(BACKUPS_KEPT) }))
+        }
+        (None, None, None) => Ok(None),
+        _ => Err(CommandFailure::usage("agent: scheduled backups need both --backup-every and --backup-to")),
+    }
+}
+
 fn duration_of(flag: &str, text: Option<String>) -> Result<Option<Duration>, CommandFailure> {
     let parsed = text.as_deref().map(duration::parse).transpose();
     parsed.map_err(|why| CommandFailure::usage(format!("agent: {flag}: {why}")))
@@ -262,6 +284,7 @@ pub(crate) fn needing_restart(now: &AgentConfig, new: &AgentConfig) -> Vec<&'sta
         ("http_read_token_file", now.http_read_token_file == new.http_read_token_file),
         ("http_cert", now.http_cert == new.http_cert),
         ("http_key", now.http_key == new.http_key),
+        ("the backup schedule", now.backups == new.backups),
         ("worker", now.workers == new.workers),
         ("worker_listen", now.worker_listen == new.worker_listen),
         ("state", now.state == new.state),

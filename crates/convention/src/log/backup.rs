@@ -53,26 +53,30 @@ impl Backup {
     }
 }
 
-/// The error when this host cannot take a backup because it is not a voter.
+/// The error when this host cannot take a backup because it is neither a voter nor a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this host is not currently a voter, so it cannot back up the name directory. Run the backup on a voter. `odeon \
+    "this host is not currently a voter or a standby, so it cannot back up the name directory. Run the backup on a voter. `odeon \
      hosts` lists the voters"
 )]
 pub struct NoBackup;
 
-/// Returns a consistent snapshot of this voter's name directory, and whether it is known to be at most 2 s old.
+/// Returns a consistent snapshot of this host's name directory, and whether it is known to be at most 2 s old.
 pub(crate) async fn take(shared: &ConventionCore) -> Result<(Backup, bool), NoBackup> {
-    let votes = shared.leadership.voters().contains(&shared.me);
-    let group = shared.group.as_ref().filter(|_| votes).ok_or(NoBackup)?;
+    let group = shared.group.as_ref().ok_or(NoBackup)?;
     let fresh =
         if shared.leadership.leads() { shared.leadership.confirm().await.is_ok() } else { shared.leadership.is_fed() };
     let (term, nodes) = {
         let metrics = group.raft.metrics();
         let now = metrics.borrow();
-        let nodes = now.membership_config.nodes().map(|(node, _)| NodeId(*node)).collect();
+        let nodes: Vec<_> = now.membership_config.nodes().map(|(node, _)| NodeId(*node)).collect();
         (now.current_term, nodes)
     };
+    // A former standby may still find itself in its own log, which no longer grows.
+    let is_standby = nodes.contains(&shared.me) && (fresh || !shared.is_led());
+    if !is_standby && !shared.leadership.voters().contains(&shared.me) {
+        return Err(NoBackup);
+    }
     let (directory, index) = {
         let machine = group.machine.read();
         (machine.directory.clone(), machine.applied().map_or(0, |applied| applied.index))

@@ -7,7 +7,7 @@ use crate::{
     host_query::PlannedStop,
     observe::commands::event_of,
     operator::{Removal, TokenRequest},
-    recovery::BackupRequest,
+    recovery::{BackupRequest, BackupTarget},
     workers::UnitOrder,
 };
 use odeon_protocol::{
@@ -211,8 +211,13 @@ impl Controller {
             }
             OperatorCommand::Leave { force, discard_unsaved } => self.leave(Removal { force, discard_unsaved }, reply),
             OperatorCommand::Backup { file, force, without_states } => {
-                self.answer(reply, service.backup(BackupRequest { file, force, without_states }));
+                let target = BackupTarget::File { path: file, force };
+                self.answer(reply, service.backup(BackupRequest { target, without_states, must_be_current: false }));
             }
+            OperatorCommand::StreamBackup { without_states } => {
+                reply(service.stream_backup(without_states).map(|id| json!(id)))
+            }
+            OperatorCommand::ReadBackup { stream } => self.answer(reply, service.backup_streams.read(stream)),
             OperatorCommand::Progress => reply(Ok(json!(service.operations.list()))),
             OperatorCommand::States { after, whole } => {
                 self.answer(reply, async move { states.list(after, whole).await })

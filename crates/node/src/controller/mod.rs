@@ -58,7 +58,8 @@ use crate::{
     doctor,
     end::AgentEnd,
     observe::{events::EventLog, metrics::Metrics, traces::Tracer},
-    operator::OperatorService,
+    operator::{OperatorService, ScheduledBackups},
+    recovery::BackupStreams,
     topics::HostTopics,
     workers::{self, WorkerEvent, listeners::Listeners},
 };
@@ -201,6 +202,7 @@ impl Controller {
                 builds: parts.builds.clone(),
                 event_log: parts.event_log.clone(),
                 operations: Operations::default(),
+                backup_streams: BackupStreams::default(),
             },
             dead_letters: DeadLetterHub::new(&parts.convention, &parts.router, &parts.metrics),
             parts,
@@ -240,6 +242,9 @@ impl Controller {
     /// Runs until the agent has stopped.
     pub(crate) async fn run(mut self) -> Finish {
         let (events, stop) = (self.events.clone(), self.parts.stop.clone());
+        if let Some(schedule) = self.parts.config.backups.clone() {
+            ScheduledBackups::start(self.operator.clone(), schedule, self.parts.metrics.clone(), stop.clone());
+        }
         let mut ticks = time::interval(TICK);
         let mut watched = self.watched.take_receivers();
         while !self.advance_shutdown() {

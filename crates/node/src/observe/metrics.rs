@@ -1,7 +1,7 @@
 //! The agent's counters, as `/metrics` shows them.
 
 use crate::observe::activity::HostActivity;
-use odeon_protocol::{Counts, state::UnsavedStates};
+use odeon_protocol::{Counts, control::Refusal, state::UnsavedStates};
 use odeon_router::{ByReason, RouterMetrics};
 use odeon_store::{KeptStates, ReplicaStatus, StoreMetrics, StoreStatus};
 use odeon_sys::{counter::Sample, metrics};
@@ -10,7 +10,18 @@ use std::{
     collections::BTreeMap,
     fmt::Write as _,
     sync::{Arc, atomic::AtomicBool},
+    time::{Duration, SystemTime},
 };
+
+/// The condition of this host's scheduled backups.
+#[derive(Debug)]
+pub(crate) struct BackupStatus {
+    pub(crate) interval: Duration,
+    /// When the newest complete backup began.
+    pub(crate) newest: Option<SystemTime>,
+    /// Why the last attempt has failed.
+    pub(crate) failure: Option<Refusal>,
+}
 
 impl Metrics {
     /// Renders the metrics of all layers in the Prometheus text format.
@@ -22,6 +33,7 @@ impl Metrics {
         render_returned(&mut text, &self.router.returned_for);
         render_kept(&mut text, &self.store.states.lock());
         render_unsaved(&mut text, &self.unsaved.lock());
+        render_backups(&mut text, self.backups.lock().as_ref());
         text
     }
 }
@@ -41,6 +53,15 @@ fn render_returned(text: &mut String, returned: &ByReason) {
     for (reason, count) in returned.all() {
         // As above.
         let _ = writeln!(text, "odeon_returned_for_total{{reason=\"{}\"}} {count}", reason.word());
+    }
+}
+
+fn render_backups(text: &mut String, backups: Option<&BackupStatus>) {
+    let Some(BackupStatus { interval, newest, .. }) = backups else { return };
+    let mut gauge = |name, help, value: u64| render_sample(text, Sample { kind: "gauge", name, help, value });
+    gauge("backup_interval_seconds", "The interval of this host's scheduled backups.", interval.as_secs());
+    if let Some(age) = newest.map(|newest| newest.elapsed().unwrap_or_default()) {
+        gauge("backup_age_seconds", "The age of this host's newest scheduled backup.", age.as_secs());
     }
 }
 
@@ -129,6 +150,8 @@ metrics! {
         pub(crate) activity: Mutex<HostActivity>,
         /// The last sample of this host's resources.
         pub(crate) resources: Mutex<odeon_protocol::api::HostResources>,
+        /// It is `None` if this host has no schedule.
+        pub(crate) backups: Mutex<Option<BackupStatus>>,
         /// Whether the agent has been ready since its start.
         pub(crate) has_started: AtomicBool,
         /// Whether the agent is about to stop, so that load balancers should avoid it.

@@ -6,18 +6,21 @@
 //! | `hosts` | `odeon evict`, `leave`, `drain`, `undrain` and `links` |
 //! | `moves` | `odeon move` and `rebalance` |
 //! | `states` | `odeon backup` and `state adopt` |
+//! | `scheduled_backups` | `odeon agent --backup-every` |
 
 mod hosts;
 mod moves;
 #[cfg(feature = "next-level")]
 mod note;
+mod scheduled_backups;
 mod states;
 mod tokens;
 
 pub(crate) use hosts::Removal;
+pub(crate) use scheduled_backups::ScheduledBackups;
 pub(crate) use tokens::TokenRequest;
 
-use crate::{builds::BuildStore, observe::events::EventLog};
+use crate::{builds::BuildStore, observe::events::EventLog, recovery::BackupStreams};
 use odeon_convention::ConventionHandle;
 use odeon_store::{Operations, StateKeeper};
 
@@ -30,4 +33,5 @@ pub(crate) struct OperatorService {
     pub(crate) event_log: EventLog,
     /// The long commands that are running.
     pub(crate) operations: Operations,
+    pub(crate) backup_streams: BackupStreams,
 }

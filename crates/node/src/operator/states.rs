@@ -1,18 +1,33 @@
 //! Commands for the whole state store.
 
 use super::OperatorService;
-use crate::recovery::{BackupRequest, take_backup};
+use crate::recovery::{BackupRequest, BackupTarget, take_backup};
 use odeon_cluster::directory::Command;
 use odeon_protocol::{
     api::{AdoptReply, BackupReport},
     control::Refusal,
 };
+use odeon_sys::{clock::random, task::boxed};
 
 impl OperatorService {
     /// Writes a backup as the agent's user. That gives nothing away, because the caller may start programs as that user.
     pub(crate) async fn backup(self, request: BackupRequest) -> Result<BackupReport, Refusal> {
-        let progress = self.operations.begin(format!("backup {}", request.file.display()))?;
+        let progress = self.operations.begin(format!("backup {}", request.target.path().display()))?;
         take_backup(&self.convention, &self.states, &self.builds, request, &progress).await
+    }
+
+    /// Begins a backup that the caller fetches, and returns the id of its stream.
+    pub(crate) fn stream_backup(self, without_states: bool) -> Result<u64, Refusal> {
+        let Self { convention, states, builds, operations, backup_streams, .. } = self;
+        let id = random();
+        // This also limits the number of streams.
+        let progress = operations.begin(format!("backup to stream {id:x}"))?;
+        tokio::spawn(boxed(backup_streams.open(id, move |sender| async move {
+            let request =
+                BackupRequest { target: BackupTarget::Stream(sender), without_states, must_be_current: false };
+            take_backup(&convention, &states, &builds, request, &progress).await
+        })));
+        Ok(id)
     }
 
     /// Continues with the replica on `host`, or without a host, with the built-in store in place of a database.

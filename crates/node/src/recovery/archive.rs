@@ -42,12 +42,36 @@ pub(super) enum Section {
     End,
 }
 
+/// Turns the sections of one backup into its bytes.
+#[derive(Default)]
+pub(super) struct ArchiveEncoder(blake3::Hasher);
+
+impl ArchiveEncoder {
+    pub(super) fn bytes(&self) -> u64 {
+        self.0.count()
+    }
+
+    /// Writes the next section. Errors name `path`.
+    pub(super) fn write(&mut self, section: &Section, to: &mut dyn Write, path: &Path) -> Result<(), BackupError> {
+        let io = |source| BackupError::Io { path: path.to_owned(), source };
+        let body = postcard::to_stdvec(section).map_err(|error| io(io::Error::other(error)))?;
+        if body.len() as u64 > BACKUP_BYTES_MAX {
+            return Err(BackupError::TooBig { path: path.to_owned(), bytes: body.len() as u64 });
+        }
+        let head: &[u8] = if self.bytes() == 0 { HEAD } else { &[] };
+        let length = (body.len() as u64).to_le_bytes();
+        let checksum = self.0.update(head).update(&length).update(&body).finalize();
+        self.0.update(checksum.as_bytes());
+        [head, &length, &body, checksum.as_bytes()].into_iter().try_for_each(|bytes| to.write_all(bytes)).map_err(io)
+    }
+}
+
 /// Writes a backup beside its final name. The partial file is removed if this is dropped before [`Self::finish`].
 pub(super) struct ArchiveWriter {
     path: PathBuf,
     partial: PathBuf,
     file: BufWriter<File>,
-    hasher: blake3::Hasher,
+    encoder: ArchiveEncoder,
 }
 
 impl ArchiveWriter {
@@ -58,31 +82,18 @@ impl ArchiveWriter {
         }
         let open = || -> io::Result<Self> {
             let partial = aside(path)?;
-            let mut file = BufWriter::new(OpenOptions::new().create_new(true).write(true).mode(0o600).open(&partial)?);
-            file.write_all(HEAD)?;
-            let hasher = blake3::Hasher::new().update(HEAD).clone();
-            Ok(Self { path: path.to_owned(), partial, file, hasher })
+            let file = BufWriter::new(OpenOptions::new().create_new(true).write(true).mode(0o600).open(&partial)?);
+            Ok(Self { path: path.to_owned(), partial, file, encoder: ArchiveEncoder::default() })
         };
         open().map_err(|source| BackupError::Io { path: path.to_owned(), source })
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.hasher.count()
+        self.encoder.bytes()
     }
 
     pub(super) fn write(&mut self, section: &Section) -> Result<(), BackupError> {
-        let io = |source| BackupError::Io { path: self.path.clone(), source };
-        let body = postcard::to_stdvec(section).map_err(|error| io(io::Error::other(error)))?;
-        if body.len() as u64 > BACKUP_BYTES_MAX {
-            return Err(BackupError::TooBig { path: self.path.clone(), bytes: body.len() as u64 });
-        }
-        let length = (body.len() as u64).to_le_bytes();
-        let checksum = self.hasher.update(&length).update(&body).finalize();
-        self.hasher.update(checksum.as_bytes());
-        [&length[..], &body, checksum.as_bytes()]
-            .into_iter()
-            .try_for_each(|bytes| self.file.write_all(bytes))
-            .map_err(io)
+        self.encoder.write(section, &mut self.file, &self.path)
     }
 
     /// Syncs the file and gives it its name. Returns its size.

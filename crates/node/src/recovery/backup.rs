@@ -18,6 +18,14 @@ pub enum BackupError {
         /// The underlying error.
         source: io::Error,
     },
+    /// The folder for scheduled backups cannot be created, listed or pruned.
+    #[error("cannot use the backup folder {}: {source}", path.display())]
+    Folder {
+        /// The folder.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
     /// The name directory is larger than a backup allows.
     #[error(
         "cannot write the backup {}: the name directory is {bytes} bytes, which exceeds the limit of \

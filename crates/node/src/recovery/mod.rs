@@ -14,9 +14,12 @@
 
 mod archive;
 mod backup;
+mod folder;
+mod output;
 mod restore;
 #[cfg(feature = "simulation")]
 mod simulated;
+mod streams;
 mod survivor;
 mod take;
 mod unpack;
@@ -32,6 +35,9 @@ pub use unpack::BackupContents;
 
 #[cfg(feature = "simulation")]
 pub(crate) use archive::fuzz;
+pub(crate) use folder::BackupFolder;
+pub(crate) use output::{BackupTarget, blocking};
+pub(crate) use streams::BackupStreams;
 pub(crate) use take::{BackupRequest, take_backup};
 
 use odeon_convention::identity;

@@ -1,24 +1,24 @@
 //! Takes a backup while the agent runs.
 
 use super::{
-    BackupError,
-    archive::{ArchiveWriter, Section},
+    archive::Section,
+    output::{BackupTarget, Output},
 };
 use crate::builds::BuildStore;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{Reason, api::BackupReport, control::Refusal, deployment::BuildId};
 use odeon_store::{Progress, StateCut, StateKeeper};
-use odeon_sys::task::run_blocking;
-use std::{path::PathBuf, sync::atomic::AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 /// The options of a backup.
 pub(crate) struct BackupRequest {
-    pub(crate) file: PathBuf,
-    pub(crate) force: bool,
+    pub(crate) target: BackupTarget,
     pub(crate) without_states: bool,
+    /// Whether to fail instead of writing a backup that may lack committed states or names.
+    pub(crate) must_be_current: bool,
 }
 
-/// Writes the directory, the states and the builds of the deployments to one file.
+/// Writes the directory, the states and the builds of the deployments to one file or stream.
 pub(crate) async fn take_backup(
     convention: &ConventionHandle,
     states: &StateKeeper,
@@ -26,13 +26,15 @@ pub(crate) async fn take_backup(
     request: BackupRequest,
     progress: &Progress,
 ) -> Result<BackupReport, Refusal> {
-    let BackupRequest { file, force, without_states } = request;
+    let BackupRequest { target, without_states, must_be_current } = request;
     let directory =
         || async { convention.backup().await.map_err(|why| Refusal::new(Reason::NoQuorum, why.to_string())) };
-    // This fails on a host that is not a voter, before any replica is paused.
+    // This fails on a host that has no log, before any replica is paused.
     directory().await?;
-    let path = file.clone();
-    let mut output = Output(Some(on_disk(move || ArchiveWriter::create(&path, force)).await?));
+    if must_be_current && states.awaits_import() {
+        return Err(Refusal::new(Reason::NoQuorum, "the state store is waiting for an import"));
+    }
+    let (file, mut output) = (target.path().to_owned(), Output::open(target).await?);
     // The states of a store that awaits an import would be mistaken for complete.
     let cut = match without_states || states.is_unused() || states.awaits_import() {
         true => None,
@@ -45,6 +47,9 @@ pub(crate) async fn take_backup(
     let (names, hosts, mut needed) = (backup.names(), backup.hosts(), backup.directory.needed_builds());
     output.write(Section::Directory(Box::new(backup))).await?;
     let is_consistent = cut.as_ref().map(StateCut::is_consistent);
+    if must_be_current && (!fresh || is_consistent == Some(false)) {
+        return Err(Refusal::new(Reason::NoQuorum, "no quorum of the voters or of the state replicas is reachable"));
+    }
     let count = match cut {
         Some(cut) => Some(write_states(&mut output, cut, progress).await?),
         None => None,
@@ -97,31 +102,4 @@ async fn write_build(output: &mut Output, builds: &BuildStore, build: BuildId) -
         output.write(Section::Build(build, chunk)).await?;
     }
     Ok(())
-}
-
-/// The file, written on a thread that may block.
-struct Output(Option<ArchiveWriter>);
-
-impl Output {
-    /// Returns the size of the file so far.
-    async fn write(&mut self, section: Section) -> Result<u64, Refusal> {
-        let mut writer = self.0.take().ok_or_else(stopping)?;
-        let writer = on_disk(move || writer.write(&section).map(|()| writer)).await?;
-        Ok(self.0.insert(writer).bytes())
-    }
-
-    async fn finish(self) -> Result<u64, Refusal> {
-        let writer = self.0.ok_or_else(stopping)?;
-        on_disk(move || writer.finish()).await
-    }
-}
-
-async fn on_disk<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, Refusal> {
-    run_blocking(work).await.ok_or_else(stopping)?.map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))
-}
-
-fn stopping() -> Refusal {
-    Refusal::new(Reason::Unreachable, "the agent is stopping")
 }

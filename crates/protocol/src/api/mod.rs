@@ -42,8 +42,8 @@ pub use cluster::{
 pub use deployments::{Deployment, DeploymentHost, Rollout, RolloutSettings};
 pub use list::{ListKind, ListQuery, Listed, Page, SortKey};
 pub use operations::{
-    BackupReport, DrainReport, Moved, NewToken, PinnedNames, PlannedMoves, RebalanceHost, StayingName, StopReply,
-    StoredState, StoredStates, TokenRow,
+    BackupPart, BackupReport, DrainReport, Moved, NewToken, PinnedNames, PlannedMoves, RebalanceHost, StayingName,
+    StopReply, StoredState, StoredStates, TokenRow,
 };
 pub use problems::{HostResources, Problem, ProblemKind, Severity};
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};

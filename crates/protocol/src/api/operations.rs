@@ -112,6 +112,16 @@ pub struct PlannedMoves {
     pub count: usize,
 }
 
+/// A part of a backup that is sent to the caller.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupPart {
+    /// The next bytes, in hexadecimal.
+    Bytes(String),
+    /// The backup is complete.
+    End(BackupReport),
+}
+
 /// The reply to `backup`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

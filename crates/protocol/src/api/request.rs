@@ -5,10 +5,10 @@
 //! There is no request for [`OperatorCommand::Doctor`] here, because the agent's crates define its reply.
 
 use super::{
-    ActorDetail, ActorRow, AdoptReply, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow, DeleteReply,
-    DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply, HostRow,
-    ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved, NameRow,
-    NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
+    ActorDetail, ActorRow, AdoptReply, BackupPart, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow,
+    DeleteReply, DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply,
+    HostRow, ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved,
+    NameRow, NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
     StopReply, StoredStates, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply, WorkerReply,
     WorkerRow,
 };
@@ -148,6 +148,8 @@ requests! {
     EndImport -> EndImportReply;
     AdoptStore { host: Option<String> } -> AdoptReply;
     Backup { file: PathBuf, force: bool, without_states: bool } -> BackupReport;
+    StreamBackup { without_states: bool } -> u64;
+    ReadBackup { stream: u64 } -> BackupPart;
 }
 
 // Monitoring.

@@ -1,0 +1,87 @@
+//! The backups that clients fetch part by part, for `odeon backup -`. The backup waits for its reader, so it needs no disk space.
+
+use odeon_protocol::{
+    Reason,
+    api::{BackupPart, BackupReport},
+    control::Refusal,
+    state::hex,
+};
+use parking_lot::Mutex;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::timeout};
+
+const PART_BYTES: usize = 256 << 10;
+/// A backup whose reader takes no part for this long is abandoned, because it holds snapshots of the replicas.
+const READER_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Part = Result<BackupPart, Refusal>;
+type Reader = Arc<tokio::sync::Mutex<mpsc::Receiver<Part>>>;
+
+/// The open streams. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct BackupStreams(Arc<Mutex<BTreeMap<u64, Reader>>>);
+
+/// The writing end of a stream.
+pub(crate) struct BackupSender(mpsc::Sender<Part>);
+
+fn abandoned() -> Refusal {
+    let text = format!("the backup was abandoned, because its reader took no data for {} s", READER_TIMEOUT.as_secs());
+    Refusal::new(Reason::Deadline, text)
+}
+
+impl BackupSender {
+    pub(super) async fn send(&self, bytes: &[u8]) -> Result<(), Refusal> {
+        for part in bytes.chunks(PART_BYTES) {
+            self.0.send_timeout(Ok(BackupPart::Bytes(hex(part))), READER_TIMEOUT).await.map_err(|_| abandoned())?;
+        }
+        Ok(())
+    }
+}
+
+impl BackupStreams {
+    /// Opens a stream. The returned task runs the backup, and removes the stream when it was read or abandoned.
+    pub(crate) fn open<B, F>(&self, id: u64, backup: B) -> impl Future<Output = ()> + use<B, F>
+    where
+        B: FnOnce(BackupSender) -> F,
+        F: Future<Output = Result<BackupReport, Refusal>>,
+    {
+        let ((sender, receiver), streams) = (mpsc::channel(1), self.clone());
+        self.0.lock().insert(id, Arc::new(receiver.into()));
+        async move {
+            let end = backup(BackupSender(sender.clone())).await.map(BackupPart::End);
+            if sender.send_timeout(end, READER_TIMEOUT).await.is_ok() {
+                // There is room again when the reader has taken the end.
+                _ = timeout(READER_TIMEOUT, sender.reserve()).await;
+            }
+            streams.0.lock().remove(&id);
+        }
+    }
+
+    /// Waits for the next part of a stream.
+    pub(crate) async fn read(self, id: u64) -> Part {
+        let receiver = self.0.lock().get(&id).cloned().ok_or_else(abandoned)?;
+        receiver.lock().await.recv().await.ok_or_else(abandoned)?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_is_removed_wherever_its_reader_stops() {
+        for reads in 0..=4 {
+            let streams = BackupStreams::default();
+            let backup = |sender: BackupSender| async move {
+                sender.send(&vec![0; 2 * PART_BYTES + 1]).await.map(|()| BackupReport::default())
+            };
+            let task = tokio::spawn(streams.open(7, backup));
+            for read in 0..reads {
+                assert_eq!(matches!(streams.clone().read(7).await.unwrap(), BackupPart::End(_)), read == 3);
+            }
+            task.await.unwrap();
+            assert!(streams.0.lock().is_empty());
+            assert_eq!(streams.read(7).await, Err(abandoned()));
+        }
+    }
+}
