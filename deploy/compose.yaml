@@ -1,4 +1,5 @@
-# Starts three seed hosts, which are voters, and any number of additional hosts:
+# Tries a cluster on one machine. cluster/compose.yaml is the file for production.
+# It starts three seed hosts, which are voters, and any number of additional hosts:
 #   docker-compose -f deploy/compose.yaml up -d --build
 #   docker-compose -f deploy/compose.yaml up -d --scale agent=5
 # Works with Compose 1.29 and 2. To run your own actors, set ODEON_IMAGE to an existing image and ODEON_WORKER to the
@@ -7,6 +8,7 @@
 x-agent: &agent
   image: ${ODEON_IMAGE:-odeon}
   init: true
+  restart: unless-stopped
   stop_grace_period: 20s
   environment:
     RUST_LOG: ${RUST_LOG:-info}
@@ -33,12 +35,14 @@ services:
       - --data=/var/lib/odeon
       - --bootstrap
       - --token-out=voter=/tokens/voter
-      - --token-out=member=/tokens/member
+      - --token-out=member=/member-tokens/member
+      - --http=0.0.0.0:7480
+      - --http-token-file=/var/lib/odeon/http-token
       - --capability=archive=true
       - --worker=${ODEON_WORKER:-/poll}
       - --worker-host=0.0.0.0
-    volumes: ["seed1:/var/lib/odeon", "tokens:/tokens"]
-    ports: ["127.0.0.1:${POLL_PORT:-8080}:8080"]
+    volumes: ["seed1:/var/lib/odeon", "tokens:/tokens", "member-tokens:/member-tokens"]
+    ports: ["127.0.0.1:${POLL_PORT:-8080}:8080", "127.0.0.1:${DASHBOARD_PORT:-7480}:7480"]
 
   seed2:
     <<: *agent
@@ -67,11 +71,11 @@ services:
       - agent
       - --data=/var/lib/odeon
       - --join=seed1:7400,seed2:7400,seed3:7400
-      - --token-file=/tokens/member
+      - --token-file=/member-tokens/member
       - --leave-on-stop
       - --worker=${ODEON_WORKER:-/poll}
       - --worker-host=0.0.0.0
-    volumes: ["tokens:/tokens:ro"]
+    volumes: ["member-tokens:/member-tokens:ro"]
     depends_on: [seed1]
 
 volumes:
@@ -79,3 +83,4 @@ volumes:
   seed2:
   seed3:
   tokens:
+  member-tokens:

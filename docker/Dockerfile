@@ -17,7 +17,10 @@ COPY --from=build /out/odeon /out/poll /
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /out/empty /tmp
 COPY --from=build --chown=65532:65532 /out/empty /tokens
+COPY --from=build --chown=65532:65532 /out/empty /member-tokens
+COPY --from=build --chown=65532:65532 /out/empty /backups
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/odeon
+ENV ODEON_AGENT=/var/lib/odeon/agent.sock
 USER 65532:65532
 EXPOSE 7400/udp 7480/tcp 8080/tcp
 ENTRYPOINT ["/odeon"]

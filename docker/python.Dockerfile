@@ -8,7 +8,8 @@ FROM ${ODEON} AS agent
 
 FROM ${PYTHON_BASE}
 COPY --from=agent /odeon /odeon
-RUN mkdir -p /tokens /var/lib/odeon && chown 65532:65532 /tokens /var/lib/odeon
+RUN mkdir -p /tokens /member-tokens /backups /var/lib/odeon && chown 65532:65532 /tokens /member-tokens /backups /var/lib/odeon
+ENV ODEON_AGENT=/var/lib/odeon/agent.sock
 USER 65532:65532
 EXPOSE 7400/udp 7480/tcp
 ENTRYPOINT ["/odeon"]

@@ -136,7 +136,7 @@ fn variables(text: &str, opening: &str) -> Names {
 
 #[test]
 fn every_environment_variable_is_documented() {
-    let mut product = variables(&read("deploy/compose.yaml"), "${");
+    let mut product = variables(&["deploy/compose.yaml", "deploy/cluster/compose.yaml"].map(read).concat(), "${");
     let mut all = Names::new();
     for path in [files("crates", "rs"), files("tests", "rs")].concat() {
         all.extend(variables(&read(&path), "\""));

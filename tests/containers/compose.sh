@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 project=odeon-check-$$
 work=$(mktemp -d)
-export ODEON_IMAGE=odeon-check:$$ ODEON_WORKER=/worker POLL_PORT=0
+export ODEON_IMAGE=odeon-check:$$ ODEON_WORKER=/worker POLL_PORT=0 DASHBOARD_PORT=0
 compose() {
   if docker compose version >/dev/null 2>&1; then docker compose -f deploy/compose.yaml -p "$project" "$@"
   else docker-compose -f deploy/compose.yaml -p "$project" "$@"; fi

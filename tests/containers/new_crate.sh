@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Creates a crate with `odeon new`, builds and tests it with Cargo from cold, and runs its compose file.
+# Creates a crate with `odeon new`, builds and tests it with Cargo from cold, and runs it with its Compose files and the Kubernetes manifest.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+scripts=$PWD/tests/containers
 work=$(mktemp -d)
 export ODEON_IMAGE=odeon-new:$$ COMPOSE_PROJECT_NAME=odeon-new-$$
 compose() {
@@ -13,7 +14,7 @@ cleanup() {
     [ $code = 0 ] || compose logs --tail=40 2>/dev/null || true
     compose down -v --rmi local -t 5 >/dev/null 2>&1 || true
   fi
-  docker image rm -f "$ODEON_IMAGE" >/dev/null 2>&1 || true
+  docker image rm -f "$ODEON_IMAGE-shop" "$ODEON_IMAGE" >/dev/null 2>&1 || true
   rm -rf "$work"
   exit $code
 }
@@ -53,3 +54,7 @@ compose exec -T h1 /odeon ask my-shop.counter/visits Add '{"by": 3}'
 compose kill h1
 eventually '^3$' h2 ask my-shop.counter/visits Count
 echo "new-crate: the crate passes its test, and its count survives a killed container"
+compose kill
+docker build -q --build-arg ODEON_IMAGE -t "$ODEON_IMAGE-shop" . >/dev/null
+env -u ODEON_IMAGE -u COMPOSE_PROJECT_NAME bash "$scripts/cluster.sh" "$ODEON_IMAGE-shop" "$PWD/cluster/compose.yaml"
+bash "$scripts/kubernetes.sh" "$ODEON_IMAGE-shop"

@@ -1,4 +1,4 @@
-//! `odeon new NAME`: runs `cargo init` in a new directory, and adds a durable actor with a test, a Dockerfile and a compose file.
+//! `odeon new NAME`: runs `cargo init` in a new directory, and adds a durable actor with a test, a Dockerfile and Compose files.
 
 use crate::{
     failure::{CommandFailure, CommandOutcome},
@@ -13,13 +13,14 @@ use std::{
 };
 
 /// The path of each file in the new crate, and its template.
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 7] = [
     ("Cargo.toml", include_str!("../../templates/manifest.toml")),
     ("src/main.rs", include_str!("../../templates/main.rs")),
     ("README.md", include_str!("../../templates/readme.md")),
     ("Dockerfile", include_str!("../../templates/Dockerfile")),
     (".dockerignore", include_str!("../../templates/dockerignore")),
     ("compose.yaml", include_str!("../../templates/compose.yaml")),
+    ("cluster/compose.yaml", include_str!("../../templates/cluster.yaml")),
 ];
 const NAME_BYTES_MAX: usize = 64;
 /// The clone that this program was built from.
@@ -34,7 +35,8 @@ pub(crate) fn run(path: &Path, odeon: Option<&str>, as_json: bool) -> CommandOut
     cargo_init(path).inspect_err(|_| clean_up())?;
     for (file, template) in FILES {
         let text = template.replace("{{name}}", name).replace("{{source}}", &source);
-        if let Err(error) = fs::write(path.join(file), text) {
+        let folder = path.join(file).parent().map_or(Ok(()), fs::create_dir_all);
+        if let Err(error) = folder.and_then(|()| fs::write(path.join(file), text)) {
             clean_up();
             return Err(CommandFailure::failed(format!("new: cannot write {}: {error}", path.join(file).display())));
         }
