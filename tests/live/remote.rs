@@ -72,7 +72,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("admin", "state adopt none"),
     ("local", "leave"),
     ("local", "run /bin/true"),
-    ("local", "backup FOLDER/backup"),
+    ("backup", "backup FOLDER/remote --force"),
     ("local", "restore FOLDER/backup --data FOLDER/data --name h9"),
     ("local", "recover"),
     ("local", "doctor"),
@@ -111,9 +111,13 @@ fn each_role_has_exactly_its_documented_rights() {
     let (cluster, folder) = (Cluster::start(1), tempfile::tempdir().unwrap());
     let (address, folder) = (&cluster.convention.agents[0].quic, folder.path().to_str().unwrap());
     std::fs::write(format!("{folder}/apply.toml"), "[none]\npath = \"apply.toml\"").unwrap();
-    for (role, may_run) in
-        [("voter", &[][..]), ("member", &[]), ("client", &["client"]), ("admin", &["client", "admin"])]
-    {
+    for (role, may_run) in [
+        ("voter", &[][..]),
+        ("member", &[]),
+        ("client", &["client"]),
+        ("backup", &["client", "backup"]),
+        ("admin", &["client", "admin"]),
+    ] {
         let token = cluster.convention.token(role);
         for (needs, words) in COMMANDS {
             let words = words

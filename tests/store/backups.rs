@@ -170,3 +170,25 @@ fn scheduled_backups_are_rotated_pause_without_a_quorum_and_restore() {
     restore(&mut convention, &kept[1], &[], &worker());
     assert_eq!(value(&convention.agents[3], "a"), 100);
 }
+
+#[test]
+fn a_remote_backup_needs_its_own_token_and_restores() {
+    let (mut convention, folder) = (Convention::one(&worker()), tempfile::tempdir().expect("a folder"));
+    let (first, file) = (&convention.agents[0], folder.path().join("backup"));
+    raise(first, "a", 100);
+    let remote = |role, command: &[&str]| {
+        odeon(&[&["--remote", &first.quic, "--token", &convention.token(role)], command].concat())
+    };
+    for role in ["client", "admin"] {
+        let refused = remote(role, &["backup", text(&file)]);
+        assert!(refused.code == 6 && refused.err.contains("--role backup"), "{refused:?}");
+    }
+    assert_eq!(fs::read_dir(&folder).expect("it exists").count(), 0);
+    assert_eq!(remote("backup", &["token", "create"]).code, 6);
+    assert_eq!(remote("backup", &["--json", "backup", text(&file)]).json()["states"], 1);
+    assert!(remote("backup", &["backup", text(&file)]).err.contains("already exists"));
+    assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o600);
+    assert!(first.odeon(&["token", "list"]).out.contains("backup"));
+    restore(&mut convention, &file, &[], &worker());
+    assert_eq!(value(&convention.agents[1], "a"), 100);
+}

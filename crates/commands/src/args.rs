@@ -411,8 +411,8 @@ pub(crate) enum TokenCommand {
     /// It prints the token on standard output, and a command that uses it on standard error.
     Create {
         /// Hosts join as a voter, which can read the cluster's keys and can deploy, or as a member. With --remote, a client can use
-        /// actors, and an admin can also deploy and operate the cluster.
-        #[arg(long, default_value = "voter", value_parser = ["voter", "member", "client", "admin"])]
+        /// actors, an admin can also deploy and operate the cluster, and `backup` can also take backups.
+        #[arg(long, default_value = "voter", value_parser = ["voter", "member", "client", "admin", "backup"])]
         role: String,
         /// How long it is valid.
         #[arg(long, default_value = "24h", value_parser = some_time)]

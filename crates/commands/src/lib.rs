@@ -95,11 +95,7 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Agent(_) | Command::Dev(_) | Command::Demo(_) | Command::Bench(_) if global.remote.is_some() => {
             Err(only_local())
         }
-        Command::Doctor
-        | Command::Recover { .. }
-        | Command::Restore(_)
-        | Command::Run { .. }
-        | Command::Backup { .. }
+        Command::Doctor | Command::Recover { .. } | Command::Restore(_) | Command::Run { .. }
             if connection::remote(&global).is_some() =>
         {
             Err(only_local())
@@ -115,6 +111,11 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Bench(args) => bench::run(args, json).await,
         Command::Doctor => doctor::run(connect(&global).await, &socket(&global), json).await,
         Command::Recover { data, yes, force } => recovery::recover(data, yes, force, json).await,
+        Command::Backup { file, force, without_states } => {
+            let options =
+                backup::BackupOptions { force, without_states, is_remote: connection::remote(&global).is_some() };
+            backup::backup(&connect(&global).await?, &file, options, json).await
+        }
         Command::Restore(args) => backup::restore(args, json).await,
         Command::Worker { name } => worker::run(&name),
         Command::State(StateCommand::Adopt { store }) if store.contains([':', '=', '/']) => {
@@ -195,9 +196,6 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Deployments { name, .. } => deployments::list(client, name, json).await,
         Command::Undeploy { name, discard_unsaved } => deploy::undeploy(client, name, discard_unsaved, json).await,
         Command::Leave { force, discard_unsaved } => membership::leave(client, force, discard_unsaved, json).await,
-        Command::Backup { file, force, without_states } => {
-            backup::backup(client, &file, force, without_states, json).await
-        }
         Command::Health => membership::health(client, json).await,
         #[cfg(feature = "next-level")]
         Command::Note { text } => membership::note(client, text, json).await,
@@ -208,6 +206,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         | Command::Doctor
         | Command::Recover { .. }
         | Command::Restore(_)
+        | Command::Backup { .. }
         | Command::Deploy(_)
         | Command::Rollback { .. }
         | Command::Apply { .. }

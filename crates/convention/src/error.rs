@@ -113,8 +113,8 @@ pub enum ProposeError {
     Denied(#[from] Denied),
     /// This host cannot make a voter's token.
     #[error(
-        "{0} joined with a member token, so it cannot create a voter token or an admin token. Create the token on a host that joined as \
-         a voter"
+        "{0} joined with a member token, so it cannot create a voter token or an admin token, or one for backups. Create the \
+         token on a host that joined as a voter"
     )]
     NoVoter(String),
     /// The agent is stopping.

@@ -427,6 +427,11 @@ impl ConventionHandle {
         tokens::create(&self.shared, (Role::Client, true), life, None).await
     }
 
+    /// Creates a token with which a remote client takes backups.
+    pub async fn create_backup_token(&self, life: Duration) -> Result<String, ProposeError> {
+        tokens::create(&self.shared, (Role::Client, true), life, Token::BACKUP_USES).await
+    }
+
     /// Returns all tokens that have not been revoked or removed.
     #[must_use]
     pub fn tokens(&self) -> Vec<Token> {

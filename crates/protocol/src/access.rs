@@ -5,13 +5,15 @@ use crate::{control::ToAgent, operator::OperatorCommand};
 /// Ends the text of every refusal for lack of rights. The command line recognizes it, and exits with code 6.
 pub const NOT_PERMITTED: &str = "is not permitted";
 
-/// Who may send a request. Each level includes the rights of the previous ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Who may send a request. Every caller has a client's rights, and a local one has all rights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// A token with the role `client`, which uses actors and reads the cluster's status.
     Client,
     /// A token with the role `admin`, which also deploys and operates the cluster.
     Admin,
+    /// A token with the role `backup`, which also takes backups.
+    Backup,
     /// A process on the agent's own host.
     Local,
 }
@@ -47,7 +49,7 @@ impl Access {
             #[cfg(feature = "next-level")]
             Command::Note { .. } => Self::Admin,
             // A backup has the cluster's private key.
-            Command::StreamBackup { .. } | Command::ReadBackup { .. } => Self::Local,
+            Command::StreamBackup { .. } | Command::ReadBackup { .. } => Self::Backup,
             // These refer to the files or the machine of the caller.
             Command::Run { .. } | Command::Backup { .. } | Command::Leave { .. } | Command::Doctor => Self::Local,
         }
@@ -72,11 +74,15 @@ impl Access {
     /// Returns the explanation for the user.
     pub fn check(self, needed: Self) -> Result<(), String> {
         match needed {
-            _ if self >= needed => Ok(()),
+            Self::Client => Ok(()),
+            _ if self == needed || self == Self::Local => Ok(()),
+            Self::Backup => Err(format!(
+                "this command needs a token from `odeon token create --role backup`, so it {NOT_PERMITTED}"
+            )),
             Self::Local => {
                 Err(format!("this command works only on the agent's own host, so a remote call {NOT_PERMITTED}"))
             }
-            _ => {
+            Self::Admin => {
                 Err(format!("this command needs a token from `odeon token create --role admin`, so it {NOT_PERMITTED}"))
             }
         }

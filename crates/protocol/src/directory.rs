@@ -516,6 +516,18 @@ pub struct Token {
     pub uses: Option<u32>,
 }
 
+impl Token {
+    /// The `uses` that mark an admin's token as one for backups. The record cannot get another field (FL-1). Releases up to 0.1.2 create no
+    /// such token, and refuse it.
+    pub const BACKUP_USES: Option<u32> = Some(0);
+
+    /// Returns whether its holder may take backups. It has none of an admin's other rights.
+    #[must_use]
+    pub fn is_for_backups(&self) -> bool {
+        self.admin && self.uses == Self::BACKUP_USES
+    }
+}
+
 /// Bytes that only voters have. `Debug` prints asterisks instead.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub Vec<u8>);

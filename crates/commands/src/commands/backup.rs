@@ -1,7 +1,7 @@
 //! `odeon backup FILE` and `odeon restore FILE`.
 
 use super::{
-    backup_pipes::{self, PIPE, SpooledInput},
+    backup_pipes::{self, PIPE, TemporaryFile},
     recovery::{NOT_EXACTLY_ONCE, ago},
 };
 use crate::{
@@ -21,20 +21,29 @@ use std::{
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asks the agent to write a backup.
-pub(crate) async fn backup(
-    client: &AgentClient,
-    file: &Path,
-    force: bool,
-    without_states: bool,
-    as_json: bool,
-) -> CommandOutcome {
+/// How a backup is taken.
+#[derive(Clone, Copy)]
+pub(crate) struct BackupOptions {
+    pub(crate) force: bool,
+    pub(crate) without_states: bool,
+    /// Whether the agent is on another machine, so that this process has to write the file.
+    pub(crate) is_remote: bool,
+}
+
+/// Takes a backup, and prints what it contains.
+pub(crate) async fn backup(client: &AgentClient, file: &Path, options: BackupOptions, as_json: bool) -> CommandOutcome {
+    let BackupOptions { force, without_states, is_remote } = options;
     let is_piped = file == PIPE;
+    if !is_piped && file.is_dir() {
+        let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
+        return Err(CommandFailure::failed(text));
+    }
     let done = match is_piped {
         true if as_json => {
             return Err(CommandFailure::usage("backup: --json cannot share standard output with the backup"));
         }
         true => backup_pipes::write(client, without_states).await?,
+        false if is_remote => backup_pipes::download(client, file, force, without_states).await?,
         false => write_file(client, file, force, without_states).await?,
     };
     let [names, hosts, builds, bytes] =
@@ -44,7 +53,7 @@ pub(crate) async fn backup(
     let text = format!(
         "{}: {names} and {hosts}, {states} and {builds} in {bytes}\n\
          The file contains the cluster's private key, so keep it secret.",
-        file.display()
+        if is_piped { Path::new("standard output") } else { file }.display()
     );
     let say = |text: &str| if is_piped { output::note(text) } else { output::line(text) };
     if as_json {
@@ -81,10 +90,6 @@ async fn write_file(
     let absolute = std::path::absolute(file).map_err(|error| {
         CommandFailure::usage(format!("backup: {}: {error}. Specify the path of a file", file.display()))
     })?;
-    if absolute.is_dir() {
-        let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
-        return Err(CommandFailure::failed(text));
-    }
     let name = format!("backup {}", absolute.display());
     let (done, _) = client.operation(request::Backup { file: absolute, force, without_states }, &name).await?;
     Ok(done)
@@ -109,7 +114,7 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
         .map(|url| url.parse())
         .transpose()
         .map_err(|why| CommandFailure::usage(format!("restore: --state: {why}")))?;
-    let spooled = (file == *PIPE).then(|| SpooledInput::read(&data)).transpose()?;
+    let spooled = (file == *PIPE).then(|| TemporaryFile::of_standard_input(&data)).transpose()?;
     let file = spooled.as_ref().map_or(file, |spooled| spooled.0.clone());
     let (size, mut reported) = (file.metadata().map_or(0, |file| file.len()), Instant::now());
     let mut progress = |step: &str, bytes: u64| {
@@ -152,7 +157,7 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
     output::line(
         "Everything that happened since then is lost. The voters of that time are evicted. Remove their data \
          directories,\n\
-         and let them join again with a token. If one of them still runs and can be reached from here, it stops.",
+         and let them join again with a token or the secret. If one of them still runs and can be reached from here, it stops.",
     );
     let uses_database = matches!(done.states, RestoredStates::Database(_) | RestoredStates::DatabaseUntouched(_));
     let state = if uses_database { " --state URL" } else { "" };

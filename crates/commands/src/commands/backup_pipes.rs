@@ -1,13 +1,13 @@
-//! `odeon backup -` and `odeon restore -`.
+//! The backups whose bytes pass through this process: `odeon backup -`, a remote backup and `odeon restore -`.
 
-use crate::{client::AgentClient, failure::CommandFailure};
-use odeon_node::identity;
+use crate::{client::AgentClient, failure::CommandFailure, signals};
+use odeon_node::{identity, recovery::BackupError};
 use odeon_protocol::{
     api::{BackupPart, BackupReport, request},
     state::unhex,
 };
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, IsTerminal, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
@@ -24,6 +24,36 @@ pub(super) async fn write(client: &AgentClient, without_states: bool) -> Result<
             "backup: standard output is a terminal. Redirect it, and use `exec -T` with Compose",
         ));
     }
+    fetch(client, without_states, &mut output).await
+}
+
+/// Fetches a backup into a private file, which gets its name when it is complete.
+pub(super) async fn download(
+    client: &AgentClient,
+    path: &Path,
+    force: bool,
+    without_states: bool,
+) -> Result<BackupReport, CommandFailure> {
+    if !force && path.symlink_metadata().is_ok() {
+        return Err(CommandFailure::failed(BackupError::Exists(path.to_owned())));
+    }
+    let failed = |source| CommandFailure::failed(BackupError::Io { path: path.to_owned(), source });
+    // Two commands with the same path must not share a partial file.
+    let partial = path.with_added_extension(format!("{}.new", std::process::id()));
+    let (partial, mut file) = TemporaryFile::create(partial).map_err(failed)?;
+    let report = tokio::select! {
+        report = fetch(client, without_states, &mut file) => report?,
+        Ok(()) = signals::wait() => return Err(CommandFailure::failed("backup: interrupted. No file was written")),
+    };
+    file.sync_all().and_then(|()| identity::put(&partial.0, path)).map_err(failed)?;
+    Ok(BackupReport { file: path.to_owned(), ..report })
+}
+
+async fn fetch(
+    client: &AgentClient,
+    without_states: bool,
+    output: &mut dyn Write,
+) -> Result<BackupReport, CommandFailure> {
     let failed = |error| CommandFailure::failed(format!("backup: the output is incomplete: {error}"));
     let stream = client.call(request::StreamBackup { without_states }).await?;
     loop {
@@ -37,30 +67,34 @@ pub(super) async fn write(client: &AgentClient, without_states: bool) -> Result<
     }
 }
 
-/// A copy of standard input, which is removed on drop. A restore needs a file, because it checks the whole backup before it writes.
-pub(super) struct SpooledInput(pub(super) PathBuf);
+/// A private file that is removed on drop.
+pub(super) struct TemporaryFile(pub(super) PathBuf);
 
-impl SpooledInput {
-    /// Puts the copy into the new data directory, because that is private and is on a real disk.
-    pub(super) fn read(data: &Path) -> Result<Self, CommandFailure> {
+impl TemporaryFile {
+    fn create(path: PathBuf) -> io::Result<(Self, File)> {
+        // A command that was killed may have left it.
+        _ = fs::remove_file(&path);
+        let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path)?;
+        Ok((Self(path), file))
+    }
+
+    /// Copies standard input into a new data directory. A restore needs a file, because it checks the whole backup before it writes.
+    pub(super) fn of_standard_input(data: &Path) -> Result<Self, CommandFailure> {
         if io::stdin().is_terminal() {
             return Err(CommandFailure::usage("restore: standard input is a terminal. Redirect a backup to it"));
         }
+        let failed =
+            |error| CommandFailure::failed(format!("restore: cannot copy the backup into {}: {error}", data.display()));
         let _lock = identity::lock_empty(data).map_err(CommandFailure::failed)?;
-        let copy = Self(data.join("standard-input"));
-        let file = OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&copy.0);
-        match file.and_then(|mut file| io::copy(&mut io::stdin().lock(), &mut file)) {
-            Ok(_) => Ok(copy),
-            Err(error) => {
-                Err(CommandFailure::failed(format!("restore: cannot copy the backup into {}: {error}", data.display())))
-            }
-        }
+        let (copy, mut file) = Self::create(data.join("standard-input")).map_err(failed)?;
+        io::copy(&mut io::stdin().lock(), &mut file).map_err(failed)?;
+        Ok(copy)
     }
 }
 
-impl Drop for SpooledInput {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        // The file may never have been created.
+        // The file may have been renamed.
         _ = fs::remove_file(&self.0);
     }
 }

@@ -9,7 +9,11 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
     match command {
         TokenCommand::Create { role, ttl, uses } => {
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-            let is_admin = role == "admin";
+            let rights = match &*role {
+                "admin" => "can deploy code and operate the cluster",
+                "backup" => "can take backups, which contain the cluster's private key",
+                _ => "admits clients only",
+            };
             let request = request::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
             let made: NewToken = client.call(request).await?;
             if as_json {
@@ -25,7 +29,6 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
                     "warning: remote clients cannot use this token, because --uses counts only hosts that join",
                 );
             } else if is_client {
-                let rights = if is_admin { "can deploy code and operate the cluster" } else { "admits clients only" };
                 output::note(format!(
                     "this token {rights}. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} status"
                 ));

@@ -36,6 +36,9 @@ pub fn access_of(directory: &Directory, id: TokenId) -> Result<Access, String> {
     if token.role != Role::Client {
         return Err(format!("token {id} only lets a host join"));
     }
+    if token.is_for_backups() {
+        return Ok(Access::Backup);
+    }
     if token.uses.is_some() {
         return Err(format!(
             "token {id} has a limit on its uses, which clients cannot count. Create one without --uses"

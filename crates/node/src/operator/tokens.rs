@@ -17,6 +17,7 @@ const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenRequest {
     Admin { life: Duration },
+    Backup { life: Duration },
     Join { role: Role, life: Duration, uses: Option<u32> },
 }
 
@@ -26,10 +27,14 @@ impl TokenRequest {
         let life = ttl_ms.map_or(TOKEN_LIFE, Duration::from_millis);
         let uses = uses.map(|uses| u32::try_from(uses).unwrap_or(u32::MAX));
         let request = match role.unwrap_or("voter") {
-            "admin" if uses.is_some() => {
-                return Err(Refusal::new(Reason::Protocol, "an admin token cannot have a limit on its uses"));
+            "admin" | "backup" if uses.is_some() => {
+                return Err(Refusal::new(
+                    Reason::Protocol,
+                    "a backup token or an admin token cannot have a limit on its uses",
+                ));
             }
             "admin" => Self::Admin { life },
+            "backup" => Self::Backup { life },
             role => Self::Join {
                 role: role.parse::<Role>().map_err(|why| Refusal::new(Reason::Protocol, why))?,
                 life,
@@ -49,6 +54,7 @@ impl OperatorService {
         let join = self.join_address();
         let token = match request {
             TokenRequest::Admin { life } => self.convention.create_admin_token(life).await?,
+            TokenRequest::Backup { life } => self.convention.create_backup_token(life).await?,
             TokenRequest::Join { role, life, uses } => self.convention.create_token(role, life, uses).await?,
         };
         Ok(NewToken { token, join })
@@ -64,10 +70,10 @@ impl OperatorService {
     pub(crate) fn token_list(&self) -> Vec<TokenRow> {
         let entries = self.convention.tokens().into_iter().map(|token| TokenRow {
             id: token.id.to_string(),
-            role: token.role.word().to_owned(),
-            admin: token.admin,
+            role: if token.is_for_backups() { "backup" } else { token.role.word() }.to_owned(),
+            admin: token.admin && !token.is_for_backups(),
             expires: token.expires,
-            uses_left: token.uses,
+            uses_left: token.uses.filter(|_| !token.is_for_backups()),
         });
         entries.collect()
     }
