@@ -112,3 +112,21 @@ fn a_sibling_that_cannot_start_does_not_hold_the_others_back() {
     assert_eq!(holders(h1, 3), listening(h1, 1));
     assert!(h1.odeon(&["workers"]).out.contains("another process has the lock"));
 }
+
+#[test]
+fn a_restarted_agent_kills_only_the_children_that_its_own_workers_have_left() {
+    let script = "sleep 120 & echo $! >>$ODEON_DATA/pids; setsid sleep 120 & echo $! >>$ODEON_DATA/pids";
+    let worker = format!("/bin/sh -c '{script}; exec {}'", executable("probe").display());
+    let mut hosts = [(); 2].map(|()| Convention::one(&["--worker", &worker]));
+    let mut pids = Vec::<u64>::new();
+    for agent in hosts.iter_mut().flat_map(|host| &mut host.agents) {
+        pids.extend(
+            std::fs::read_to_string(agent.data.join("pids")).expect("it exists").lines().flat_map(str::parse::<u64>),
+        );
+        agent.kill();
+    }
+    hosts[0].restart(0, &["--worker", &executable("probe").display().to_string()]);
+    let survivors = Vec::from_iter(pids.iter().copied().filter(|pid| alive(*pid)));
+    survivors.iter().copied().for_each(kill);
+    assert_eq!(survivors, pids[1..]);
+}

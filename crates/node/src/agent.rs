@@ -129,7 +129,7 @@ impl Agent {
         config.validate()?;
         let thread = RouterThread::start()?;
         let (convention, http) = join(&thread, &config).await?;
-        let spawner = Spawner::start(config.data.clone())?;
+        let spawner = Spawner::start(config.data.clone(), convention.me())?;
         let cores = available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
         Self::assemble(config, thread, convention, AgentMachine { spawner, cores, interpreters, has_files: true, http })
             .await

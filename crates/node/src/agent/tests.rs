@@ -102,7 +102,7 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
         let thread = RouterThread::start().unwrap();
         let (convention, http) = join(&thread, &config).await.unwrap();
         convention.end_incarnation(reason);
-        let spawner = Spawner::start(config.data.clone()).unwrap();
+        let spawner = Spawner::start(config.data.clone(), convention.me()).unwrap();
         let machine = AgentMachine {
             spawner,
             cores: 1,

@@ -9,6 +9,7 @@ mod causes;
 mod event;
 mod handshake;
 mod launch;
+mod leftovers;
 pub(crate) mod listeners;
 pub(crate) mod output;
 mod process;

@@ -7,10 +7,12 @@
 
 use super::{
     WorkerLaunch,
+    leftovers::{HOST_VARIABLE, kill_leftovers},
     output::Tail,
     process::{SpawnSimulated, WatchedProcess},
 };
 use command_fds::{CommandFdExt, FdMapping};
+use odeon_protocol::NodeId;
 use rustix::io::Errno;
 use rustix::process::{
     Pid, PidfdFlags, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getpid, getppid, pidfd_open,
@@ -67,12 +69,13 @@ pub(crate) enum Spawner {
 
 impl Spawner {
     /// Starts the thread. `data` is the agent's data directory, which is passed to workers in `ODEON_DATA`.
-    pub(crate) fn start(data: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(data: PathBuf, host: NodeId) -> io::Result<Self> {
         let (jobs, queue) = mpsc::sync_channel::<Job>(1024);
         thread::Builder::new().name("odeon-spawner".to_owned()).spawn(move || {
+            kill_leftovers(host);
             for job in queue {
                 // If the receiver is gone, the agent is stopping, and the process exits when its socket closes.
-                let _ = job.reply.send(spawn(&job.launch, &data));
+                let _ = job.reply.send(spawn(&job.launch, &data, host));
             }
         })?;
         Ok(Self::Thread(jobs))
@@ -118,7 +121,7 @@ fn explain_missing(call: &str, error: Errno) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
-fn spawn(launch: &WorkerLaunch, data: &Path) -> io::Result<SpawnedProcess> {
+fn spawn(launch: &WorkerLaunch, data: &Path, host: NodeId) -> io::Result<SpawnedProcess> {
     let (socket, theirs) = UnixStream::pair()?;
     let (output, writer) = io::pipe()?;
     let parent = getpid();
@@ -134,6 +137,7 @@ fn spawn(launch: &WorkerLaunch, data: &Path) -> io::Result<SpawnedProcess> {
     command
         .env("ODEON_WORKER_FD", "3")
         .env("ODEON_DATA", data)
+        .env(HOST_VARIABLE, host.to_string())
         .env_remove("ODEON_TOKEN")
         .env_remove("ODEON_STATE")
         .env_remove("NOTIFY_SOCKET")
