@@ -52,6 +52,9 @@ fn cells(line: &str) -> Vec<String> {
 }
 
 fn decade(age: &str) -> String {
+    if !age.bytes().all(|byte| byte.is_ascii_digit()) {
+        return age.to_owned();
+    }
     let tens = &age[..age.len().saturating_sub(1)];
     format!("{tens}0-{tens}9")
 }

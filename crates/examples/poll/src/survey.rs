@@ -13,10 +13,11 @@ pub const QUESTIONS: [&str; 6] = ["vote", "PID", "TVnews", "selfLR", "ClinLR", "
 /// The columns that describe the respondent.
 pub const DEMOGRAPHICS: [&str; 4] = ["age", "educ", "income", "popul"];
 
-/// Normalizes a file that a spreadsheet or a script has saved to the study's own format, with commas between the values.
+/// Normalizes a file that a spreadsheet or a script has saved to the study's own format, with commas between the values. An empty
+/// demographic becomes `unknown`.
 ///
 /// # Errors
-/// Fails if the file cannot be parsed, lacks one of the study's columns, has no respondents, or has a missing value. It also
+/// Fails if the file cannot be parsed, lacks one of the study's columns, has no respondents, or lacks an answer. It also
 /// fails for a row without any number, such as a row of units under the header.
 pub fn plain(file: &str) -> Result<String, csv::Error> {
     let (file, skipped) = from_the_columns(file.trim_start_matches('\u{feff}'));
@@ -40,9 +41,10 @@ pub fn plain(file: &str) -> Result<String, csv::Error> {
             continue;
         }
         let line = skipped + row.position().map_or(0, |at| line_of(file, at.byte()));
-        let cells = places.iter().map(|place| match row.get(*place).unwrap_or_default() {
-            "" => Err(wrong(format!("line {line} has no value for {}", &columns[*place]))),
-            value => Ok(integer(value).unwrap_or_else(|| value.to_owned())),
+        let cells = places.iter().enumerate().map(|(index, place)| match row.get(*place) {
+            Some("") if index >= QUESTIONS.len() => Ok("unknown".to_owned()),
+            Some("") | None => Err(wrong(format!("line {line} has no value for {}", &columns[*place]))),
+            Some(value) => Ok(integer(value).unwrap_or_else(|| value.to_owned())),
         });
         let cells = cells.collect::<Result<Vec<_>, _>>()?;
         if !cells.iter().any(|cell| cell.parse::<f64>().is_ok()) {
@@ -196,6 +198,15 @@ mod tests {
         assert!(crate::expected(&file, 6)["vote"].by["educ"].contains_key("school, 9 years"));
         let units = read("code,code,days,1-7,1-7,1-7,years,level,band,thousands").unwrap_err();
         assert!(units.to_string().starts_with("line 2 has no number"), "{units}");
+    }
+
+    #[test]
+    fn an_empty_demographic_counts_as_unknown() {
+        let file = plain("vote,PID,TVnews,selfLR,ClinLR,DoleLR,age,educ,income,popul\n1,6,7,7,1,6,,,,\n").unwrap();
+        for column in DEMOGRAPHICS {
+            assert_eq!(responses(file.as_bytes(), 6).unwrap()[0].respondent[column], "unknown");
+            assert_eq!(crate::expected(&file, 6)["vote"].by[column]["unknown"]["1"], 1);
+        }
     }
 
     #[test]
