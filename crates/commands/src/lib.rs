@@ -12,6 +12,7 @@ mod output;
 mod python;
 mod signals;
 mod systemd;
+mod toml_errors;
 
 use args::{Cli, Command, StateCommand};
 use clap::FromArgMatches;

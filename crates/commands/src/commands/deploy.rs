@@ -203,13 +203,8 @@ impl DeclaredWorker {
 pub(crate) async fn apply(system: &System, file: &Path, how: &RolloutArgs, as_json: bool) -> CommandOutcome {
     let wrong = |why: String| CommandFailure::usage(format!("apply: {}: {why}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    let declared: BTreeMap<String, DeclaredWorker> = toml::from_str(&text).map_err(|error| {
-        wrong(format!(
-            "line {}: {}",
-            error.span().map_or(1, |span| text[..span.start].matches('\n').count() + 1),
-            error.message()
-        ))
-    })?;
+    let declared: BTreeMap<String, DeclaredWorker> =
+        toml::from_str(&text).map_err(|error| wrong(crate::toml_errors::explain(&error, &text)))?;
     if declared.is_empty() {
         return Err(wrong("the file declares no deployment. Add a `[NAME]` table with `path = \"…\"`".to_owned()));
     }

@@ -1,6 +1,6 @@
 //! Builds an [`AgentConfig`] from flags, environment variables and the configuration file.
 
-use crate::{args::AgentArgs, failure::CommandFailure, from_environment, python};
+use crate::{args::AgentArgs, failure::CommandFailure, from_environment, python, toml_errors};
 use odeon::client::state_directory;
 use odeon_node::{
     capability,
@@ -347,18 +347,14 @@ fn read_file(path: &Path) -> Result<File, CommandFailure> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| CommandFailure::usage(format!("agent: --config {}: {error}", path.display())))?;
     let text = text.trim_start_matches('\u{feff}');
-    let wrong = |line: usize, why: &str| {
-        CommandFailure::usage(format!("agent: --config {}, line {line}: {why}", path.display()))
-    };
-    let file: File = toml::from_str(text).map_err(|error| {
-        wrong(error.span().map_or(1, |span| text[..span.start].matches('\n').count() + 1), error.message())
-    })?;
+    let wrong = |why: String| CommandFailure::usage(format!("agent: --config {}, {why}", path.display()));
+    let file: File = toml::from_str(text).map_err(|error| wrong(toml_errors::explain(&error, text)))?;
     if let Some(key) = &file.capability.misplaced {
         let is_there =
             |(_, line): &(usize, &str)| line.trim_start().trim_start_matches(['"', '\'']).starts_with(&**key);
         // The key is below its section header, so use its last occurrence.
         let line = text.lines().enumerate().filter(is_there).last().map_or(1, |(number, _)| number + 1);
-        return Err(wrong(line, &format!("{key:?} is not a capability. Put settings above the first [section]")));
+        return Err(wrong(format!("line {line}: {key:?} is not a capability. Put settings above the first [section]")));
     }
     Ok(file)
 }
