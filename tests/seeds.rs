@@ -81,11 +81,13 @@ fn seeds_explain_each_mistake_and_form_one_cluster_once_it_is_corrected() {
 #[test]
 fn a_members_secret_admits_only_members_until_the_secret_is_replaced() {
     let site = Site::new();
-    let _seeds = site.form();
+    let seeds = site.form();
     site.write_secret("member", &["member", &site.path("secret")]);
     let mut h4 = site.start("h4", "127.0.0.1:0", "member", &[]);
     h4.ready();
     assert!(h4.odeon(&["token", "create"]).err.contains("cannot create a voter token"));
+    fs::write(site.path("secret"), "junk").expect("it can be written");
+    wait_for("the problem", || seeds[0].odeon(&["status"]).out.contains("cannot use the secret file").then_some(()));
     site.write_secret("secret", &["new"]);
     let mut h5 = site.start("h5", "127.0.0.1:0", "member", &[]);
     until_it_waits_for(&h5, "it has a different secret");

@@ -65,7 +65,7 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// The first number of seeds have answered, and the second is expected.
-    #[error("only {0} of the {1} seeds are ready to form a new cluster, which needs all of them")]
+    #[error("no seed offers a cluster to join, and only {0} of the {1} seeds in --expect are ready to form one")]
     TooFew(usize, usize),
     /// The first number of seeds have answered, and the second is expected.
     #[error(

@@ -280,6 +280,12 @@ impl ConventionHandle {
         crate::health::missing::list(&self.shared)
     }
 
+    /// Returns why this host's secret file is unusable, if it is.
+    #[must_use]
+    pub fn secret_fault(&self) -> Option<String> {
+        self.shared.secret_fault.lock().clone()
+    }
+
     /// Returns the join addresses that lead to another cluster, each with that cluster.
     #[must_use]
     pub fn other_clusters(&self) -> Vec<(String, ConventionId)> {

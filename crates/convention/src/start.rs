@@ -3,7 +3,7 @@
 use crate::{
     ConventionConfig,
     error::ConventionStartError,
-    files::{kept_in, secret_in},
+    files::kept_in,
     finish_recovery,
     handle::ConventionHandle,
     identity::{Belonging, DataDir},
@@ -99,10 +99,6 @@ pub async fn start(
     let endpoint = Endpoint::on(socket, identity, settings).map_err(|error| other(&error))?;
     if known {
         check_join_addresses(config, &endpoint).await?;
-    }
-    // A member does not need the secret for itself, so it starts anyway.
-    if let Some(Err(error)) = config.secret_file.as_deref().map(secret_in) {
-        tracing::error!("{error}. No host can join through this one with the secret");
     }
     let runtimes = [runtime::Handle::current(), large];
     let medium = Medium::File(data.directory_file());
@@ -360,6 +356,7 @@ pub(super) async fn build(
         seen: GossipView::new(me, boot),
         missing: MissingLinks::default(),
         other_clusters: Mutex::default(),
+        secret_fault: Mutex::default(),
         leading: Leading::default(),
         lease: watch::Sender::new(Lease::default()),
         over: watch::Sender::new(None),

@@ -12,7 +12,7 @@ use crate::{
         token_out,
     },
     raft::{compaction, group::RaftGroup},
-    seeds::other_clusters,
+    seeds,
     shared::{ConventionCore, proposals::Proposal},
     wire::{ConventionReply, Request},
 };
@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, q
     tasks.spawn(keep_up("members", &shared, reconcile_members));
     // A simulated agent has no socket to dial from.
     if shared.peers.endpoint.socket().is_some() {
-        tasks.spawn(boxed(other_clusters::watch(shared.clone(), config.join.clone())));
+        tasks.spawn(boxed(seeds::checks::watch(shared.clone(), config.clone())));
     }
     if let Some(group) = shared.group.clone() {
         tasks.spawn(boxed(compaction::run(group.clone())));

@@ -86,11 +86,18 @@ pub fn schema_change(text: &str) -> Problem {
     Problem::new(ProblemKind::SchemaChange, text, text, "If that is not intended, start the previous build again")
 }
 
+/// Describes a secret file that has become unusable.
+#[must_use]
+pub fn unusable_secret(host: &str, why: &str) -> Problem {
+    let remedy =
+        "Copy the file from another host. Until then, this host admits no others, and could not replace lost data";
+    Problem::new(ProblemKind::SecretFile, host, format!("host {host} {why}"), remedy)
+}
+
 /// Describes the failure of a host's last scheduled backup.
 #[must_use]
 pub fn failed_backup(host: &str, why: &str) -> Problem {
-    let remedy = "Remove the cause. The folder needs room for one backup more than --backup-keep. The agent retries within a \
-                  minute, and keeps the earlier backups";
+    let remedy = "Remove the cause. The agent retries within a minute, and keeps the earlier backups";
     Problem::new(ProblemKind::BackupFailed, host, format!("the scheduled backup on {host} has failed: {why}"), remedy)
 }
 

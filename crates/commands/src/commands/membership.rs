@@ -26,7 +26,7 @@ pub(crate) async fn evict(
     let (evicted, done) = client
         .operation(request::Evict { host: host.to_owned(), force, discard_unsaved }, &format!("evict {host}"))
         .await?;
-    let tokens = "it can still join as a new host if it has a valid join token. See `odeon token list`";
+    let tokens = "it can still join as a new host if it has the secret or a valid join token. See `odeon token list`";
     print_done(
         &done,
         as_json,

@@ -85,7 +85,7 @@ fn explain(data: &Path, kept: &SurvivingData) {
         "Any names, hosts and tokens that only the lost voters had logged will be lost.\n\
          This host's whole log is kept, including entries that no quorum may have had. Epochs jump by more than 2^32,\n\
          so no lost grant is repeated. The other voters and the standbys are evicted. Remove their data directories,\n\
-         and let them join again with a token.",
+         and let them join again with a token or the secret.",
     );
     if let Some(consequence) = consequence_for_states(kept) {
         output::line(consequence);

@@ -7,11 +7,11 @@
 //! |---|---|
 //! | `newcomer` | surveys the seeds until this host has joined or may form the cluster |
 //! | `desk` | answers other hosts, before and after this host has joined |
-//! | `other_clusters` | notices another cluster at a join address |
+//! | `checks` | notices another cluster at a join address, and an unusable secret file |
 
+pub(crate) mod checks;
 pub(crate) mod desk;
 pub(crate) mod newcomer;
-pub(crate) mod other_clusters;
 
 use odeon_cluster::forming::Seed;
 use odeon_protocol::{ConventionId, NodeId, limits::SEEDS_MAX};

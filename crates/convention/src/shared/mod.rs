@@ -63,6 +63,8 @@ pub(crate) struct ConventionCore {
     pub(crate) missing: MissingLinks,
     /// The join addresses that lead to another cluster.
     pub(crate) other_clusters: Mutex<Vec<(String, ConventionId)>>,
+    /// Why the secret file was unusable at the last check.
+    pub(crate) secret_fault: Mutex<Option<String>>,
     pub(crate) leading: Leading,
     pub(crate) lease: watch::Sender<Lease>,
     pub(crate) over: watch::Sender<Option<BootEnd>>,

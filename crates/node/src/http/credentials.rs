@@ -67,10 +67,11 @@ impl<T, const N: usize> Reloaded<T, N> {
         self.value.read()
     }
 
-    fn reload(&self) {
+    /// Returns whether a file has changed.
+    fn reload(&self) -> bool {
         let contents = self.sources.each_ref().map(|source| source.read().ok());
         if std::mem::replace(&mut *self.seen.lock(), contents.clone()) == contents {
-            return;
+            return false;
         }
         match (self.load)(&self.sources) {
             Ok(value) => {
@@ -79,6 +80,7 @@ impl<T, const N: usize> Reloaded<T, N> {
             }
             Err(why) => error!("{why}. The previous contents stay in use"),
         }
+        true
     }
 }
 
@@ -99,11 +101,21 @@ impl Credentials {
                 load_tls,
             )
         });
-        Ok(Self {
+        let credentials = Self {
             token: token("--http-token-file", &config.http_token_file)?,
             read_token: token("--http-read-token-file", &config.http_read_token_file)?,
             tls: tls.transpose()?,
-        })
+        };
+        credentials.check_tokens_differ().map(|()| credentials)
+    }
+
+    fn check_tokens_differ(&self) -> Result<(), CredentialError> {
+        match self.token.as_ref().zip(self.read_token.as_ref()) {
+            Some((full, read)) if *full.get() == *read.get() => {
+                Err(read.sources[0].error("it has the same token as --http-token-file. Replace one of them"))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) const fn has_files(&self) -> bool {
@@ -112,8 +124,13 @@ impl Credentials {
 
     /// Applies the files that have changed. It blocks on the disk.
     pub(super) fn reload(&self) {
-        self.token.iter().chain(&self.read_token).for_each(Reloaded::reload);
-        self.tls.iter().for_each(Reloaded::reload);
+        let changed = self.token.iter().chain(&self.read_token).filter(|token| token.reload()).count();
+        if changed > 0
+            && let Err(why) = self.check_tokens_differ()
+        {
+            error!("{why}. Until then, it only reads");
+        }
+        self.tls.iter().for_each(|tls| _ = tls.reload());
     }
 }
 
@@ -151,6 +168,15 @@ fn load_tls([cert, key]: &[Source; 2]) -> Result<TlsAcceptor, CredentialError> {
 mod tests {
     use super::*;
     use std::fs;
+
+    #[test]
+    fn the_two_tokens_must_differ() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut config = AgentConfig::new("h1", folder.path());
+        config.http_token_file = Some(folder.path().join("token"));
+        config.http_read_token_file = config.http_token_file.clone();
+        assert!(Credentials::open(&config).is_err_and(|error| error.to_string().contains("the same token")));
+    }
 
     #[test]
     fn a_token_is_created_once_and_replaced_only_by_a_valid_one() {

@@ -136,7 +136,9 @@ impl<R: Read> ArchiveReader<R> {
             return Ok((reader.read_format_1()?, reader));
         }
         if head != HEAD {
-            return Err(not_one(if head.starts_with(HEAD_PREFIX) {
+            return Err(not_one(if head.is_empty() {
+                "it is empty"
+            } else if head.starts_with(HEAD_PREFIX) {
                 "it uses another version of the backup format"
             } else {
                 "it is not an Odeon backup"

@@ -37,7 +37,7 @@ pub enum RestoreError {
     Denied(#[from] Denied),
     /// The cluster is still running. A host responds that was a voter when the backup was taken, or that has been recovered since.
     #[error(
-        "the cluster is still running (reached {}), and the restored cluster would replace it. If a majority of the \
+        "a host of the cluster is still running (reached {}), and a restore would replace its cluster. If a majority of the \
          voters is up, nothing needs to be restored. If the majority is permanently lost, `odeon recover` on a \
          surviving voter preserves more data. Use `--force` to restore anyway",
         .0.join(", ")

@@ -66,6 +66,8 @@ pub enum ProblemKind {
     Replica,
     /// A data directory is almost full.
     DiskFull,
+    /// A host cannot read the cluster's secret.
+    SecretFile,
     /// A scheduled backup has failed.
     BackupFailed,
     /// A voter's writes are slow.

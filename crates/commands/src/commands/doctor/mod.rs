@@ -139,7 +139,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::LargeState => "large state",
         ProblemKind::StateField => "state field",
         ProblemKind::SchemaChange => "schema change",
-        ProblemKind::OtherCluster => "cluster",
+        ProblemKind::OtherCluster | ProblemKind::SecretFile => "cluster",
         ProblemKind::BackupFailed => "backup",
         ProblemKind::Other => "problem",
     }

@@ -1,8 +1,10 @@
-//! Keeps checking whether a join address leads to another cluster, for example because two hosts had `--bootstrap`.
+//! Keeps checking whether a join address leads to another cluster, for example because two hosts had `--bootstrap`. It also checks
+//! the secret file, whose loss would otherwise be noticed only when a host has to be replaced.
 
 use super::resolve;
-use crate::shared::ConventionCore;
+use crate::{ConventionConfig, files::secret_in, shared::ConventionCore};
 use odeon_protocol::{Backoff, ConventionId, NodeId};
+use odeon_sys::task::run_blocking;
 use odeon_transport::quic::DialError;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -11,12 +13,17 @@ const INTERVAL_FIRST: Duration = Duration::from_secs(2);
 const INTERVAL_MAX: Duration = Duration::from_secs(20);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) async fn watch(shared: Arc<ConventionCore>, join_addresses: Vec<String>) {
+pub(crate) async fn watch(shared: Arc<ConventionCore>, config: ConventionConfig) {
     let mut backoff = Backoff::new(INTERVAL_FIRST, INTERVAL_MAX);
     loop {
+        if let Some(file) = config.secret_file.clone() {
+            let fault = run_blocking(move || secret_in(&file).err()).await.flatten().map(|error| error.to_string());
+            let known = std::mem::replace(&mut *shared.secret_fault.lock(), fault.clone());
+            fault.filter(|_| known.is_none()).inspect(|why| tracing::error!("{why}"));
+        }
         sleep(backoff.next_delay()).await;
         let mut found = Vec::new();
-        for address in &join_addresses {
+        for address in &config.join {
             found.extend(other_cluster_at(&shared, address).await.map(|cluster| (address.clone(), cluster)));
         }
         let known = std::mem::replace(&mut *shared.other_clusters.lock(), found.clone());
