@@ -267,33 +267,29 @@ async fn a_failed_creation_explains_why_no_host_is_suitable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn names_leave_a_host_that_forwards_nothing() {
     let hosts = hosts(3).await;
-    let mut workers = Vec::new();
-    for host in &hosts {
-        workers.push(Process::worker(&host.agent, &[("t.named", Policy::default())]).await);
+    let types = [("t.named", Policy::default())];
+    let mut workers = vec![Process::worker(&hosts[2].agent, &types).await];
+    hosts[0].sees_hosts_with_type("t.named", 1).await;
+    let (client, name) = (Process::client(&hosts[0].agent).await, "n");
+    let held = place_of(&create(&client, spec("t.named", Some(name))).await.unwrap());
+    // These workers cannot pause. If they had names, a late renewal of their hosts' leases would end them permanently.
+    for host in &hosts[..2] {
+        workers.push(Process::worker(&host.agent, &types).await);
     }
     hosts[0].sees_hosts_with_type("t.named", 3).await;
-    let client = Process::client(&hosts[0].agent).await;
-    let mut names = (0..).map(|number| format!("n{number}"));
-    let (name, held) = loop {
-        let name = names.next().unwrap();
-        let placed = create(&client, spec("t.named", Some(&name))).await.unwrap();
-        if placed.host == "h3" {
-            break (name, place_of(&placed));
-        }
-    };
     let router = hosts[2].agent.connect().runtime().expect("a link inside the process").clone();
     let (goes_on, stands_still) = std::sync::mpsc::channel::<()>();
     // `recv` fails once the sender is dropped.
     router.spawn(async move { _ = stands_still.recv() });
     let begun = Instant::now();
     until("the name to live elsewhere", || {
-        let holder = hosts[0].agent.convention().directory(|all| all.name(&name).and_then(|record| record.holder));
+        let holder = hosts[0].agent.convention().directory(|all| all.name(name).and_then(|record| record.holder));
         holder.is_some_and(|holder| holder.node != held.node).then_some(())
     })
     .await;
     assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
     drop(goes_on);
-    client.send(&client.named(Kind::Ask, &name, false, 7));
+    client.send(&client.named(Kind::Ask, name, false, 7));
     let answer = client.back(7).await;
     assert_eq!(answer.header.kind, Kind::Reply, "{:?}", answer.reason());
 }
