@@ -41,7 +41,7 @@ pub use follow::{Feed, Gap};
 pub use history::{History, Lineage};
 pub use odeon_protocol::directory::*;
 pub use parts::{DirectoryPart, Draft};
-pub use recovery::{DirectoryRecovery, RECOVERY_RAISES};
+pub use recovery::DirectoryRecovery;
 
 use imbl::{OrdMap, OrdSet};
 use members::MemberStart;

@@ -8,9 +8,11 @@ use super::{Denied, Directory, Joiner, Member, NameRecord, NameState, Role, Stan
 use odeon_protocol::{NodeId, level::REPLICAS_LEVEL};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// The minimum by which a recovery raises epochs, versions, terms and lease generations. It is more than a group ever issues.
-pub const RECOVERY_RAISES: u64 = 1 << 32;
-/// The additional increase for each millisecond since the previous recovery. It is more than a group issues in a millisecond. The numbers
+/// The increase that does not rely on a clock. It is more than a group ever issues.
+const RECOVERY_RAISES: u64 = 1 << 32;
+/// If less time seems to have passed since the previous recovery, one of the clocks was wrong, because a recovery takes longer.
+const INTERVAL_MIN_MS: u64 = 1000;
+/// The increase for each millisecond since the previous recovery. It is more than a group issues in a millisecond. The numbers
 /// stay below 2^53, which JSON represents exactly, until 2039.
 const A_MILLISECOND: u64 = 1 << 12;
 
@@ -33,7 +35,9 @@ impl DirectoryRecovery {
     #[must_use]
     pub fn raise(&self, number: u64) -> u64 {
         let since = self.number.saturating_sub(self.before);
-        number.saturating_add(RECOVERY_RAISES).saturating_add(since.saturating_mul(A_MILLISECOND))
+        // A fixed increase at every recovery would accumulate, and a restored backup from before those recoveries would fall behind.
+        let fixed = if self.before == 0 || since < INTERVAL_MIN_MS { RECOVERY_RAISES } else { 0 };
+        number.saturating_add(fixed).saturating_add(since.saturating_mul(A_MILLISECOND))
     }
 }
 
@@ -176,6 +180,26 @@ mod tests {
         assert!(second.member(node(1)).unwrap().generation > generation);
         assert!(second.names().all(|record| record.epoch > first.epoch()));
         assert!(second.epoch() < 1 << 53, "JSON carries it exactly");
+    }
+
+    #[test]
+    fn a_copy_from_any_generation_restarts_above_all_later_generations() {
+        for choices in 0..720 {
+            // Each entry has the number of a recovery, and a counter in a backup from just after it.
+            let (mut backups, mut highest, mut choices) = (vec![(0, 5)], 1000, choices);
+            for step in 1..=6 {
+                let ((before, counter), number) = (backups[choices % step], 1_800_000_000_000 + 3000 * step as u64);
+                let raised = DirectoryRecovery { number, before, ..recovery(1, []) }.raise(counter);
+                assert!(raised > highest, "{raised} after {highest}, with {backups:?}");
+                backups.push((number, raised));
+                (highest, choices) = (raised + 1_000_000, choices / step);
+            }
+        }
+    }
+
+    #[test]
+    fn a_clock_that_has_gone_back_does_not_reduce_the_increase() {
+        assert!(DirectoryRecovery { number: 5001, before: 5000, ..recovery(1, []) }.raise(0) > RECOVERY_RAISES);
     }
 
     #[test]

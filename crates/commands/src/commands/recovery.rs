@@ -83,7 +83,7 @@ fn explain(data: &Path, kept: &SurvivingData) {
     rows.iter().for_each(|(what, text)| output::line(format!("  {what:<12}{text}")));
     output::line(
         "Any names, hosts and tokens that only the lost voters had logged will be lost.\n\
-         This host's whole log is kept, including entries that no quorum may have had. Epochs jump by more than 2^32,\n\
+         This host's whole log is kept, including entries that no quorum may have had. Epochs jump ahead,\n\
          so no lost grant is repeated. The other voters and the standbys are evicted. Remove their data directories,\n\
          and let them join again with a token or the secret.",
     );

@@ -361,7 +361,7 @@ fn read_log(log: &Medium) -> Result<VoterFile, RecoverError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_cluster::directory::{Command, Convention, Directory, RECOVERY_RAISES, Role, Secret};
+    use odeon_cluster::directory::{Command, Convention, Directory, Role, Secret};
     use odeon_protocol::{Boot, ConventionId};
     use tempfile::TempDir;
 
@@ -420,8 +420,8 @@ mod tests {
             let kept = VoterFile::read(&HostFiles::of(dir.path()).log).unwrap();
             assert_eq!((kept.recovery, kept.directory.epoch()), (done.recovery, done.epoch));
             let (recovery, term, epoch) = last;
-            assert!(kept.recovery > recovery && kept.term >= term + RECOVERY_RAISES, "{} after {term}", kept.term);
-            assert!(done.epoch >= epoch + RECOVERY_RAISES, "{} after {epoch}", done.epoch);
+            assert!(kept.recovery > recovery && kept.term >= term + 4_000_000, "{} after {term}", kept.term);
+            assert!(done.epoch >= epoch + 4_000_000, "{} after {epoch}", done.epoch);
             last = (kept.recovery, kept.term, done.epoch);
         }
         let belonging = DataDir::open_stopped(dir.path()).unwrap().belonging().unwrap();
