@@ -101,6 +101,7 @@ pub fn advice(store: &StoreStatus) -> Option<String> {
     );
     Some(match store.replicas.iter().all(|replica| replica.up) {
         true => format!("Too many replicas have lost data. Put their files back, restore a backup, or {adopt}"),
+        false if best.is_none() => format!("Start the hosts that are down. If they are permanently lost, {adopt}"),
         false => {
             format!(
                 "Start the hosts that are down. If they are permanently lost, {adopt}. If they were a majority of the \

@@ -162,7 +162,7 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
     let uses_database = matches!(done.states, RestoredStates::Database(_) | RestoredStates::DatabaseUntouched(_));
     let state = if uses_database { " --state URL" } else { "" };
     output::line(format!(
-        "now start the agent: odeon agent --name {} --data {}{state}",
+        "now start the agent, adding its usual flags such as --worker and --secret-file: odeon agent --name {} --data {}{state}",
         request.name,
         request.data.display()
     ));

@@ -226,6 +226,10 @@ impl Survivor {
         let damaged = |why: String| DataDirError::Damaged { path: path.to_owned(), why };
         let key = NodeKey::from_pem(&data.key()).map_err(|error| damaged(error.to_string()))?;
         let kept = read_log(&files.log)?;
+        if let Some(written) = written {
+            // Operators look at several survivors before they choose one. A failure only affects the time that they see next.
+            _ = fs::File::open(data.directory_file()).and_then(|file| file.set_modified(written));
+        }
         if !kept.members.contains(&key.node()) || kept.directory.convention().is_none() {
             return Err(no_voter());
         }
@@ -426,6 +430,15 @@ mod tests {
         }
         let belonging = DataDir::open_stopped(dir.path()).unwrap().belonging().unwrap();
         assert_eq!((belonging.raft, belonging.peers), (true, Vec::new()));
+    }
+
+    #[test]
+    fn looking_at_a_survivor_keeps_the_time_of_its_last_write() {
+        let (dir, time) = (voter(), SystemTime::UNIX_EPOCH + Duration::from_secs(1000));
+        fs::File::open(dir.path().join("directory.redb")).unwrap().set_modified(time).unwrap();
+        for _ in 0..2 {
+            assert_eq!(Survivor::read(dir.path(), false, None).unwrap().kept().written, Some(time));
+        }
     }
 
     #[test]
