@@ -137,3 +137,36 @@ fn a_second_cluster_at_a_join_address_is_a_problem_while_it_exists() {
     until_it_waits_for(&waiting, "no readable --secret-file");
     wait_for("the problem to end", || (!is_reported()).then_some(()));
 }
+
+#[test]
+fn a_second_machine_with_the_name_of_a_member_replaces_it_only_after_an_eviction() {
+    let (site, elsewhere) = (Site::new(), Site::new());
+    let [h1, h2, mut h3] = site.form();
+    let elsewhere = Site { addresses: site.addresses.clone(), ..elsewhere };
+    let start_twin = || elsewhere.start("h3", "127.0.0.2:0", &site.path("secret"), &[]);
+    until_it_waits_for(&start_twin(), "another machine has been running under the name h3");
+    raise(&h1, "a", 7);
+    until_replicated(&h1, 3);
+    h3.kill();
+    let is_dead = || [&h1, &h2].iter().any(|agent| agent.log().contains("host declared dead"));
+    wait_within(Duration::from_secs(90), "the host to be declared dead", || is_dead().then_some(()));
+    let mut twin = start_twin();
+    until_it_waits_for(&twin, "another machine has been running under the name h3");
+    wait_for("the eviction", || (h1.odeon(&["evict", "h3"]).code == 0).then_some(()));
+    twin.ready();
+}
+
+#[test]
+fn seeds_that_have_all_lost_their_data_learn_of_the_old_cluster_from_a_survivor() {
+    let site = Site::new();
+    let mut seeds = site.form();
+    site.write_secret("member", &["member", &site.path("secret")]);
+    let mut h4 = site.start("h4", "127.0.0.1:0", "member", &[]);
+    h4.ready();
+    seeds.iter_mut().for_each(wipe);
+    let seeds = site.form();
+    for agent in [&h4, &seeds[0]] {
+        let is_reported = || agent.json(&["status"])["problems"][0]["kind"] == "other_cluster";
+        wait_within(Duration::from_secs(60), "the problem", || is_reported().then_some(()));
+    }
+}

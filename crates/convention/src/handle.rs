@@ -280,16 +280,10 @@ impl ConventionHandle {
         crate::health::missing::list(&self.shared)
     }
 
-    /// Returns why this host's secret file is unusable, if it is.
+    /// Returns the problems with this host's secret file, and the other clusters that it has met.
     #[must_use]
-    pub fn secret_fault(&self) -> Option<String> {
-        self.shared.secret_fault.lock().clone()
-    }
-
-    /// Returns the join addresses that lead to another cluster, each with that cluster.
-    #[must_use]
-    pub fn other_clusters(&self) -> Vec<(String, ConventionId)> {
-        self.shared.other_clusters.lock().clone()
+    pub fn seed_problems(&self) -> Vec<odeon_protocol::api::Problem> {
+        self.shared.seed_checks.problems(self.name(), odeon_sys::clock::now())
     }
 
     /// Returns a summary of the cluster for operators.

@@ -52,6 +52,20 @@ pub fn of_other_cluster(address: &str, cluster: ConventionId) -> Problem {
     Problem::new(ProblemKind::OtherCluster, address, cause, remedy)
 }
 
+/// Describes a host that has this cluster's secret and seeds, but belongs to another cluster.
+#[must_use]
+pub fn of_visitor(host: &str, cluster: ConventionId) -> Problem {
+    let cause = format!(
+        "host {host} has the same secret and seeds, but belongs to the cluster {cluster}. If all seeds have lost their data, this \
+         is a new cluster without the earlier states"
+    );
+    let remedy = format!(
+        "To continue with the earlier states, stop the seeds, and see `odeon recover` or `odeon restore`. To keep this cluster, \
+         empty the data directory of {host}"
+    );
+    Problem::new(ProblemKind::OtherCluster, host, cause, remedy)
+}
+
 /// Returns the problems of the membership, as the host `observer` sees it.
 #[must_use]
 pub fn of_membership(observer: &str, has_leader: bool, hosts: &[HostRow], links: &[MissingLink]) -> Vec<Problem> {

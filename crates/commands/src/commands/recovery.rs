@@ -46,7 +46,11 @@ pub(crate) async fn recover(data: Option<PathBuf>, yes: bool, force: bool, as_js
     }
     output::line(format!("recovered: {} is the only voter now, and epochs continue from {}", kept.host, done.epoch));
     output::line(format!("the previous log is in {}. Remove it when you no longer need it", done.before.display()));
-    output::line(format!("now start the agent as before, with all its other flags: odeon agent --name {} --data {}", kept.host, data.display()));
+    output::line(format!(
+        "now start the agent as before, with all its other flags: odeon agent --name {} --data {}",
+        kept.host,
+        data.display()
+    ));
     Ok(())
 }
 

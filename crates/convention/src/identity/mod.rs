@@ -198,6 +198,9 @@ struct IdentityRecord {
     /// The seeds with which this host is forming a cluster. It is removed when all of them have joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     promise: Option<Promise>,
+    /// A member that was running under this host's name while this host tried to join.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namesake: Option<NodeId>,
 }
 
 /// An open data directory. Dropping it releases the lock.
@@ -255,6 +258,7 @@ impl DataDir {
                 left: None,
                 forks: Vec::new(),
                 promise: None,
+                namesake: None,
             },
         };
         let had_raft = record.belonging.as_ref().is_some_and(|belonging| belonging.raft);
@@ -298,6 +302,7 @@ impl DataDir {
             left: None,
             forks: Vec::new(),
             promise: None,
+            namesake: None,
         };
         write(path, &record)?;
         Ok(Self::of(path, record, lock))
@@ -417,7 +422,16 @@ impl DataDir {
     }
 
     pub(crate) fn set_promise(&self, promise: Option<Promise>) -> Result<(), DataDirError> {
-        self.change(|record| record.promise = promise)
+        if self.promise() == promise { Ok(()) } else { self.change(|record| record.promise = promise) }
+    }
+
+    /// Returns the member that this host must not replace, although it has the same name.
+    pub(crate) fn namesake(&self) -> Option<NodeId> {
+        self.record.lock().namesake
+    }
+
+    pub(crate) fn set_namesake(&self, member: NodeId) -> Result<(), DataDirError> {
+        self.change(|record| record.namesake = Some(member))
     }
 
     /// Records that an incarnation of another host has stopped because the log has forked.

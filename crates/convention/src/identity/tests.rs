@@ -49,6 +49,7 @@ fn the_boot_increases_after_the_clock_moves_backwards() {
         left: None,
         forks: Vec::new(),
         promise: None,
+        namesake: None,
     };
     write(dir.path(), &record).unwrap();
     assert_eq!(open(dir.path(), "one").unwrap().boot(), Boot(far.0 + 1));

@@ -2,6 +2,7 @@
 //!
 //! Any agent accepts a join request. Only the leader verifies the proof, commits the new member to the log and signs its key.
 
+use super::replacement;
 use crate::{
     shared::ConventionCore,
     wire::{ConventionReply, Request},
@@ -111,18 +112,13 @@ async fn free_name(shared: &ConventionCore, directory: &Directory, joiner: (Toke
         };
     }
     // Try both commands on a clone first, so that no host is evicted for a joiner that would be refused.
-    let (mut tried, evict) = (directory.clone(), Command::Evict { node: *node });
-    for command in [evict.clone(), Command::Admit { token, joiner: joiner.clone(), now: unix_now() }] {
+    let mut tried = directory.clone();
+    for command in [Command::Evict { node: *node }, Command::Admit { token, joiner: joiner.clone(), now: unix_now() }] {
         if let Answer::Denied(denied) = tried.apply(&command).answer {
             return Err(denied.into());
         }
     }
-    tracing::warn!(%name, %node, "evicting a dead host because a new host is joining with its name");
-    match shared.proposals.propose(evict).await {
-        Ok(_) => Ok(()),
-        Err(crate::ProposeError::Denied(denied)) => Err(denied.into()),
-        Err(_) => Err(Refused::NoQuorum),
-    }
+    replacement::evict(shared, *node, name).await.map_err(|why| Refused::Other(why.to_string()))
 }
 
 /// Returns an address without its port.

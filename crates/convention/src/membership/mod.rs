@@ -9,5 +9,6 @@ pub mod probe;
 pub(crate) mod recovered;
 pub(crate) mod registration;
 pub(crate) mod remote;
+pub(crate) mod replacement;
 pub(crate) mod token_out;
 pub(crate) mod tokens;

@@ -1,14 +1,23 @@
 //! Answers the hosts that have proved the cluster's secret.
 
 use super::{Applicant, SeedReply, SeedRequest, resolve};
-use crate::{ProposeError, files::secret_in, membership::tokens, shared::ConventionCore};
+use crate::{
+    ProposeError,
+    files::secret_in,
+    membership::{
+        replacement::{self, NameNotFree},
+        tokens,
+    },
+    shared::ConventionCore,
+};
+use odeon_cluster::directory::Member;
 use odeon_protocol::{
     NodeId,
-    control::{Refusal, decode, encode},
+    control::{decode, encode},
     directory::Role,
 };
 use odeon_sys::{
-    clock::unix_now,
+    clock::{now, unix_now},
     task::{boxed, run_blocking},
 };
 use odeon_transport::{
@@ -22,12 +31,10 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio::{sync::watch, task::JoinSet};
 
 /// The lifetime of the tokens that applicants get. It allows for clocks that differ by a few minutes.
 const TOKEN_LIFE: Duration = Duration::from_secs(600);
-/// An eviction that takes longer continues, and the applicant asks again.
-const EVICTION_WAIT: Duration = Duration::from_secs(8);
 
 /// Why an applicant has to wait. The texts appear in the applicant's log.
 #[derive(Debug, thiserror::Error)]
@@ -48,10 +55,13 @@ enum Delay {
          contact. Otherwise give it its own --name"
     )]
     NameTaken(String),
-    #[error("the former host of this name is being evicted")]
-    Evicting,
-    #[error("the former host of this name cannot be evicted yet: {0}")]
-    Eviction(Refusal),
+    #[error(
+        "another machine has been running under the name {0} while this host existed. Give this host its own --name, or run \
+         `odeon evict {0}` to replace that machine"
+    )]
+    Duplicate(String),
+    #[error(transparent)]
+    Eviction(#[from] NameNotFree),
     #[error("it cannot reach a quorum of the voters. If most of them have lost their data, see `odeon recover`")]
     NoQuorum,
     #[error(transparent)]
@@ -104,9 +114,20 @@ impl SeedDesk {
             (Stage::Member(shared), SeedRequest::Status(_)) => {
                 Ok(SeedReply::Member(shared.upgrade().ok_or(Delay::NotServing)?.convention))
             }
+            (Stage::Newcomer(_), SeedRequest::OtherCluster { .. }) => Err(Delay::NotServing),
+            (Stage::Member(shared), SeedRequest::OtherCluster { host, cluster }) => {
+                let shared = shared.upgrade().ok_or(Delay::NotServing)?;
+                if cluster != shared.convention {
+                    shared.seed_checks.note_visitor(host, cluster, now());
+                }
+                Ok(SeedReply::Member(shared.convention))
+            }
             (Stage::Member(shared), SeedRequest::Token(applicant)) => {
                 self.check_address(&applicant).await?;
                 let shared = shared.upgrade().ok_or(Delay::NotServing)?;
+                if let Some(namesake) = running_namesake(&shared, &applicant).await {
+                    return Ok(SeedReply::Namesake(namesake));
+                }
                 tokio::select! {
                     token = self.admit(&shared, &applicant, role) => token.map(SeedReply::Token),
                     () = shared.stop.cancelled() => Err(Delay::NotServing),
@@ -120,14 +141,7 @@ impl SeedDesk {
         let Some(advertised) = applicant.advertise.as_ref().filter(|_| applicant.node != self.me) else {
             return Ok(());
         };
-        let addresses = resolve(advertised).await.unwrap_or_default();
-        let mut dials: JoinSet<_> = addresses.into_iter().map(|address| boxed(seed::node_at(address))).collect();
-        while let Some(found) = dials.join_next().await {
-            if matches!(found, Ok(Ok(node)) if node == applicant.node) {
-                return Ok(());
-            }
-        }
-        Err(Delay::Unreachable(advertised.clone()))
+        is_at(applicant.node, advertised).await.then_some(()).ok_or_else(|| Delay::Unreachable(advertised.clone()))
     }
 
     async fn admit(&self, shared: &ConventionCore, applicant: &Applicant, role: Role) -> Result<String, Delay> {
@@ -154,14 +168,36 @@ impl SeedDesk {
     }
 }
 
-/// Evicts the applicant's former self, if it is dead and `odeon evict` accepts that without `--force`.
-async fn free_name(shared: &ConventionCore, Applicant { node, name, .. }: &Applicant) -> Result<(), Delay> {
-    let holder = shared.copies.read(|directory| directory.host_named(name).cloned());
-    let Some(former) = holder.filter(|holder| holder.node != *node) else { return Ok(()) };
-    if !former.dead {
-        return Err(Delay::NameTaken(name.clone()));
+/// Returns the other member that has the applicant's name.
+fn namesake(shared: &ConventionCore, Applicant { node, name, .. }: &Applicant) -> Option<Member> {
+    shared.copies.read(|directory| directory.host_named(name).cloned()).filter(|holder| holder.node != *node)
+}
+
+/// Returns a namesake that the applicant does not know yet, and that cannot be its former self because it is running.
+async fn running_namesake(shared: &ConventionCore, applicant: &Applicant) -> Option<NodeId> {
+    let holder =
+        namesake(shared, applicant).filter(|holder| !holder.dead && applicant.namesake != Some(holder.node))?;
+    (holder.node == shared.me || is_at(holder.node, &holder.address).await).then_some(holder.node)
+}
+
+/// Evicts the applicant's former self, if it is dead.
+async fn free_name(shared: &ConventionCore, applicant: &Applicant) -> Result<(), Delay> {
+    match namesake(shared, applicant) {
+        None => Ok(()),
+        Some(holder) if applicant.namesake == Some(holder.node) => Err(Delay::Duplicate(holder.name)),
+        Some(holder) if holder.dead => Ok(replacement::evict(shared, holder.node, &holder.name).await?),
+        Some(holder) => Err(Delay::NameTaken(holder.name)),
     }
-    let service = shared.peers.service().ok_or(Delay::NotServing)?;
-    let evicted = service.evict_replaced(former.node, name).ok_or(Delay::NotServing)?;
-    timeout(EVICTION_WAIT, evicted).await.map_err(|_| Delay::Evicting)?.map_err(Delay::Eviction)
+}
+
+/// Returns whether this node answers at the address.
+async fn is_at(node: NodeId, address: &str) -> bool {
+    let addresses = resolve(address).await.unwrap_or_default();
+    let mut dials: JoinSet<_> = addresses.into_iter().map(|address| boxed(seed::node_at(address))).collect();
+    while let Some(found) = dials.join_next().await {
+        if matches!(found, Ok(Ok(found)) if found == node) {
+            return true;
+        }
+    }
+    false
 }

@@ -27,6 +27,8 @@ pub(crate) struct Applicant {
     node: NodeId,
     name: String,
     advertise: Option<String>,
+    /// The member from [`SeedReply::Namesake`], which this host must not replace.
+    namesake: Option<NodeId>,
 }
 
 /// A request to a seed. Variants may only be appended.
@@ -34,6 +36,11 @@ pub(crate) struct Applicant {
 pub(crate) enum SeedRequest {
     Status(Applicant),
     Token(Applicant),
+    /// The sender has this seed among its join addresses, but belongs to another cluster.
+    OtherCluster {
+        host: String,
+        cluster: ConventionId,
+    },
 }
 
 /// A seed's reply. Variants may only be appended.
@@ -45,6 +52,8 @@ pub(crate) enum SeedReply {
     Token(String),
     /// The explanation for the applicant's operator.
     Wait(String),
+    /// This member has the applicant's name and is running, so it is another machine.
+    Namesake(NodeId),
 }
 
 /// Resolves a name, which may stand for all seeds in both IP versions.

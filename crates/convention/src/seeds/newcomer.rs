@@ -141,7 +141,12 @@ impl Newcomer<'_> {
     }
 
     fn applicant(&self) -> Applicant {
-        Applicant { node: self.key.node(), name: self.config.name.clone(), advertise: self.config.advertise.clone() }
+        Applicant {
+            node: self.key.node(),
+            name: self.config.name.clone(),
+            advertise: self.config.advertise.clone(),
+            namesake: self.data.namesake(),
+        }
     }
 
     async fn survey(&self, secret: &ClusterSecret) -> Survey {
@@ -160,7 +165,7 @@ impl Newcomer<'_> {
                 SeedReply::Empty(seed) => survey.empty.push(seed),
                 SeedReply::Member(cluster) => drop(survey.members.insert(address, cluster)),
                 SeedReply::Wait(why) => drop(survey.notes.insert(address.to_string(), why)),
-                SeedReply::Token(_) => {}
+                SeedReply::Token(_) | SeedReply::Namesake(_) => {}
             }
         }
         survey
@@ -184,6 +189,10 @@ impl Newcomer<'_> {
                     }
                 }
                 SeedReply::Wait(why) => why,
+                SeedReply::Namesake(member) => {
+                    self.data.set_namesake(member)?;
+                    continue;
+                }
                 SeedReply::Empty(_) | SeedReply::Member(_) => continue,
             };
             if survey.notes.values().all(|known| *known != why) {

@@ -8,6 +8,7 @@ pub(crate) mod lineage;
 pub(crate) mod missing;
 pub(crate) mod proposals;
 pub(crate) mod relay;
+mod seed_checks;
 
 use crate::{
     error::BootEnd,
@@ -23,7 +24,7 @@ use odeon_cluster::directory::{Command, Role};
 use odeon_protocol::{Boot, ConventionId, NodeId, Time};
 use odeon_sys::medium::Medium;
 use odeon_transport::tls::Identity;
-use parking_lot::Mutex;
+use seed_checks::SeedChecks;
 use std::{
     collections::BTreeSet,
     net::SocketAddr,
@@ -61,10 +62,7 @@ pub(crate) struct ConventionCore {
     pub(crate) peers: Arc<PeerConnections>,
     pub(crate) seen: GossipView,
     pub(crate) missing: MissingLinks,
-    /// The join addresses that lead to another cluster.
-    pub(crate) other_clusters: Mutex<Vec<(String, ConventionId)>>,
-    /// Why the secret file was unusable at the last check.
-    pub(crate) secret_fault: Mutex<Option<String>>,
+    pub(crate) seed_checks: SeedChecks,
     pub(crate) leading: Leading,
     pub(crate) lease: watch::Sender<Lease>,
     pub(crate) over: watch::Sender<Option<BootEnd>>,
