@@ -3,6 +3,7 @@
 use crate::{
     harness::{Agent, executable, free_address, odeon, wait_for, wait_within},
     store::{raise, until_replicated, value},
+    workflows::unix_millis,
 };
 use std::{fs, time::Duration};
 use tempfile::TempDir;
@@ -150,6 +151,10 @@ fn a_second_machine_with_the_name_of_a_member_replaces_it_only_after_an_eviction
     h3.kill();
     let is_dead = || [&h1, &h2].iter().any(|agent| agent.log().contains("host declared dead"));
     wait_within(Duration::from_secs(90), "the host to be declared dead", || is_dead().then_some(()));
+    // This is the first status since the kill, but the problem is older.
+    let (asked, status) = (unix_millis(), h1.json(&["status"]));
+    let replica = status["problems"].as_array().into_iter().flatten().find(|problem| problem["kind"] == "replica");
+    assert!(replica.and_then(|problem| problem["since"].as_u64()).is_some_and(|since| since < asked), "{status}");
     let mut twin = start_twin();
     until_it_waits_for(&twin, "another machine has been running under the name h3");
     wait_for("the eviction", || (h1.odeon(&["evict", "h3"]).code == 0).then_some(()));

@@ -17,6 +17,9 @@ impl Controller {
         self.watchers.log_liveness_changes(&hosts);
         if !self.stopping {
             self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
+            if self.reporter.take_store_check() {
+                self.status(false, Box::new(drop));
+            }
         }
         self.processes.sum_messages(&self.parts.metrics);
         *self.parts.metrics.unsaved.lock() = self.processes.unsaved();

@@ -13,10 +13,19 @@ use crate::{
 };
 use odeon_cluster::{Liveness, capability::Map};
 use odeon_convention::ConventionHandle;
-use odeon_protocol::api::{DatabaseStatus, Health, HostRow, StateStore, Status, StoreStatus};
+use odeon_protocol::{
+    Time,
+    api::{DatabaseStatus, Health, HostRow, StateStore, Status, StoreStatus},
+};
 use odeon_store::StateKeeper;
 use problems::ProblemAges;
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+/// The precision of the ages of the store's problems.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Builds the reports. It remembers when each problem began, and how the cluster looked at the last tick.
 pub(super) struct Reporter {
@@ -28,6 +37,7 @@ pub(super) struct Reporter {
     metrics: Arc<Metrics>,
     event_log: EventLog,
     ages: ProblemAges,
+    store_checked: Time,
     /// The cluster as it was at the last tick, once the agent has joined it.
     view: Option<ClusterView>,
 }
@@ -65,6 +75,7 @@ impl Reporter {
             metrics: parts.metrics.clone(),
             event_log: parts.event_log.clone(),
             ages: ProblemAges::default(),
+            store_checked: odeon_sys::clock::now(),
             view: None,
         }
     }
@@ -145,6 +156,16 @@ impl Reporter {
             false => workers.or(replica).or_else(|| Some("its state replica".to_owned())),
         };
         Health { ready: waiting_for.is_none(), waiting_for, missing_links: self.convention.missing_links() }
+    }
+
+    /// Returns whether it is time to take a status that no one has asked for. That records when the store's problems begin and end.
+    pub(super) fn take_store_check(&mut self) -> bool {
+        let now = odeon_sys::clock::now();
+        let is_due = self.view.is_some() && now.since(self.store_checked) >= STORE_CHECK_INTERVAL;
+        if is_due {
+            self.store_checked = now;
+        }
+        is_due
     }
 
     /// Records the changes of the cluster since the last tick.
