@@ -234,7 +234,7 @@ impl LocalHosts {
         first.ready(READY_WAIT).await?;
         let client = first.client().await?;
         let request = request::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
-        let NewToken { token, join } = client.call(request).await?;
+        let NewToken { token, join, .. } = client.call(request).await?;
         let mut all = vec![first];
         for number in 2..=plan.hosts {
             let host = LocalHost::spawn(plan, number, root, Some((&join, &token)))?;

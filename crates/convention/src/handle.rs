@@ -286,6 +286,12 @@ impl ConventionHandle {
         self.shared.seed_checks.problems(self.name(), odeon_sys::clock::now())
     }
 
+    /// Returns whether this host's address was detected, because neither `--advertise` nor `--listen` gives one.
+    #[must_use]
+    pub fn is_address_detected(&self) -> bool {
+        self.shared.advertise.is_none() && self.listens_on().ip().is_unspecified()
+    }
+
     /// Returns a summary of the cluster for operators.
     #[must_use]
     pub fn status(&self) -> Status {

@@ -20,8 +20,9 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
                 output::json(&made);
                 return Ok(());
             }
-            let NewToken { token, join } = made;
+            let NewToken { token, join, warning } = made;
             output::line(&token);
+            warning.iter().for_each(|warning| output::note(format!("warning: {warning}")));
             // The hint goes to standard error, so that a script captures only the token.
             let is_client = token.starts_with("odeon1-client-");
             if is_client && uses.is_some() {

@@ -8,7 +8,7 @@ use odeon_protocol::{
     control::Refusal,
     directory::{Denied, Role, TokenId},
 };
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 /// The default lifetime of a token.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -49,6 +49,11 @@ impl TokenRequest {
     }
 }
 
+/// Recognizes Docker and Podman, whose default networks are behind NAT.
+fn is_in_container() -> bool {
+    ["/.dockerenv", "/run/.containerenv"].iter().any(|marker| Path::new(marker).exists())
+}
+
 impl OperatorService {
     pub(crate) async fn create_token(self, request: TokenRequest) -> Result<NewToken, Refusal> {
         let join = self.join_address();
@@ -57,7 +62,14 @@ impl OperatorService {
             TokenRequest::Backup { life } => self.convention.create_backup_token(life).await?,
             TokenRequest::Join { role, life, uses } => self.convention.create_token(role, life, uses).await?,
         };
-        Ok(NewToken { token, join })
+        let warning = (self.convention.is_address_detected() && is_in_container()).then(|| {
+            format!(
+                "this agent runs in a container without --advertise, so other machines may be unable to reach {join}. Publish \
+                 UDP port {port}, and start the agent with --advertise MACHINE_ADDRESS:{port}",
+                port = self.convention.listens_on().port()
+            )
+        });
+        Ok(NewToken { token, join, warning })
     }
 
     /// Returns the address that a joining host should connect to.

@@ -165,6 +165,9 @@ pub struct NewToken {
     pub token: String,
     /// The address through which hosts join.
     pub join: String,
+    /// Why other machines may be unable to reach that address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// One join token, without its secret.
