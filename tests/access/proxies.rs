@@ -39,6 +39,8 @@ fn https_follows_a_renewed_certificate_and_survives_a_broken_one() {
     assert!(hosts().is_some_and(|hosts| hosts.contains("h1")));
     certificate(folder.path());
     wait_for("the new certificate", hosts);
+    let (status, text) = crate::harness::http(&agent.address, "GET /healthz", "");
+    assert!(status == 400 && text.contains("only HTTPS"), "{text}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Without these limits, a thousand clients that each send half a request would use up the agent's file descriptors. The agent could then
 //! neither serve its operator nor start a worker.
 
-use super::pipeline::RequestPipeline;
+use super::{bad_query, pipeline::RequestPipeline};
 use crate::doctor::open_files;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -12,11 +12,12 @@ use odeon_sys::task::boxed;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{self, AsyncRead, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::Semaphore,
     time::{sleep, timeout},
 };
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 /// The delay after a failed `accept`, for example when there are no free file descriptors.
@@ -71,11 +72,28 @@ async fn one(stream: TcpStream, ip: IpAddr, pipeline: Arc<RequestPipeline>, stop
     let Some(tls) = pipeline.rules.credentials.tls.as_ref().map(|tls| tls.get().clone()) else {
         return serve_requests(stream, ip, pipeline, stop).await;
     };
-    match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, tls.accept(stream))).await {
+    match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, accept_tls(&tls, stream))).await {
         Some(Ok(Ok(stream))) => Box::pin(serve_requests(stream, ip, pipeline, stop)).await,
         Some(Ok(Err(error))) => tracing::debug!(%ip, %error, "the TLS handshake of an HTTP client failed"),
         Some(Err(_)) | None => {}
     }
+}
+
+async fn accept_tls(tls: &TlsAcceptor, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    // A plain request begins with its method.
+    if !first[0].is_ascii_uppercase() {
+        return tls.accept(stream).await;
+    }
+    let error = bad_query("this port serves only HTTPS. Use a URL that begins with https://".to_owned()).body();
+    let response =
+        format!("HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n{error}");
+    stream.write_all(response.as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread data would reset the connection, and the client might miss the response.
+    io::copy(&mut stream, &mut io::sink()).await?;
+    Err(io::Error::other("the client has sent plain HTTP"))
 }
 
 async fn serve_requests(
@@ -103,7 +121,7 @@ async fn serve_requests(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncReadExt;
 
     #[tokio::test]
     async fn a_connection_above_the_limit_is_served_when_another_closes() {
