@@ -22,7 +22,7 @@ fn keys_and_deletion_work_from_the_command_line_and_over_http() {
     assert_eq!([keyed(TRANSFER).code, keyed(TRANSFER).code], [0, 0]);
     let other = keyed(r#"{"to": "probe.payer/b", "amount": 6}"#);
     assert!(other.code != 0 && other.err.contains("already used"), "{other:?}");
-    for key in ["k", "k2", "k2"] {
+    for key in ["k", "\"k\"", "\"k2\"", "k2", "k2"] {
         let header = format!("Idempotency-Key: {key}\r\n");
         assert_eq!(http_with(&address, "POST /v1/ask/probe.payer/a/Transfer", &header, TRANSFER).0, 200);
     }

@@ -42,6 +42,19 @@ pub fn admit(record: &mut WorkflowRecord, key: &str, message_hash: u64, now: Uni
     if bytes < IDEMPOTENCY_BYTES_MAX { KeyAdmission::New } else { KeyAdmission::Full }
 }
 
+/// Returns the spelling under which a key from HTTP is stored. The header's standard form is `"abc"`, but many clients send `abc`.
+///
+/// The agent does not remove the quotes, because earlier releases have stored them, and a repeat after an upgrade must still match.
+#[must_use]
+pub fn stored_spelling(record: &WorkflowRecord, key: Arc<str>) -> Arc<str> {
+    let quote = |plain: &str| format!("\"{}\"", plain.replace('\\', r"\\").replace('"', r#"\""#));
+    let inner = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let plain = inner.map(|inner| inner.replace(r#"\""#, "\"").replace(r"\\", r"\"));
+    let other = plain.filter(|plain| quote(plain) == *key).unwrap_or_else(|| quote(&key));
+    let find = |key: &str| record.replies.iter().find(|reply| *reply.key == *key);
+    find(&other).filter(|_| find(&key).is_none()).map_or(key, |reply| reply.key.clone())
+}
+
 /// Records that the handler of a keyed ask begins.
 pub fn begin(record: &mut WorkflowRecord, key: Arc<str>, message_hash: u64, now: UnixMillis) {
     record.replies.push_back(StoredReply { key, message_hash, at: now, outcome: None });
@@ -108,5 +121,17 @@ mod tests {
         let mut record = WorkflowRecord::default();
         ask(&mut record, 1, STORED_REPLY_BYTES_MAX + 1, 0);
         assert!(matches!(ask(&mut record, 1, 0, 0), KeyAdmission::Repeat(Some(Err(_)))));
+    }
+
+    #[test]
+    fn a_quoted_key_and_a_plain_one_find_each_other() {
+        for spellings in [["a", r#""a""#], [r#"a\"b"#, r#""a\\\"b""#], [r#"""#, r#""\"""#]] {
+            for stored in spellings {
+                let mut record = WorkflowRecord::default();
+                begin(&mut record, stored.into(), 7, 0);
+                assert!(spellings.iter().all(|key| *stored_spelling(&record, (*key).into()) == *stored), "{stored}");
+                assert_eq!(&*stored_spelling(&record, "other".into()), "other");
+            }
+        }
     }
 }

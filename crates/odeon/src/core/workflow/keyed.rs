@@ -54,6 +54,10 @@ impl Workflow<'_> {
         message: KeyedMessage,
         (asker, origin): (ReplyHandle, MessageOrigin),
     ) -> Option<(Envelope, Job)> {
+        let key = match message {
+            KeyedMessage::Json { .. } => replies::stored_spelling(&self.state.record, key),
+            KeyedMessage::Typed(_) => key,
+        };
         let mut askers = vec![asker];
         match self.admit_keyed(&key, &message, &mut askers) {
             Ok(Some((mut envelope, slot, message_hash))) => {
