@@ -186,3 +186,22 @@ def test_json_may_omit_defaults_but_no_other_field():
     for json, why in [("{}", "missing field `text`"), ('{"text": 1}', "field `text`"), ('{"text":"","x":1}', "`x`")]:
         with pytest.raises(odeon.Decode, match=why):
             odeon.from_json(Search, json, strict=True)
+
+
+@pytest.mark.parametrize(
+    ("hint", "json"),
+    [
+        (date, '"2023-02-29"'),
+        (Decimal, '"1,50"'),
+        (timedelta, '{"secs": 86400000000000, "nanos": 0}'),
+        (datetime, '{"secs_since_epoch": 253402387200, "nanos_since_epoch": 0}'),
+    ],
+)
+def test_json_that_python_cannot_represent_is_refused_as_not_run(hint, json):
+    with pytest.raises(odeon.Decode, match="expected a") as refused:
+        odeon.from_json(hint, json)
+    assert not refused.value.may_have_run
+
+
+def test_a_decimal_in_json_may_have_the_digits_of_any_script():
+    assert odeon.from_json(Decimal, r'"\u0664.5"') == Decimal("4.5")

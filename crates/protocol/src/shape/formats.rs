@@ -28,6 +28,13 @@ impl TextFormat {
         [Self::Decimal, Self::Date].into_iter().find(|format| format.name() == name)
     }
 
+    /// Returns `false` if Python refuses the text. `Decimal` accepts the digits of all scripts.
+    #[must_use]
+    pub fn may_accept(self, text: &str) -> bool {
+        let is_foreign_digit = |one: char| self == Self::Decimal && !one.is_ascii() && one.is_numeric();
+        self.normalize(&text.replace(is_foreign_digit, "0")).is_some()
+    }
+
     /// Returns a string that is the same for all spellings of the value, or `None` if the text cannot be parsed.
     pub(super) fn normalize(self, text: &str) -> Option<String> {
         match self {

@@ -18,6 +18,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+/// The first duration that is too long for Python's `timedelta`.
+const DURATION_END: Duration = Duration::from_secs(86_400 * 1_000_000_000);
+/// The time from 1970 until the year 9999 has ended in every time zone.
+const TIME_END: Duration = Duration::from_secs(253_402_300_800 + 86_400);
+
 impl<'de> DeserializeSeed<'de> for &Type {
     type Value = Vec<u8>;
 
@@ -38,6 +43,16 @@ fn copy<'de, T: Deserialize<'de> + Serialize, D: Deserializer<'de>>(
     T::deserialize(from).map(|value| put(out, &value))
 }
 
+fn copy_if<'de, T: Deserialize<'de> + Serialize, D: Deserializer<'de>>(
+    from: D,
+    out: &mut Vec<u8>,
+    expected: &str,
+    is_valid: impl FnOnce(&T) -> bool,
+) -> Result<(), D::Error> {
+    let value = Some(T::deserialize(from)?).filter(is_valid);
+    value.map(|value| put(out, &value)).ok_or_else(|| Error::custom(format_args!("expected a {expected}")))
+}
+
 impl<'de> DeserializeSeed<'de> for Append<'_> {
     type Value = ();
 
@@ -47,6 +62,18 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
             // Parsing it would sort its keys and round its large numbers.
             Type::Plain(Plain::Json) if !from.is_human_readable() => copy::<String, _>(from, self.1),
             Type::Plain(plain) => with_plain!(plain, copy(from, self.1)),
+            // A value that Python cannot represent is the sender's mistake, so it must not look like a failed handler.
+            Type::Parsed(format) if from.is_human_readable() => {
+                copy_if(from, self.1, format.name(), |text: &String| format.may_accept(text))
+            }
+            Type::Duration if from.is_human_readable() => {
+                copy_if(from, self.1, "duration below a billion days", |duration: &Duration| *duration < DURATION_END)
+            }
+            Type::Time if from.is_human_readable() => {
+                copy_if(from, self.1, "time before the year 10000", |time: &SystemTime| {
+                    *time < SystemTime::UNIX_EPOCH + TIME_END
+                })
+            }
             Type::Parsed(_) => copy::<String, _>(from, self.1),
             Type::Reference if from.is_human_readable() => {
                 let address = String::deserialize(from)?.parse::<Address>();
