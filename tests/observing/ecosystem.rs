@@ -58,8 +58,7 @@ fn the_standard_tools_accept_the_metrics_the_rules_and_the_api() {
     let note =
         &api["paths"]["/v1/ask/probe.desk/{key}/probe.Note"]["post"]["requestBody"]["content"]["application/json"];
     assert_eq!(note["schema"]["required"], serde_json::json!(["noteText"]), "{api}");
-    let validator = std::env::var("OPENAPI_VALIDATOR").unwrap_or_else(|_| "openapi-spec-validator".to_owned());
-    accepts(&[&validator, "-"], &api.to_string());
+    accepts(&["openapi-spec-validator", "-"], &api.to_string());
 }
 
 /// Starts an OTLP receiver. Returns its URL, and a channel with each span and the host that has sent it.
@@ -123,4 +122,13 @@ fn an_ask_across_two_hosts_is_one_connected_trace() {
         parent = span["spanId"].clone();
     }
     assert!(by_parent.is_empty(), "{by_parent:?}");
+}
+
+#[test]
+#[ignore = "needs schemathesis"]
+fn generated_requests_get_the_responses_that_the_api_describes() {
+    let office = Office::start(1, &[]);
+    office.h1().ask("probe.desk/a", "Note", r#"{"noteText": "x"}"#);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/observing/schemathesis.sh");
+    accepts(&["bash", script, &format!("http://{}", office.address)], "");
 }

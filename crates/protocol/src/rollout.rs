@@ -86,6 +86,7 @@ pub enum RolloutOutcome {
 
 /// One line of the plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlanItem {
     /// Whether it keeps the rollout from proceeding.
     pub severity: Severity,
@@ -97,6 +98,7 @@ pub struct PlanItem {
 
 /// What an operator has to accept before a [`PlanItem`] may happen. The most serious one is first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PlanSeverity"))]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// The new version cannot read something. Only `--force` accepts this.

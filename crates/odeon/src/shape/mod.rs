@@ -69,6 +69,7 @@ impl ShapeWriter {
 
     /// Returns the JSON Schema of the type.
     pub(crate) fn into_json_schema(mut self) -> serde_json::Value {
+        self.insert_marks();
         let notes = std::mem::take(&mut self.notes);
         json_schema::schema(&self.into_shape().unwrap_or(Shape::Opaque(0)), &notes)
     }
@@ -90,14 +91,20 @@ impl ShapeWriter {
 
     /// Returns the shape with its marks.
     pub(crate) fn into_details(mut self, role: ValueRole) -> ValueDetails {
+        self.insert_marks();
+        ValueDetails { role, shape: self.into_described(), defaults: BTreeMap::new() }
+    }
+
+    fn insert_marks(&mut self) {
         while let Some((at, mark)) = self.marks.pop_last() {
             let mut wrapper = Self::default();
             wrapper.library(mark, |_| {});
             let later = self.defaults.split_off(&at).into_iter();
             self.defaults.extend(later.map(|(offset, default)| (offset + wrapper.bytes.len(), default)));
+            let later = self.notes.split_off(&at).into_iter();
+            self.notes.extend(later.map(|(offset, note)| (offset + wrapper.bytes.len(), note)));
             self.bytes.splice(at..at, wrapper.bytes);
         }
-        ValueDetails { role, shape: self.into_described(), defaults: BTreeMap::new() }
     }
 
     /// Marks the next type, because it does not keep every value of its shape.

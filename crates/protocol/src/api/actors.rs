@@ -7,6 +7,7 @@ use std::{borrow::Cow, fmt};
 
 /// One running actor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ActorRow {
     /// The address to which messages are sent.
@@ -52,6 +53,7 @@ impl Listed for ActorRow {
 
 /// One global name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NameRow {
     /// The name.
@@ -81,6 +83,7 @@ impl Listed for NameRow {
 
 /// One troupe.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TroupeRow {
     /// Its address.
@@ -112,6 +115,7 @@ impl Listed for TroupeRow {
 
 /// What an actor is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ActorStatus {
     /// It waits for a message.
@@ -159,6 +163,7 @@ impl ActorStatus {
 
 /// The reply to `inspect`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ActorDetail {
     /// The address to which messages are sent.
@@ -198,6 +203,7 @@ pub struct ActorDetail {
 
 /// A handler or hook that has not finished.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RunningHandler {
     /// The name of the message, or of the hook.
@@ -223,6 +229,7 @@ impl fmt::Display for RunningHandler {
 
 /// The waiting messages of one sender and one type.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct QueuedMessages {
     /// The global name or the address of the sender. It is `None` for HTTP, the command line and other code of its worker.
@@ -235,6 +242,7 @@ pub struct QueuedMessages {
 
 /// A timer of an actor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ActorTimer {
     /// The name of the message that it sends.
@@ -247,6 +255,7 @@ pub struct ActorTimer {
 
 /// A handler that returned an error or panicked.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct HandlerFailure {
     /// When it happened, in milliseconds since 1970.

@@ -7,6 +7,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 /// The reply to `status`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Status {
     /// The id of the convention (cluster).
@@ -45,6 +46,7 @@ pub struct Status {
 
 /// The condition of the store that holds the states of durable actors.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum StateStore {
     /// Postgres.
@@ -55,6 +57,7 @@ pub enum StateStore {
 
 /// The observed condition of Postgres.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DatabaseStatus {
     /// Its URL, without the password.
     pub database: String,
@@ -81,6 +84,7 @@ const fn yes() -> bool {
 
 /// The observed condition of the built-in state store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StoreStatus {
     /// The hosts of the replica set.
@@ -103,6 +107,7 @@ pub struct StoreStatus {
 
 /// The observed condition of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ReplicaStatus {
     /// Its host.
@@ -125,6 +130,7 @@ pub struct ReplicaStatus {
 
 /// A pair of hosts in which one cannot reach the other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct MissingLink {
     /// The name of the host that cannot reach `to`.
@@ -137,6 +143,7 @@ pub struct MissingLink {
 
 /// The reply to `health`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Health {
     /// Whether the agent is ready.
@@ -149,6 +156,7 @@ pub struct Health {
 
 /// One host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct HostRow {
     /// Its name.
@@ -177,6 +185,7 @@ pub struct HostRow {
 
 /// One worker of a host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct WorkerRow {
     /// Its id, such as `w1`.
@@ -210,6 +219,7 @@ pub struct WorkerRow {
 
 /// Why a worker gets no actors of some type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BuildReview {
     /// The stored states are being checked.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 /// One deployment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Deployment {
     /// Its name.
@@ -40,6 +41,7 @@ pub struct Deployment {
 
 /// One host's part in a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeploymentHost {
     /// The host.
@@ -73,6 +75,7 @@ impl DeploymentHost {
 
 /// One entry in the history of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Rollout {
     /// The number of the version.
@@ -99,6 +102,7 @@ pub struct Rollout {
 
 /// The settings of a version.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RolloutSettings {
     /// The requirement that its hosts must meet.

@@ -16,6 +16,7 @@
 //! | `stats` | message rates, errors and latencies |
 //! | `recent` | events, log lines and dead letters |
 //! | `list` | filtering, sorting and paging |
+//! | `schemas` | the JSON Schemas of the HTTP responses |
 
 mod actors;
 mod cluster;
@@ -26,6 +27,7 @@ mod problems;
 mod recent;
 mod replies;
 pub mod request;
+mod schemas;
 mod stats;
 #[cfg(test)]
 mod tests;
@@ -55,6 +57,7 @@ pub use replies::{
 #[cfg(feature = "next-level")]
 pub use replies::{DirectoryView, NoteReply};
 pub use request::Request;
+pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use types::{MessageDetail, TypeDetail, TypeRow};
 pub use workflows::{DeliveryRow, ReminderRow, WorkflowDetail};

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Something that is wrong now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Problem {
     /// Its kind.
@@ -25,6 +26,7 @@ pub struct Problem {
 
 /// How urgent a [`Problem`] is. The most urgent sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Requests fail or data is at risk.
@@ -36,6 +38,7 @@ pub enum Severity {
 
 /// The kinds of [`Problem`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
     /// A host has stopped because it has changes that the voters have lost.
@@ -134,6 +137,7 @@ impl Severity {
 
 /// The use of one host's processors, memory and data directory. A figure is `None` if it cannot be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct HostResources {
     /// How busy the machine's processors were in the last seconds.

@@ -21,6 +21,7 @@ pub struct RecentQuery {
 
 /// Something that has changed in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Event {
     /// When it happened, in milliseconds since 1970.
@@ -41,6 +42,7 @@ pub struct Event {
 
 /// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     /// An agent has started.
@@ -124,6 +126,7 @@ impl EventKind {
 
 /// One line of an agent's log, which includes the output of its workers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct LogLine {
     /// When it was logged, in milliseconds since 1970.
@@ -142,6 +145,7 @@ pub struct LogLine {
 
 /// The level of a log line. More severe levels compare as smaller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "they are the levels of `tracing`")]
 pub enum LogLevel {
@@ -155,6 +159,7 @@ pub enum LogLevel {
 
 /// A message that was returned or lost. See [`DeadLetter`](crate::DeadLetter).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeadLetterRow {
     /// When this agent received the report, in milliseconds since 1970.

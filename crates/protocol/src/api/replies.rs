@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 /// The result of `odeon create` and of `POST /v1/actors`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct CreatedActor {
     /// The actor's address.
@@ -48,6 +49,7 @@ pub struct DeleteReply {
 
 /// The reply to `intervene`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct InterveneReply {
     /// Always `true`.

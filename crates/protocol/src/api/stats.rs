@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The reply to `top`. Rates and percentiles cover the last `window_ms`, on all hosts that responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Stats {
     /// The length of the window.
@@ -27,6 +28,7 @@ pub struct Stats {
 
 /// The figures of one actor type and message.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct HandlerStats {
     /// The actor type.
@@ -50,6 +52,7 @@ pub struct HandlerStats {
 
 /// Percentiles of a duration in milliseconds. They are estimated from a histogram of samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Percentiles {
     /// The median.
@@ -60,6 +63,7 @@ pub struct Percentiles {
 
 /// The load of one actor, estimated from samples.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ActorLoad {
     /// Its global name or address.
@@ -77,6 +81,7 @@ pub struct ActorLoad {
 
 /// A handler that has not finished for a long time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StuckHandler {
     /// The actor's global name or address.
@@ -96,6 +101,7 @@ pub struct StuckHandler {
 
 /// The totals of one step of the history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StatsPoint {
     /// When the step began, in milliseconds since 1970.

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 /// One actor type.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TypeRow {
     /// Its name.
@@ -30,6 +31,7 @@ impl Listed for TypeRow {
 
 /// The reply to `types TYPE`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct TypeDetail {
     /// Its name.
@@ -47,6 +49,7 @@ pub struct TypeDetail {
 
 /// One message of an actor type.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct MessageDetail {
     /// Its full name, such as `shop.Add`.

@@ -13,6 +13,7 @@ const STUCK_FAILURES: u32 = 11;
 
 /// One reminder.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ReminderRow {
     /// The global name of its actor.
@@ -35,6 +36,7 @@ pub struct ReminderRow {
 
 /// A delivery that its receiver has not answered yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeliveryRow {
     /// Identifies it among the deliveries of its sender.
@@ -57,6 +59,7 @@ pub struct DeliveryRow {
 
 /// The workflow of one actor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct WorkflowDetail {
     /// Its first reminders, the next one first.

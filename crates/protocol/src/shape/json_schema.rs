@@ -2,7 +2,7 @@
 //!
 //! This is the JSON of the type's serde implementation, which differs in places from that of [`json`](super::json).
 
-use super::{FieldDefault, Plain, Shape, ShapeField};
+use super::{FieldDefault, Plain, Shape, ShapeField, details::NONZERO};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -33,31 +33,56 @@ pub fn schema(shape: &Shape, notes: &FieldNotes) -> Value {
             let (count, items) = (items.len(), items.iter().map(of).collect::<Value>());
             json!({ "type": "array", "prefixItems": items, "minItems": count, "maxItems": count })
         }
-        Shape::Map(entry) => json!({ "type": "object", "additionalProperties": of(&entry.1) }),
+        Shape::Map(entry) => {
+            json!({ "type": "object", "propertyNames": of_key(of(&entry.0)), "additionalProperties": of(&entry.1) })
+        }
         Shape::Struct(fields) => of_struct(fields, notes),
         Shape::Enum(variants) => of_address(variants).unwrap_or_else(|| of_enum(variants, notes)),
         Shape::Opaque(_) => json!({}),
         Shape::WasOpaque(_, inner) => of(inner),
+        Shape::Library(name, inner) if name == NONZERO => with(of(inner), "not", json!({ "const": 0 })),
         Shape::Library(name, inner) => library_example(name).map_or_else(|| of(inner), |example| text(name, example)),
     }
 }
 
 fn of_plain(plain: Plain) -> Value {
     let format = plain.to_string();
+    let integer = |minimum: i64, maximum: u64| json!({ "type": "integer", "format": format, "minimum": minimum, "maximum": maximum });
     match plain {
         Plain::Unit => json!({ "type": "null" }),
         Plain::Bool => json!({ "type": "boolean" }),
-        Plain::U8 | Plain::U16 | Plain::U32 | Plain::U64 | Plain::U128 => {
-            json!({ "type": "integer", "format": format, "minimum": 0 })
-        }
-        Plain::I8 | Plain::I16 | Plain::I32 | Plain::I64 | Plain::I128 => {
-            json!({ "type": "integer", "format": format })
-        }
+        Plain::U8 => integer(0, u8::MAX.into()),
+        Plain::U16 => integer(0, u16::MAX.into()),
+        Plain::U32 => integer(0, u32::MAX.into()),
+        Plain::U64 => integer(0, u64::MAX),
+        Plain::I8 => integer(i8::MIN.into(), i8::MAX as u64),
+        Plain::I16 => integer(i16::MIN.into(), i16::MAX as u64),
+        Plain::I32 => integer(i32::MIN.into(), i32::MAX as u64),
+        Plain::I64 => integer(i64::MIN, i64::MAX as u64),
+        // The other limits of these two do not fit into a `Value`.
+        Plain::U128 => json!({ "type": "integer", "format": format, "minimum": 0 }),
+        Plain::I128 => json!({ "type": "integer", "format": format }),
         Plain::F32 | Plain::F64 => json!({ "type": "number", "format": format }),
-        Plain::Char => text("char", "a"),
+        Plain::Char => with(with(text("char", "a"), "minLength", 1.into()), "maxLength", 1.into()),
         Plain::Text => json!({ "type": "string" }),
         Plain::Json => json!({}),
     }
+}
+
+/// Returns the schema of a map's keys, which are strings in JSON.
+fn of_key(key: Value) -> Value {
+    match key["type"].as_str() {
+        Some("string") => key,
+        Some("boolean") => json!({ "enum": ["false", "true"] }),
+        Some("integer") if key["minimum"] == 0 => json!({ "pattern": "^(0|[1-9][0-9]*)$" }),
+        Some("integer") => json!({ "pattern": "^(0|-?[1-9][0-9]*)$" }),
+        _ => json!({}),
+    }
+}
+
+fn with(mut schema: Value, keyword: &str, value: Value) -> Value {
+    schema[keyword] = value;
+    schema
 }
 
 fn text(format: &str, example: &str) -> Value {
@@ -83,7 +108,8 @@ fn library_example(name: &str) -> Option<&'static str> {
     Some(match name {
         "uuid::Uuid" => "67e55044-10b1-426f-9247-bb680e5fe0c8",
         "chrono::DateTime<Utc>" | "chrono::DateTime<FixedOffset>" | "jiff::Timestamp" => "2026-01-31T12:00:00Z",
-        "chrono::NaiveDate" | "jiff::civil::Date" | "time::Date" => "2026-01-31",
+        "chrono::NaiveDate" | "jiff::civil::Date" | "time::Date" | "date" => "2026-01-31",
+        "decimal" => "19.99",
         "chrono::NaiveTime" | "jiff::civil::Time" | "time::Time" => "12:00:00.0",
         "chrono::NaiveDateTime" | "jiff::civil::DateTime" => "2026-01-31T12:00:00",
         "chrono::Weekday" => "Mon",

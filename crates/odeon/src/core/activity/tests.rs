@@ -175,3 +175,18 @@ fn the_example_of_a_message_is_accepted_without_unknown_fields() {
     let to_door = odeon_protocol::shape::json_schema::example(&choice["anyOf"][1]);
     assert_eq!(to_door, serde_json::json!({ "to-door": { "no": 1 } }));
 }
+
+#[test]
+fn a_json_schema_has_the_limits_of_the_types() {
+    #[crate::data]
+    struct Limits {
+        count: std::num::NonZeroU8,
+        /// By shelf.
+        letters: std::collections::BTreeMap<u16, char>,
+    }
+    let schema = crate::shape::ShapeWriter::written::<Limits>().into_json_schema();
+    let [count, letters] = ["count", "letters"].map(|name| &schema["properties"][name]);
+    assert!(count["maximum"] == 255 && count["not"]["const"] == 0, "{count}");
+    assert!(letters["description"] == "By shelf." && letters["propertyNames"]["pattern"].is_string(), "{letters}");
+    assert_eq!(letters["additionalProperties"]["maxLength"], 1);
+}
