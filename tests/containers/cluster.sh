@@ -2,23 +2,10 @@
 # Follows docs/cluster.md on three machines, and breaks them under load. Each container is behind the NAT of its own Docker daemon.
 # Usage: cluster.sh IMAGE COMPOSE_FILE, both from `odeon new my-shop`.
 source "$(dirname "$0")/machines.sh"
+source "$root/tests/containers/load.sh"
 
 compose() { if docker compose version >/dev/null 2>&1; then docker compose "$@"; else docker-compose "$@"; fi; }
-http() { curl -sSf --max-time 10 --oauth2-bearer "$(cat 1/odeon/secrets/http-token)" "http://10.0.0.$1:7480$2" "${@:3}"; }
-ask() { http "$1" "/v1/ask/my-shop.counter/$2" -X POST -H 'content-type: application/json' "${@:3}"; }
-total() { for key in {0..9}; do ask "$1" "$key/Count" && echo; done | awk '{ sum += $1 } END { print sum }'; }
-
-# Repeats each addition with its idempotency key until some host acknowledges it, so the final count is exact.
-load() {
-  local number=0 attempt
-  for attempt in {1..50000}; do
-    if ask $((attempt % 3 + 1)) "$((number % 10))/Add" -d '{"by": 1}' -H "idempotency-key: $number" >/dev/null 2>&1; then
-      echo $((++number)) >>acknowledged
-      [ ! -e stop ] || return 0
-    fi
-    sleep 0.03
-  done
-}
+address_of() { echo "10.0.0.$1"; }
 
 until_recovered() {
   local machine
@@ -26,8 +13,7 @@ until_recovered() {
     wait_for "h$machine to be ready" http $machine /readyz
     wait_for "failover on h$machine" has '"failover":true' http $machine /v1/status
   done
-  wait_for "more additions" grep -x $(($(wc -l <acknowledged) + 30)) acknowledged
-  echo "$1: recovered at $SECONDS s, with $(wc -l <acknowledged) additions"
+  until_load_continues "$1"
 }
 
 for machine in 1 2 3; do
@@ -37,10 +23,11 @@ for machine in 1 2 3; do
   printf '%s\n' ODEON_IMAGE=shop:1 ODEON_JOIN=10.0.0.1,10.0.0.2,10.0.0.3 ODEON_NAME=h$machine ODEON_ADDRESS=10.0.0.$machine \
     ODEON_BACKUP_EVERY=5s ODEON_BACKUP_KEEP=2 >$machine/odeon/.env
 done
+on 1 docker run -d --name lone shop:1 agent --bootstrap --data /var/lib/odeon
+wait_for "the warning about NAT" has 'without --advertise' on 1 sh -c 'docker exec lone /odeon token create 2>&1'
+on 1 docker rm -f lone
 for machine in 3 1 2; do on $machine follow_the_manual 'in any order'; done
-touch acknowledged
-load &
-loading=$!
+start_load
 until_recovered "the first start"
 
 # Docker restarts a container after a crash, but not after `docker kill`.
@@ -64,9 +51,7 @@ for machine in 1 2 3; do on $machine compose down -t 0; done
 for machine in 2 3 1; do on $machine compose up -d; done
 until_recovered "a restart of everything"
 
-touch stop
-wait $loading
-expected=$(wc -l <acknowledged)
+stop_load
 for machine in 1 2 3; do has "^$expected$" total $machine; done
 
 newest_backup() { find 1/docker/volumes/odeon_backups/_data -name '*.backup' -newermt "$1" | sort | tail -n 1 | grep .; }

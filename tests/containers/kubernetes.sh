@@ -1,48 +1,54 @@
 #!/usr/bin/env bash
-# Applies deploy/kubernetes.yaml to a real API server, and runs the stored arguments and probes in containers. There is no kubelet.
-# Usage: kubernetes.sh IMAGE, with etcd, kube-apiserver and kubectl on the PATH.
+# Runs deploy/kubernetes.yaml on Kubernetes. Under load, it goes through an eviction, a deleted volume, a new image and a full restart.
+# Usage: kubernetes.sh IMAGE, with Kubernetes, etcd and CoreDNS on the PATH.
 source "$(dirname "$0")/machines.sh"
+source "$root/tests/containers/kubernetes_node.sh"
+source "$root/tests/containers/load.sh"
 
-kubectl() { command kubectl --kubeconfig /dev/null --cache-dir cache --server https://10.0.0.254:6443 --token test --certificate-authority certs/apiserver.crt "$@"; }
-field() { kubectl get statefulset odeon -o "jsonpath={.spec.template.spec.containers[0].$1}"; }
-openssl genrsa -out accounts.key 2048
-echo test,test,1,system:masters >tokens.csv
-etcd --data-dir etcd >etcd.log 2>&1 &
-kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 10.0.0.254 --cert-dir certs --token-auth-file tokens.csv \
-  --service-cluster-ip-range 10.96.0.0/24 --service-account-issuer test --service-account-key-file accounts.key \
-  --service-account-signing-key-file accounts.key >apiserver.log 2>&1 &
-start_machine 1
+# All requests go through the service.
+address_of() { echo "$service"; }
+
+until_recovered() {
+  local pod
+  for pod in odeon-{0,1,2}; do
+    wait_for "$pod to be ready" kubectl wait --for condition=Ready "pod/$pod"
+    wait_for "failover on $pod" has 'failover +yes' kubectl exec $pod -- /odeon status
+  done
+  until_load_continues "$1"
+}
+
+# Removes a pod in the same way as `kubectl drain`.
+evict() {
+  echo "{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"$1\"}}" |
+    kubectl create --raw "/api/v1/namespaces/default/pods/$1/eviction" -f -
+}
+
 on 1 follow_the_manual 'Create the secrets'
-wait_for "the API server" kubectl label namespace default pod-security.kubernetes.io/warn=restricted
 kubectl create secret generic odeon --from-file 1/odeon/secrets
-kubectl apply --validate=strict --warnings-as-errors -f "$root/deploy/kubernetes.yaml"
+sed 's|registry.example.com/||' "$root/deploy/kubernetes.yaml" | kubectl apply --validate=strict --warnings-as-errors -f -
+service=$(kubectl get service odeon -o 'jsonpath={.spec.clusterIP}')
+start_load
+until_recovered "the first start"
 
-read -ra arguments <<<"$(field 'args[*]')"
-on 1 docker network create --subnet 10.1.0.0/24 pods
-# Usage: start_pod NUMBER LAST_BYTE_OF_ITS_ADDRESS
-start_pod() {
-  on 1 docker run -d --name "odeon-$1" --network pods --ip "10.1.0.$2" --network-alias "odeon-$1.odeon-hosts" --cap-drop ALL \
-    -v "data-$1:/var/lib/odeon" -v "$MACHINES/1/odeon/secrets:/secrets:ro" shop:1 "${arguments[@]//'$(POD)'/odeon-$1}"
-}
-# Usage: probe KIND LAST_BYTE_OF_THE_ADDRESS
-probe() {
-  nsenter --net=/run/netns/m1 curl -s --max-time 5 -o /dev/null -w '%{http_code}' \
-    "http://10.1.0.$2:$(field "$1Probe.httpGet.port")$(field "$1Probe.httpGet.path")"
-}
+wait_for "an eviction" evict odeon-0
+has 'disruption budget' echo "$(evict odeon-1 2>&1)"
+kubectl wait --for delete --timeout 90s pod/odeon-0
+until_recovered "an eviction"
 
-start_pod 0 10
-wait_for "the startup probe" has 200 probe startup 10
-has 200 probe liveness 10
-has 503 probe readiness 10
-for pod in 1 2; do start_pod $pod 1$pod; done
-for pod in 0 1 2; do wait_for "odeon-$pod to be ready" has 200 probe readiness 1$pod; done
-on 1 docker exec odeon-0 /odeon ask my-shop.counter/visits Add '{"by": 3}'
-wait_for "failover" has 'failover +yes' on 1 docker exec odeon-0 /odeon status
+kubectl delete --timeout 90s pvc/data-odeon-1 pod/odeon-1
+until_recovered "a deleted volume"
+has 'the new host odeon-1, which replaces it' kubectl exec odeon-0 -- /odeon events
 
-# All pods return with other addresses, and one without its volume.
-on 1 docker rm -f odeon-{0,1,2}
-on 1 docker volume rm data-1
-for pod in 0 1 2; do start_pod $pod 2$pod; done
-for pod in 0 1 2; do wait_for "odeon-$pod to be ready again" has 200 probe readiness 2$pod; done
-has '^3$' on 1 docker exec odeon-1 /odeon ask my-shop.counter/visits Count
-echo "kubernetes: the API server accepts the manifest, and its pods form and repair a cluster"
+kubectl set image statefulset/odeon agent=shop:2
+kubectl rollout status --timeout 300s statefulset/odeon
+until_recovered "a new image"
+
+# All pods return with other addresses.
+kubectl delete pods --all --now
+until_recovered "a restart of everything"
+
+stop_load
+has "^$expected$" total 1
+has '"problems":\[\]' http 1 /v1/status
+kubectl delete --cascade=foreground --timeout 90s statefulset/odeon
+echo "kubernetes: all $expected acknowledged additions have survived"
