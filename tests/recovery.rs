@@ -189,6 +189,26 @@ fn a_live_cluster_cannot_be_superseded() {
 }
 
 #[test]
+fn a_restored_cluster_is_not_superseded_by_the_same_backup() {
+    let mut convention = Convention::one(&[]);
+    let (quic, old) = (convention.agents[0].quic.clone(), convention.agents[0].data.clone());
+    let [file, first, second] = ["backup", "first", "second"].map(|name| old.with_extension(name));
+    convention.agents[0].json(&["backup", text(&file)]);
+    convention.agents[0].kill();
+    let restore = |data: &Path, more: &[&str]| {
+        odeon(&[&["restore", text(&file), "--data", text(data), "--name", "h1"], more].concat())
+    };
+    assert_eq!(restore(&first, &[]).code, 0);
+    let elsewhere = crate::harness::free_address("127.0.0.1");
+    for (address, more) in [(&quic, &[][..]), (&elsewhere, &["--join", &elsewhere][..])] {
+        let mut restored = Agent::spawn_at("h1", address, &first, &[]);
+        restored.ready();
+        let refused = restore(&second, more);
+        assert!(refused.code == 6 && refused.err.contains(&format!("a newer host at {address}")), "{refused:?}");
+    }
+}
+
+#[test]
 fn a_backup_is_restored_on_a_new_host() {
     let probe = probe();
     let worker = ["--worker", probe.as_str()];

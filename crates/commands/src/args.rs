@@ -383,6 +383,9 @@ pub(crate) struct RestoreArgs {
     /// Restore even if a voter is still reachable. The restored cluster replaces it, and it stops.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Also look for running hosts at these addresses, besides those in the backup.
+    #[arg(long, value_name = "ADDR", value_delimiter = ',', env = "ODEON_JOIN")]
+    pub(crate) join: Vec<String>,
     /// Leave the backup's states out. Durable actors then wait for `odeon state import` or `odeon state adopt`.
     #[arg(long)]
     pub(crate) without_states: bool,

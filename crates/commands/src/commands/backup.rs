@@ -3,6 +3,7 @@
 use super::{
     backup_pipes::{self, PIPE, TemporaryFile},
     recovery::{NOT_EXACTLY_ONCE, ago},
+    settings::join_address,
 };
 use crate::{
     args::RestoreArgs,
@@ -109,7 +110,7 @@ pub(super) async fn warn_of_unsaved(client: &AgentClient, copy: &str) {
 
 /// Creates a data directory from a backup.
 pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome {
-    let RestoreArgs { file, data, name, force, without_states, state } = args;
+    let RestoreArgs { file, data, name, force, join, without_states, state } = args;
     let database = state
         .map(|url| url.parse())
         .transpose()
@@ -123,7 +124,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
             reported = Instant::now();
         }
     };
-    let request = RestoreRequest { file, data, name, force, without_states, database };
+    let join = join.iter().map(|text| join_address(text.trim())).collect();
+    let request = RestoreRequest { file, data, name, force, join, without_states, database };
     let done = recovery::restore(&request, &mut progress).await.map_err(|error| {
         let refused = matches!(error, RestoreError::Denied(_) | RestoreError::Alive(_));
         CommandFailure::new(if refused { ExitStatus::Refused } else { ExitStatus::Failed }, error)

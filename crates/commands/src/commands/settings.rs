@@ -200,7 +200,7 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     config.witness = args.witness.or(file.witness).unwrap_or(false);
     let named = or_else(args.join, file.join.0);
     let named = named.iter().flat_map(|text| text.split(',')).map(str::trim).filter(|text| !text.is_empty());
-    config.join = named.map(|text| with_port(text, DEFAULT_PORT)).collect();
+    config.join = named.map(join_address).collect();
     let tokens = [
         (args.token, args.token_file),
         (from_environment("ODEON_TOKEN").map(lossy_string), from_environment("ODEON_TOKEN_FILE")),
@@ -363,6 +363,11 @@ fn read_file(path: &Path) -> Result<File, CommandFailure> {
 pub(super) fn at_home(path: PathBuf) -> PathBuf {
     let home = path.strip_prefix("~").ok().zip(from_environment::<PathBuf>("HOME")).map(|(rest, home)| home.join(rest));
     home.unwrap_or(path)
+}
+
+/// Completes one value of `--join`.
+pub(super) fn join_address(text: &str) -> String {
+    with_port(text, DEFAULT_PORT)
 }
 
 /// Appends `port` to an address that has none.

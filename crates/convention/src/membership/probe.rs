@@ -44,31 +44,42 @@ pub fn asker(key: NodeKey, authority: &Authority) -> Result<Arc<Identity>, TlsEr
     Identity::new(key, leaf, vec![authority.certificate().clone()])
 }
 
-/// Probes the hosts in the name directory, starting with `first`. This takes at most three seconds and does not affect them.
-pub async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeId]) -> Vec<Living> {
+/// Probes the hosts in the name directory, starting with `first`, and the addresses in `others`. It finds any host of the cluster that is
+/// there now. This takes at most three seconds and does not affect them.
+pub async fn living(asker: &Arc<Identity>, directory: &Directory, first: &[NodeId], others: &[String]) -> Vec<Living> {
     let me = asker.node();
     let mut hosts: Vec<&Member> =
         directory.hosts().filter(|host| host.node != me && host.standing == Standing::In).collect();
     hosts.sort_by_key(|host| !first.contains(&host.node));
+    let known = hosts.into_iter().take(ASKED_MAX).map(|host| (host.node, host.address.clone()));
     let mut asked = JoinSet::new();
-    for host in hosts.into_iter().take(ASKED_MAX) {
-        let (asker, node, name, address) = (asker.clone(), host.node, host.name.clone(), host.address.clone());
+    for (node, address) in known.chain(others.iter().take(ASKED_MAX).map(|address| (NodeId(0), address.clone()))) {
+        let asker = asker.clone();
         asked.spawn(boxed(async move {
-            let answered = timeout(2 * PROBE_TIMEOUT, ask(&asker, node, &address)).await.ok().flatten();
-            answered.map(|recovery| Living { node, name, address, recovery })
+            Some((timeout(2 * PROBE_TIMEOUT, ask(&asker, node, &address)).await.ok()??, address))
         }));
     }
-    let mut living: Vec<Living> = asked.join_all().await.into_iter().flatten().collect();
-    living.sort_by(|one, other| one.name.cmp(&other.name));
+    let found = asked.join_all().await.into_iter().flatten().map(|((node, recovery), address)| {
+        let name = directory.member(node).map_or("a newer host", |member| &member.name).to_owned();
+        Living { node, name, address, recovery }
+    });
+    let mut living: Vec<Living> = found.filter(|host| host.node != me).collect();
+    living.sort_by_key(|host| (host.name.clone(), host.node));
+    living.dedup_by_key(|host| host.node);
     living
 }
 
-/// Returns `None` if the host does not respond, and otherwise its recovery if it reports one.
-async fn ask(asker: &Arc<Identity>, node: NodeId, address: &str) -> Option<Option<u64>> {
+/// Returns the host of this cluster that responds at the address, and its recovery if it reports one.
+async fn ask(asker: &Arc<Identity>, expected: NodeId, address: &str) -> Option<(NodeId, Option<u64>)> {
     for address in lookup_host(address).await.ok()? {
-        match dial(asker, node, address).await? {
-            Err(DialError::OtherRecovery { has, .. }) => return Some(Some(has.number)),
-            Ok(()) | Err(DialError::Refused { .. } | DialError::OtherVersion { .. }) => return Some(None),
+        // A host has a new id after it was restored or replaced.
+        let (node, outcome) = match dial(asker, expected, address).await? {
+            Err(DialError::OtherNode { has, .. }) => (has, dial(asker, has, address).await?),
+            outcome => (expected, outcome),
+        };
+        match outcome {
+            Err(DialError::OtherRecovery { has, .. }) => return Some((node, Some(has.number))),
+            Ok(()) | Err(DialError::Refused { .. } | DialError::OtherVersion { .. }) => return Some((node, None)),
             Err(_) => {}
         }
     }

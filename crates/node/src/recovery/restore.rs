@@ -35,7 +35,7 @@ pub enum RestoreError {
     /// The name directory in the backup refuses this host.
     #[error("cannot restore the backup: {0}")]
     Denied(#[from] Denied),
-    /// The cluster is still running. A host responds that was a voter when the backup was taken, or that has been recovered since.
+    /// The cluster is still running. A host responds that was a voter when the backup was taken, or that has joined or been recovered since.
     #[error(
         "a host of the cluster is still running (reached {}), and a restore would replace its cluster. If a majority of the \
          voters is up, nothing needs to be restored. If the majority is permanently lost, `odeon recover` on a \
@@ -73,6 +73,8 @@ pub struct RestoreRequest {
     pub name: String,
     /// Whether to restore even if a voter of the backup's cluster responds.
     pub force: bool,
+    /// The addresses at which the cluster may still run, besides those in the backup.
+    pub join: Vec<String>,
     /// Whether to skip the backup's states.
     pub without_states: bool,
     /// The database that the states go into, if the cluster used one and it has no states.
@@ -127,9 +129,10 @@ pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u6
     let (authority, key) = (authority_of(&backup)?, NodeKey::create().map_err(|error| unusable(&error))?);
     if !request.force {
         let asker = probe::asker(key.clone(), &authority).map_err(|error| unusable(&error))?;
-        let mut living = probe::living(&asker, &backup.directory, &backup.nodes).await;
+        let mut living = probe::living(&asker, &backup.directory, &backup.nodes, &request.join).await;
         living.retain(|host| {
-            backup.nodes.contains(&host.node) || host.recovery.is_some_and(|recovery| recovery > backup.recovery)
+            let may_vote = backup.nodes.contains(&host.node) || backup.directory.member(host.node).is_none();
+            may_vote || host.recovery.is_some_and(|recovery| recovery > backup.recovery)
         });
         if !living.is_empty() {
             return Err(RestoreError::Alive(living.iter().map(ToString::to_string).collect()));

@@ -188,7 +188,7 @@ impl Survivor {
         let asker =
             asker.map_err(|error| RecoverError::Log(format!("the certificate authority is unusable: {error}")))?;
         let voters: Vec<NodeId> = self.kept.voters.iter().copied().collect();
-        let living = probe::living(&asker, &self.kept.directory, &voters).await;
+        let living = probe::living(&asker, &self.kept.directory, &voters, &[]).await;
         if living.iter().any(|host| host.recovery.is_some_and(|recovery| recovery > self.newest_recovery())) {
             return Err(RecoverError::Superseded(self.data.path().to_owned()));
         }
