@@ -189,6 +189,9 @@ fn a_remote_backup_needs_its_own_token_and_restores() {
     assert!(remote("backup", &["backup", text(&file)]).err.contains("already exists"));
     assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o600);
     assert!(first.odeon(&["token", "list"]).out.contains("backup"));
+    let pipe = folder.path().join("pipe");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("it can be created");
+    assert!(remote("backup", &["backup", text(&pipe), "--force"]).err.contains("is a pipe"));
     restore(&mut convention, &file, &[], &worker());
     assert_eq!(value(&convention.agents[1], "a"), 100);
 }

@@ -36,7 +36,8 @@ async fn remote_link(global: &Global) -> Result<Option<Socket>, CommandFailure> 
     };
     let missing = || {
         CommandFailure::usage(
-            "--remote needs --token or ODEON_TOKEN. Create one with `odeon token create --role client`",
+            "--remote needs --token or ODEON_TOKEN. Create one with `odeon token create --role client`, or with the role \
+             admin or backup",
         )
     };
     let token = global.token.clone().or_else(|| text_variable("ODEON_TOKEN")).ok_or_else(missing)?;

@@ -39,6 +39,10 @@ pub(crate) async fn backup(client: &AgentClient, file: &Path, options: BackupOpt
         let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
         return Err(CommandFailure::failed(text));
     }
+    if !is_piped && file.metadata().is_ok_and(|found| !found.is_file()) {
+        let text = format!("backup: {0} is a pipe or a device. Use `odeon backup - >{0}`", file.display());
+        return Err(CommandFailure::failed(text));
+    }
     let done = match is_piped {
         true if as_json => {
             return Err(CommandFailure::usage("backup: --json cannot share standard output with the backup"));
@@ -159,7 +163,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
     output::line(
         "Everything that happened since then is lost. The voters of that time are evicted. Remove their data \
          directories,\n\
-         and let them join again with a token or the secret. If one of them still runs and can be reached from here, it stops.",
+         and let them join again with a token or the secret. If one of them still runs and can be reached from here, it stops.\n\
+         Repeat any `odeon token revoke` and `odeon evict` since the backup.",
     );
     let uses_database = matches!(done.states, RestoredStates::Database(_) | RestoredStates::DatabaseUntouched(_));
     let state = if uses_database { " --state URL" } else { "" };

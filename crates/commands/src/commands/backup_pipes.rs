@@ -24,7 +24,8 @@ pub(super) async fn write(client: &AgentClient, without_states: bool) -> Result<
             "backup: standard output is a terminal. Redirect it, and use `exec -T` with Compose",
         ));
     }
-    fetch(client, without_states, &mut output).await
+    let failed = |error| CommandFailure::failed(format!("backup: the output is incomplete: {error}"));
+    fetch(client, without_states, &mut output, &failed).await
 }
 
 /// Fetches a backup into a private file, which gets its name when it is complete.
@@ -34,18 +35,23 @@ pub(super) async fn download(
     force: bool,
     without_states: bool,
 ) -> Result<BackupReport, CommandFailure> {
-    if !force && path.symlink_metadata().is_ok() {
-        return Err(CommandFailure::failed(BackupError::Exists(path.to_owned())));
-    }
+    let check_free = || match path.symlink_metadata() {
+        Ok(_) if !force => Err(CommandFailure::failed(BackupError::Exists(path.to_owned()))),
+        _ => Ok(()),
+    };
+    check_free()?;
     let failed = |source| CommandFailure::failed(BackupError::Io { path: path.to_owned(), source });
     // Two commands with the same path must not share a partial file.
     let partial = path.with_added_extension(format!("{}.new", std::process::id()));
     let (partial, mut file) = TemporaryFile::create(partial).map_err(failed)?;
     let report = tokio::select! {
-        report = fetch(client, without_states, &mut file) => report?,
+        report = fetch(client, without_states, &mut file, &failed) => report?,
         Ok(()) = signals::wait() => return Err(CommandFailure::failed("backup: interrupted. No file was written")),
     };
-    file.sync_all().and_then(|()| identity::put(&partial.0, path)).map_err(failed)?;
+    file.sync_all().map_err(failed)?;
+    // Another command may have finished meanwhile.
+    check_free()?;
+    identity::put(&partial.0, path).map_err(failed)?;
     Ok(BackupReport { file: path.to_owned(), ..report })
 }
 
@@ -53,8 +59,8 @@ async fn fetch(
     client: &AgentClient,
     without_states: bool,
     output: &mut dyn Write,
+    failed: &dyn Fn(io::Error) -> CommandFailure,
 ) -> Result<BackupReport, CommandFailure> {
-    let failed = |error| CommandFailure::failed(format!("backup: the output is incomplete: {error}"));
     let stream = client.call(request::StreamBackup { without_states }).await?;
     loop {
         match client.call(request::ReadBackup { stream }).await? {

@@ -11,9 +11,10 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             let rights = match &*role {
                 "admin" => "can deploy code and operate the cluster",
-                "backup" => "can take backups, which contain the cluster's private key",
+                "backup" => "has a client's rights and can take backups, which contain the cluster's private key",
                 _ => "admits clients only",
             };
+            let example = if role == "backup" { "backup FILE" } else { "status" };
             let request = request::CreateToken { role: Some(role), ttl_ms: Some(ttl_ms), uses: uses.map(u64::from) };
             let made: NewToken = client.call(request).await?;
             if as_json {
@@ -31,7 +32,7 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
                 );
             } else if is_client {
                 output::note(format!(
-                    "this token {rights}. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} status"
+                    "this token {rights}. On any machine, put it in ODEON_TOKEN and run: odeon --remote {join} {example}"
                 ));
             } else {
                 output::note(format!(
