@@ -36,7 +36,8 @@ wait_for "the restart" has 1 on 2 docker inspect -f '{{.RestartCount}}' "$(on 2 
 until_recovered "a killed container"
 
 leader=$(http 1 /v1/status | sed 's/.*"leader":"h\(.\)".*/\1/')
-on "$leader" compose down -v -t 0
+on "$leader" compose kill
+on "$leader" follow_the_manual 'keep the backups'
 on "$leader" compose up -d
 until_recovered "the leader's deleted volume"
 
@@ -50,6 +51,11 @@ until_recovered "a new image"
 for machine in 1 2 3; do on $machine compose down -t 0; done
 for machine in 2 3 1; do on $machine compose up -d; done
 until_recovered "a restart of everything"
+
+mkdir -p 1/odeon/target/static/release
+on 1 docker cp "$(on 1 compose ps -q):/worker" target/static/release/shop
+on 1 follow_the_manual 'only after that'
+until_recovered "the first deployment"
 
 stop_load
 for machine in 1 2 3; do has "^$expected$" total $machine; done

@@ -8,7 +8,8 @@ use odeon_convention::SUPERSEDED;
 pub enum AgentEnd {
     /// The host was evicted.
     #[error(
-        "this host is no longer a member of its cluster. To rejoin, it needs a new data directory and a join token"
+        "this host is no longer a member of its cluster. To rejoin, it needs an empty data directory, and a join token or \
+         the secret"
     )]
     NotMember,
     /// The name directory was recovered without this host's log.
