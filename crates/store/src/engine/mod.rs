@@ -36,7 +36,7 @@ use file::{FileMeta, StateFile};
 use log::{Space, WriteAheadLog};
 use odeon_cluster::states::{Condition, ReplicaMark};
 use odeon_protocol::ConventionId;
-use odeon_sys::{clock::unix_now, medium::Medium};
+use odeon_sys::{clock::unix_now, medium::Medium, reserve::Loan};
 use std::{mem, sync::Arc};
 
 /// A checkpoint begins when the log has this size.
@@ -178,15 +178,21 @@ impl Engine {
         if self.checkpoints.is_running() {
             return Ok(());
         }
+        let should_compact = self.is_wasteful() && (is_idle || self.totals.stored_bytes() < COMPACT_BUSY_BYTES);
         if self.layers.frozen().is_some() {
             if self.checkpoints.may_retry() {
+                let loan = should_compact.then(|| self.borrow_space()).flatten();
                 self.reopen_if_closed()?;
                 self.layers.freeze_deletions();
                 self.begin_checkpoint(None);
+                if loan.is_some() {
+                    return self.compact();
+                }
             }
             return Ok(());
         }
-        if self.is_wasteful() && (is_idle || self.totals.stored_bytes() < COMPACT_BUSY_BYTES) {
+        if should_compact {
+            let _loan = self.borrow_space();
             return self.compact();
         }
         let is_due = self.log.len() >= CHECKPOINT_BYTES || is_idle || self.log.is_out_of_space();
@@ -194,6 +200,13 @@ impl Engine {
             self.rotate();
         }
         Ok(())
+    }
+
+    /// The file is sparse and copies pages on write, so even deleting and compacting need free space. The loan must end before the next
+    /// commit, because the log would otherwise use it up.
+    fn borrow_space(&self) -> Option<Loan> {
+        let Medium::File(path) = &self.medium else { return None };
+        Loan::take(path.parent()?)
     }
 
     fn rotate(&mut self) {
