@@ -43,9 +43,9 @@ impl Disk {
         self.0.path().join("disk")
     }
 
-    /// Fills the disk.
+    /// Fills all space that is free.
     pub(crate) fn fill(&self) {
-        let mut ballast = File::create(self.root().join("ballast")).expect("a file");
+        let mut ballast = File::options().create(true).append(true).open(self.root().join("ballast")).expect("a file");
         let full = io::copy(&mut io::repeat(0), &mut ballast).expect_err("it has an end");
         assert_eq!(full.kind(), io::ErrorKind::StorageFull);
     }
@@ -99,6 +99,24 @@ fn a_leader_whose_disk_is_full_lets_another_lead_and_votes_again_once_there_is_r
     // With one of three voters killed, a majority needs this host's vote.
     world.agents[1].kill();
     world.create(&world.agents[0], "probe.counter", Some("probe.counter/afterwards"));
+}
+
+#[test]
+#[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
+fn the_only_voter_keeps_committing_when_its_disk_is_full() {
+    let world = World::empty(1);
+    let disk = Disk::of(&world.data(HOSTS[0]));
+    let world = world.start_first();
+    let agent = &world.agents[0];
+    let reserved = || Some(fs::metadata(agent.data.join("reserve-directory")).ok()?.len()).filter(|bytes| *bytes > 0);
+    let (before, mut names) = (wait_for("the reserve", reserved), 0);
+    wait_within(NOTICED, "the name directory to grow by 64 KiB", || {
+        disk.fill();
+        names += 1;
+        world.create(agent, "probe.counter", Some(&format!("probe.counter/{names:0200}")));
+        (before - reserved()? >= 64 << 10).then_some(())
+    });
+    assert_eq!(says(agent, "stops voting"), None);
 }
 
 #[test]

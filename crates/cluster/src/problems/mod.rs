@@ -73,7 +73,7 @@ pub fn of_membership(observer: &str, has_leader: bool, hosts: &[HostRow], links:
         ProblemKind::NoLeader,
         observer,
         format!("host {observer} cannot reach a quorum of the voters, so its actors with global names are paused"),
-        "Start the missing voters. If they are permanently lost, see `odeon recover`",
+        "Start the missing voters, and free up space on any full disk. If the voters are permanently lost, see `odeon recover`",
     );
     let down = |HostRow { name, state, .. }: &HostRow| {
         let condition = match state.as_str() {

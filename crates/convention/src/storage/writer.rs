@@ -1,7 +1,7 @@
 //! The single thread that writes the Raft storage file, and the requests that it accepts.
 //!
-//! - **WR-1.** If the disk is full, writes wait for free space and are not acknowledged. Raft pauses meanwhile, so this host neither votes
-//!   nor leads. Every other failure is permanent, including a failed fsync.
+//! - **WR-1.** If the disk is full and the reserved space is used up, writes wait for free space and are not acknowledged. Raft pauses
+//!   meanwhile, so this host neither votes nor leads. Every other failure is permanent, including a failed fsync.
 
 use super::{
     LogEntry, LogId, SnapshotMeta, TypeConfig, Vote,
@@ -132,7 +132,7 @@ impl Store {
     pub(super) fn open(medium: &Medium) -> Result<(Self, FoundFile), OpenError> {
         let path = medium.path();
         let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
-        let database = medium.open(CACHE_BYTES).map_err(|error| file(error.into()))?;
+        let database = medium.open_with_allowance(CACHE_BYTES).map_err(|error| file(error.into()))?;
         let found = read_all(&database, path)?;
         let shared = Arc::new(WriterState { committed: Mutex::new(found.committed), ..WriterState::default() });
         let writer = StoreWriter {
@@ -341,7 +341,7 @@ impl StoreWriter {
         let Some(group) = self.pending.next().filter(|_| !self.failed) else { return Err(redb::Error::PreviousIo) };
         let database = match self.database.take() {
             Some(database) => database,
-            None => self.medium.open(CACHE_BYTES)?,
+            None => self.medium.open_with_allowance(CACHE_BYTES)?,
         };
         let committed = self.shared.committed.lock().filter(|_| group.is_whole);
         put(&database, &group, committed)?;

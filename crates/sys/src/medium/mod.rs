@@ -4,6 +4,7 @@ mod simulated;
 
 pub use simulated::SimulatedDisk;
 
+use crate::reserve::Allowance;
 use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend, backends::FileBackend};
 use std::{
     fs::{self, File, OpenOptions},
@@ -33,10 +34,21 @@ impl Medium {
 
     /// Opens the database and checks all of it, even after a clean shutdown. Corruption on the disk would otherwise go unnoticed.
     pub fn open(&self, cache_bytes: usize) -> Result<Database, DatabaseError> {
+        self.open_database(cache_bytes, None)
+    }
+
+    /// Opens the name directory's database like [`Self::open`]. On a full disk, it grows into reserved space.
+    pub fn open_with_allowance(&self, cache_bytes: usize) -> Result<Database, DatabaseError> {
+        self.open_database(cache_bytes, Some(Allowance::beside(self.path())))
+    }
+
+    fn open_database(&self, cache_bytes: usize, allowance: Option<Allowance>) -> Result<Database, DatabaseError> {
         let mut builder = Builder::new();
         builder.set_check_integrity_on_open(true).set_cache_size(cache_bytes);
         match self {
-            Self::File(path) => builder.create_with_backend(OnDisk(FileBackend::new(private(path)?)?)),
+            Self::File(path) => {
+                builder.create_with_backend(OnDisk { file: FileBackend::new(private(path)?)?, allowance })
+            }
             Self::Simulated(disk) => builder.create_with_backend(disk.clone()),
         }
     }
@@ -47,7 +59,7 @@ impl Medium {
             Self::File(path) => {
                 let file = FileBackend::new(private(path)?).map_err(io::Error::other)?;
                 sync_folder(path)?;
-                Ok(Box::new(OnDisk(file)))
+                Ok(Box::new(OnDisk { file, allowance: None }))
             }
             Self::Simulated(disk) => Ok(Box::new(disk.clone())),
         }
@@ -127,55 +139,61 @@ fn private(path: &Path) -> io::Result<File> {
 /// A file for which a failed sync is fatal, even if the error is only that the disk is full. The kernel may have discarded the unwritten
 /// data, so a second sync could succeed without persisting it (<https://wiki.postgresql.org/wiki/Fsync_Errors>).
 #[derive(Debug)]
-struct OnDisk(FileBackend);
+struct OnDisk {
+    file: FileBackend,
+    allowance: Option<Allowance>,
+}
 
 impl StorageBackend for OnDisk {
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        self.file.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
+        self.file.read(offset, out)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)?;
+        drop(self.allowance.as_ref().map(Allowance::refill));
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data().map_err(final_failure)
+        self.file.sync_data().map_err(final_failure)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
+        let write = || self.file.write(offset, data);
+        self.allowance.as_ref().map_or_else(write, |allowance| allowance.cover(data.len() as u64, write))
     }
 
     fn close(&self) -> io::Result<()> {
-        self.0.close()
+        self.file.close()
     }
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.0.try_lock_range(start, end)
+        self.file.try_lock_range(start, end)
     }
 
     fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.0.try_lock_shared_range(start, end)
+        self.file.try_lock_shared_range(start, end)
     }
 
     fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.lock_range(start, end)
+        self.file.lock_range(start, end)
     }
 
     fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.lock_shared_range(start, end)
+        self.file.lock_shared_range(start, end)
     }
 
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.unlock_range(start, end)
+        self.file.unlock_range(start, end)
     }
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.0.query_lock_range(start, end)
+        self.file.query_lock_range(start, end)
     }
 }
 
