@@ -170,15 +170,12 @@ pub fn spread<'h>(
 }
 
 /// Returns the eligible hosts, sorted by id. Hosts that are not up are included only if no eligible host is up, and likewise
-/// for hosts that are unsteady or have a full disk.
+/// for hosts that have a full disk, and then for unsteady hosts.
 fn fitting<'h>(wanted: &PlacementQuery<'_>, hosts: &'h [HostView]) -> Vec<&'h HostView> {
     let mut fitting: Vec<&HostView> = hosts.iter().filter(|host| wanted.unfit(host).is_none()).collect();
-    if fitting.iter().any(|host| host.liveness == Liveness::Up) {
-        fitting.retain(|host| host.liveness == Liveness::Up);
-    }
-    if fitting.iter().any(|host| !host.is_avoided()) {
-        fitting.retain(|host| !host.is_avoided());
-    }
+    let drawbacks = |host: &HostView| (host.liveness != Liveness::Up, host.is_disk_full, host.is_unsteady);
+    let least = fitting.iter().copied().map(drawbacks).min();
+    fitting.retain(|host| Some(drawbacks(host)) == least);
     fitting.sort_by_key(|host| host.node);
     fitting
 }
@@ -425,5 +422,13 @@ mod tests {
             none.to_string(),
             "no host is named \"mars\", and the actor is pinned to that host. See `odeon hosts`"
         );
+    }
+
+    #[test]
+    fn an_unsteady_host_is_preferred_to_one_with_a_full_disk() {
+        let anywhere = Requirement::anywhere();
+        let hosts =
+            [HostView { is_disk_full: true, ..host(1, 0, &[]) }, HostView { is_unsteady: true, ..host(2, 9, &[]) }];
+        assert!((0..100).all(|random| chosen(&PlacementQuery::new("poll.cast", &anywhere), &hosts, random) == 2));
     }
 }
