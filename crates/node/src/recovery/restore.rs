@@ -71,7 +71,7 @@ pub struct RestoreRequest {
     pub data: PathBuf,
     /// The new host's name.
     pub name: String,
-    /// Whether to restore even if a voter of the backup's cluster responds.
+    /// Whether to restore despite [`RestoreError::Alive`].
     pub force: bool,
     /// The addresses at which the cluster may still run, besides those in the backup.
     pub join: Vec<String>,
@@ -119,11 +119,11 @@ pub struct Restored {
 
 /// Creates the data directory of a new host, which is the only voter of the backup's convention (cluster).
 ///
-/// Unless `force` is set, it first checks whether a voter of that convention still answers, which takes up to three seconds. `progress`
+/// Unless `force` is set, it first checks whether that convention is still running, which takes up to three seconds. `progress`
 /// gets the current step and the bytes of the file that this step has read.
 ///
 /// # Errors
-/// See [`RestoreError`]. If the backup is damaged or a voter answers, nothing has been written.
+/// See [`RestoreError`]. If the backup is damaged or the convention is running, nothing has been written.
 pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u64)) -> Result<Restored, RestoreError> {
     let (backup, reader) = ArchiveReader::open(&request.file)?;
     let (authority, key) = (authority_of(&backup)?, NodeKey::create().map_err(|error| unusable(&error))?);
