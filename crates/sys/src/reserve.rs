@@ -26,6 +26,11 @@ pub const fn is_full(free_bytes: u64) -> bool {
     free_bytes < BYTES
 }
 
+/// Returns whether a write failed because the disk is full or a quota is used up.
+pub fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 fn free_bytes(data: &Path) -> io::Result<u64> {
     Ok(statvfs(data).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?)
 }
@@ -72,7 +77,7 @@ impl Allowance {
     pub(crate) fn cover(&self, bytes: u64, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         loop {
             match write() {
-                Err(error) if error.kind() == io::ErrorKind::StorageFull && self.release(bytes).is_some() => {}
+                Err(error) if lacks_space(&error) && self.release(bytes).is_some() => {}
                 outcome => return outcome,
             }
         }
@@ -134,5 +139,6 @@ mod tests {
         assert_eq!(write(ALLOWANCE_BYTES + 1).unwrap_err().kind(), io::ErrorKind::StorageFull);
         allowance.refill().unwrap();
         assert_eq!(released(), 0);
+        allowance.cover(1, || if released() == 0 { Err(io::ErrorKind::QuotaExceeded.into()) } else { Ok(()) }).unwrap();
     }
 }

@@ -351,7 +351,7 @@ impl StoreWriter {
 }
 
 fn is_full(error: &redb::Error) -> bool {
-    matches!(error, redb::Error::Io(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+    matches!(error, redb::Error::Io(error) if odeon_sys::reserve::lacks_space(error))
 }
 
 impl Write {

@@ -43,7 +43,7 @@ fn leader(facts: &DoctorFacts) -> Finding {
         None => Finding::look(
             "leader",
             "none, because no quorum of the voters is reachable. No global name can be granted. Start the missing \
-             voters. If they are permanently lost, see `odeon recover`",
+             voters, and free up space on any voter whose disk is full. If they are permanently lost, see `odeon recover`",
         ),
     }
 }
