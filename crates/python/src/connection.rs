@@ -8,7 +8,10 @@ use odeon::{System, dynamic::DynamicSystem};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use std::{path::PathBuf, sync::Arc, time::Duration};
-use tokio::{runtime::Runtime, time::timeout};
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::timeout,
+};
 
 pub(crate) enum Agent {
     Socket(PathBuf),
@@ -44,8 +47,11 @@ impl Connection {
             return Ok(system);
         }
         let agent = self.agent.as_ref().ok_or_else(inherited)?;
-        // It keeps running, because it serves the QUIC endpoint of a remote client.
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = match agent {
+            Agent::Socket(_) => Builder::new_current_thread().enable_time().build()?,
+            // It keeps running, because it serves the QUIC endpoint.
+            Agent::Remote { .. } => Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
+        };
         let system = DynamicSystem(connect(py, &runtime, agent)?);
         if let Some(of_other_thread) = self.established() {
             py.detach(|| runtime.block_on(system.0.stop()));
@@ -59,7 +65,7 @@ impl Connection {
 fn connect(py: Python<'_>, runtime: &Runtime, agent: &Agent) -> PyResult<System> {
     let mut connecting = Box::pin(async {
         match agent {
-            Agent::Socket(path) => System::connect_to(path).await,
+            Agent::Socket(path) => System::connect_light(path).await,
             Agent::Remote { addresses, token } => System::connect_remote(addresses, token).await,
         }
     });

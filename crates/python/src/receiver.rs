@@ -1,13 +1,19 @@
 //! The sources that Python iterates over: inboxes, subscriptions, keys and returned messages.
 
-use crate::{actor::Returned, codec::Codec, connection::Connection, fork::ProcessLocal, operation::Operation};
+use crate::{
+    actor::Returned,
+    codec::Codec,
+    connection::Connection,
+    fork::ProcessLocal,
+    operation::{Doorbell, Operation},
+};
 use odeon::dynamic;
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, prelude::*};
 use std::{
     future::poll_fn,
     sync::Arc,
-    task::{Poll, Waker},
+    task::{Context, Poll, Waker},
 };
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -25,6 +31,24 @@ struct Shared {
     open: Mutex<Option<(dynamic::Receiver, Waker)>>,
 }
 
+type Next = Option<Result<Vec<u8>, u64>>;
+
+impl Shared {
+    fn poll(&self, cx: &mut Context<'_>) -> Poll<Next> {
+        let Some((source, reader)) = &mut *self.open.lock() else { return Poll::Ready(None) };
+        reader.clone_from(cx.waker());
+        source.poll_next(cx)
+    }
+}
+
+fn to_python(py: Python<'_>, next: Next, codec: Codec, connection: &Arc<Connection>) -> PyResult<Py<PyAny>> {
+    match next {
+        Some(Ok(bytes)) => codec.decode(py, &bytes, Some(connection)).map(Bound::unbind),
+        Some(Err(missed)) => missed.into_py_any(py),
+        None => Ok(py.None()),
+    }
+}
+
 impl Receiver {
     pub(crate) fn new(source: dynamic::Receiver, codec: Codec, connection: Arc<Connection>) -> Self {
         let shared = Shared { turn: AsyncMutex::new(()), open: Mutex::new(Some((source, Waker::noop().clone()))) };
@@ -39,18 +63,20 @@ impl Receiver {
         let (shared, codec, connection) = (self.shared.get()?.clone(), self.codec, self.connection.clone());
         let next = async move {
             let _turn = shared.turn.lock().await;
-            let next = poll_fn(|cx| {
-                let Some((source, reader)) = &mut *shared.open.lock() else { return Poll::Ready(None) };
-                reader.clone_from(cx.waker());
-                source.poll_next(cx)
-            });
-            Ok(next.await)
+            Ok(poll_fn(|cx| shared.poll(cx)).await)
         };
-        Ok(Operation::converting(None, next, move |py, next| match next {
-            Some(Ok(bytes)) => codec.decode(py, &bytes, Some(&connection)).map(Bound::unbind),
-            Some(Err(missed)) => missed.into_py_any(py),
-            None => Ok(py.None()),
-        }))
+        Ok(Operation::converting(None, next, move |py, next| to_python(py, next, codec, &connection)))
+    }
+
+    /// Does the same as polling `next`, with less overhead. It is for an inbox with one reader.
+    fn poll(&self, py: Python<'_>, bell: &Doorbell) -> PyResult<Option<(Py<PyAny>,)>> {
+        let polled = self.shared.get()?.poll(&mut Context::from_waker(&bell.waker(0)));
+        let Poll::Ready(next) = polled else { return Ok(None) };
+        Ok(Some((to_python(py, next, self.codec, &self.connection)?,)))
+    }
+
+    fn waiting(&self) -> PyResult<usize> {
+        Ok(self.shared.get()?.open.lock().as_ref().map_or(0, |(source, _)| source.waiting()))
     }
 
     fn close(&self) {

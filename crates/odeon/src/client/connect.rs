@@ -41,7 +41,17 @@ impl System {
     ///
     /// Fails in the same cases as [`System::connect`].
     pub async fn connect_to(path: &Path) -> Result<Self> {
-        reconnecting_client(AgentLocation::Socket(path.to_owned())).await
+        reconnecting_client(AgentLocation::Socket(path.to_owned()), SystemConfig::default()).await
+    }
+
+    /// Connects like [`System::connect_to`] with few threads, for the bindings of other languages. Its only actors may be inboxes.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`System::connect`].
+    #[doc(hidden)]
+    pub async fn connect_light(path: &Path) -> Result<Self> {
+        reconnecting_client(AgentLocation::Socket(path.to_owned()), SystemConfig::light()).await
     }
 
     /// Connects from a machine without an agent. It needs the Cargo feature `remote`.
@@ -59,7 +69,11 @@ impl System {
     #[cfg(feature = "remote")]
     pub async fn connect_remote(addresses: &str, token: &str) -> Result<Self> {
         let cluster = odeon_transport::remote::RemoteCluster::new(addresses, token);
-        reconnecting_client(AgentLocation::Remote(cluster.map_err(super::agent::remote_error)?)).await
+        reconnecting_client(
+            AgentLocation::Remote(cluster.map_err(super::agent::remote_error)?),
+            SystemConfig::default(),
+        )
+        .await
     }
 
     /// Connects like [`System::connect_to`], but does not reconnect. This is for tools that exit when the agent does.
@@ -69,7 +83,7 @@ impl System {
     /// Fails in the same cases as [`System::connect`].
     #[doc(hidden)]
     pub async fn connect_once(path: &Path) -> Result<Self> {
-        client(AgentDial::Path(path.to_owned()), None).await
+        client(AgentDial::Path(path.to_owned()), None, SystemConfig::default()).await
     }
 
     /// Connects as a client to the agent at the other end of `socket`, which is a connection within this process.
@@ -78,25 +92,25 @@ impl System {
     ///
     /// Fails if the agent rejects the connection.
     pub async fn connect_in(socket: Socket) -> Result<Self> {
-        client(AgentDial::Given(socket), None).await
+        client(AgentDial::Given(socket), None, SystemConfig::default()).await
     }
 }
 
-async fn reconnecting_client(agent: AgentLocation) -> Result<System> {
-    client(agent.dial().await?, Some(agent)).await
+async fn reconnecting_client(agent: AgentLocation, config: SystemConfig) -> Result<System> {
+    client(agent.dial().await?, Some(agent), config).await
 }
 
-async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>) -> Result<System> {
+async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>, config: SystemConfig) -> Result<System> {
     let greeted = greet(dial, hello(Role::Client)).await?;
     let (link, welcome) = (&greeted.link, &greeted.admitted.welcome);
     let system = match reconnects_to {
         Some(agent) => {
             let rejoining = Rejoining::new(link.clone(), agent);
-            let system = system_of(rejoining.clone(), welcome, SystemConfig::default())?;
+            let system = system_of(rejoining.clone(), welcome, config)?;
             system.inner.tokio.spawn(boxed(rejoining.stay_connected(Arc::downgrade(&system.inner))));
             system
         }
-        None => system_of(Arc::new(LinkBackend(link.clone())), welcome, SystemConfig::default())?,
+        None => system_of(Arc::new(LinkBackend(link.clone())), welcome, config)?,
     };
     greeted.begin(&system.inner);
     Ok(system)

@@ -4,7 +4,7 @@ use super::{DynamicHandler, DynamicMessage, DynamicSystem, MessageType, Referenc
 use crate::{
     actor::{Actor, Handler, HandlerTable, Outcome},
     context::Context,
-    core::ActorType,
+    core::{ActorType, activity::inspect},
     error::{Error, Result},
     live::{
         Subscription,
@@ -29,6 +29,14 @@ enum Source {
 }
 
 impl Receiver {
+    /// Returns the number of messages that wait in an inbox, or 0 for a subscription.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        let Source::Inbox(messages, Reference(actor)) = &self.0 else { return 0 };
+        let cell = actor.system().zip(actor.place()).and_then(|(system, place)| system.registry.get(place.serial));
+        messages.len() + cell.map_or(0, |cell| inspect::unfinished_messages(cell.head()))
+    }
+
     /// Returns the next message, or the number of publications that were missed. Returns `None` after the system has stopped.
     pub fn poll_next(&mut self, cx: &mut task::Context<'_>) -> Poll<Option<Result<Vec<u8>, u64>>> {
         Poll::Ready(match &mut self.0 {

@@ -48,6 +48,8 @@ pub(crate) struct SystemConfig {
     pub(crate) host: String,
     /// Threads that run actors.
     pub(crate) runners: usize,
+    /// Whether handlers may block their threads, which takes a monitor and seats for spare runners.
+    pub(crate) may_block: bool,
     /// Wakes the event loop that runs the actors in place of those threads.
     pub(crate) event_loop: Option<Waker>,
     /// Threads for I/O.
@@ -60,15 +62,27 @@ pub(crate) struct SystemConfig {
 }
 
 impl Default for SystemConfig {
-    /// Configures a standalone process, with a node id and a boot number that are unlikely to collide with any other.
     fn default() -> Self {
+        Self::with_runners(std::thread::available_parallelism().map_or(2, usize::from))
+    }
+}
+
+impl SystemConfig {
+    /// Configures a client whose only actors are inboxes. It starts quickly, and hundreds of them can share a host.
+    pub(crate) fn light() -> Self {
+        Self { may_block: false, io_threads: 1, ..Self::with_runners(1) }
+    }
+
+    /// Configures a standalone process, with a node id and a boot number that are unlikely to collide with any other.
+    fn with_runners(runners: usize) -> Self {
         let nanos = SystemTime::UNIX_EPOCH.elapsed().map_or(1, |since| since.as_nanos() as u64);
         let salt = u64::from(std::process::id()) << 32 ^ clock::fine();
         Self {
             node: NodeId((nanos ^ salt.rotate_left(17)).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             boot: Boot(nanos),
             host: host_name(),
-            runners: std::thread::available_parallelism().map_or(2, usize::from),
+            runners,
+            may_block: true,
             event_loop: None,
             io_threads: 2,
             restless: false,
@@ -220,7 +234,7 @@ impl SystemInner {
             boot: AtomicU64::new(config.boot.0),
             host: config.host,
             registry: Registry::new(),
-            scheduler: Scheduler::new(config.runners, config.event_loop),
+            scheduler: Scheduler::new(config.runners, config.may_block, config.event_loop),
             clock: if config.is_clock_paused { SystemClock::paused() } else { SystemClock::running(timers.clone()) },
             timers,
             replies: Replies::default(),

@@ -71,6 +71,12 @@ pub(super) fn snapshot(head: &Head) -> Snapshot {
     Snapshot { status: if is_paused { ActorStatus::Paused } else { status }, running, is_on_thread: false, mailbox }
 }
 
+/// Counts the waiting messages, and the one that is being handled.
+pub(crate) fn unfinished_messages(head: &Head) -> usize {
+    let Snapshot { mailbox, running, is_on_thread, .. } = snapshot(head);
+    mailbox as usize + usize::from(running.is_some() && !is_on_thread)
+}
+
 /// Returns the ask that each of these actors awaits. It blocks the thread for a moment.
 ///
 /// Each actor is woken without a cause. An ask that is then polled without having its reply describes itself.

@@ -73,6 +73,8 @@ pub(crate) struct Scheduler {
     used: AtomicUsize,
     injector: Injector<Task>,
     runners: usize,
+    /// Whether handlers may block. Otherwise no monitor runs.
+    may_block: bool,
     /// Set if the scheduler is hosted.
     event_loop: Option<hosted::EventLoop>,
     sleepers: Mutex<Vec<usize>>,
@@ -142,14 +144,17 @@ thread_local! {
 
 impl Scheduler {
     /// Creates the scheduler. [`Scheduler::start`] starts its threads.
-    pub(crate) fn new(runners: usize, event_loop: Option<Waker>) -> Arc<Self> {
+    pub(crate) fn new(runners: usize, may_block: bool, event_loop: Option<Waker>) -> Arc<Self> {
         let runners = runners.max(1);
-        let seats = (0..runners + SPARE_RUNNERS_MAX).map(|_| RunnerSeat::new()).collect();
+        // A guest needs a seat too.
+        let spares = if may_block { SPARE_RUNNERS_MAX } else { 1 };
+        let seats = (0..runners + spares).map(|_| RunnerSeat::new()).collect();
         Arc::new(Self {
             seats,
             used: AtomicUsize::new(0),
             injector: Injector::new(),
             runners,
+            may_block,
             event_loop: event_loop.map(hosted::EventLoop::new),
             sleepers: Mutex::new(Vec::new()),
             sleeping: AtomicUsize::new(0),
@@ -176,8 +181,10 @@ impl Scheduler {
         if self.event_loop.is_none() {
             (0..self.runners).try_for_each(|_| self.add_runner(false))?;
         }
-        let scheduler = self.clone();
-        std::thread::Builder::new().name("odeon-monitor".to_owned()).spawn(move || scheduler.watch())?;
+        if self.may_block {
+            let scheduler = self.clone();
+            std::thread::Builder::new().name("odeon-monitor".to_owned()).spawn(move || scheduler.watch())?;
+        }
         Ok(())
     }
 
