@@ -16,6 +16,8 @@ pub(crate) enum HostQuery {
     Logs(RecentQuery),
     Events(RecentQuery),
     Actors(ListQuery),
+    /// All actors of attached workers. Their rows have more fields than the binary list of all actors can carry.
+    AttachedActors,
     Troupes,
     Types,
     DescribeTypes(Option<String>),

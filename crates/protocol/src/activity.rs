@@ -34,6 +34,8 @@ pub struct Activity {
     pub large: BTreeSet<String>,
     /// Some overloaded actors, each with the number of asks that it has refused.
     pub refused: BTreeMap<String, u64>,
+    /// The log lines of an attached worker, whose output the agent cannot read. Each can begin with a level such as `<4>`.
+    pub log: Vec<String>,
 }
 
 /// The messages of one type that the actors of one type have begun to handle.

@@ -261,6 +261,8 @@ pub const MOVABLE_LISTED_MAX: usize = 8192;
 pub const DRAIN_NAMES_SHOWN: usize = 20;
 /// How long a worker has to stop gracefully before it is killed.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
+/// How long a stopping agent waits for the workers that have attached themselves, before it stops the others.
+pub const ATTACHED_STOP_GRACE: Duration = Duration::from_secs(30);
 
 /// The maximum size of a request or reply on the control connection between agents.
 pub const CONTROL_BYTES_MAX: usize = 16 << 20;

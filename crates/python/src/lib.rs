@@ -6,6 +6,7 @@
 #![expect(clippy::too_many_arguments, reason = "`self` and the interpreter's token count as arguments")]
 
 mod actor;
+mod attachment;
 mod codec;
 mod connection;
 mod context;
@@ -24,6 +25,7 @@ mod _native {
     #[pymodule_export]
     use crate::{
         actor::{Completion, Returned},
+        attachment::Attachment,
         codec::Codec,
         context::{Context, ReplyTo},
         definition::{ActorType, MessageType},

@@ -109,6 +109,11 @@ impl System {
         Ok(Operation::new(Some(&system), system.clone().delete(actor.get(py)?)))
     }
 
+    fn forget_name(&self, py: Python<'_>, name: String) -> PyResult<Operation> {
+        let system = self.0.get(py)?;
+        Ok(Operation::new(Some(&system.clone()), async move { system.0.forget_name(&name).await }))
+    }
+
     fn keys(&self, py: Python<'_>, actor: &ActorType) -> PyResult<Keys> {
         Ok(Keys(ProcessLocal::new(Arc::new(self.0.get(py)?.keys(actor.kind).into())), self.0.clone()))
     }

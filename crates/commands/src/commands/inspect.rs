@@ -53,7 +53,9 @@ fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
     vec![
         ("actor", vec![actor.name.clone().unwrap_or_else(|| actor.address.clone())]),
         ("type", vec![actor.type_name.clone()]),
+        ("name", actor.local_name.iter().map(|name| format!("{name}, in its actor system")).collect()),
         ("host", host.collect()),
+        ("process", actor.pid.iter().map(u32::to_string).collect()),
         ("epoch", actor.name.iter().map(|_| actor.epoch.to_string()).collect()),
         ("status", vec![actor.status.describe().to_owned()]),
         ("handler", actor.running.iter().map(ToString::to_string).collect()),

@@ -47,6 +47,8 @@ const ACTORS: List = List {
     ],
     empty: "no actors",
 };
+/// These are added only if an actor has a value.
+const THESPIAN_COLUMNS: [(&str, &str); 2] = [("PID", "pid"), ("LOCAL NAME", "local_name")];
 const TROUPES: List = List {
     columns: &[("ADDRESS", "address"), ("TYPE", "type"), ("MAX", "max"), ("MEMBERS", "members")],
     empty: "no troupes",
@@ -120,7 +122,9 @@ async fn show_page(
         output::json(&page.items);
     } else {
         let suffix = if query == ListQuery::default() { "" } else { " match" };
-        output::list(&page.items, table.columns, &format!("{}{suffix}", table.empty));
+        let is_used = |(_, field): &&(&str, &str)| page.items.iter().any(|item| !item[*field].is_null());
+        let columns: Vec<_> = table.columns.iter().chain(THESPIAN_COLUMNS.iter().filter(is_used)).copied().collect();
+        output::list(&page.items, &columns, &format!("{}{suffix}", table.empty));
     }
     if let Some(next) = page.next {
         output::note(format!("more may follow. Continue with --after {next:?}"));

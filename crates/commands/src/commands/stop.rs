@@ -84,9 +84,15 @@ async fn confirm_kill(client: &AgentClient, target: &str, epoch: Option<u64>) ->
     while let Some((handler, actor)) = running(client, target).await.filter(|(_, actor)| Some(actor.epoch) == epoch) {
         if Instant::now() >= deadline {
             let (worker, host) = (actor.worker.unwrap_or_default(), actor.host.unwrap_or_default());
+            let remedy = match actor.pid {
+                Some(pid) => format!("`kill -9 {pid}` on {host}, which ends all actors of that process"),
+                None => {
+                    format!("`odeon workers restart {worker}` on {host}, which restarts the worker's other actors too")
+                }
+            };
             let text = format!(
                 "stop: {target} cannot be interrupted, because {handler}. It ends when the handler returns or awaits. To end it now, \
-                 run `odeon workers restart {worker}` on {host}, which restarts the worker's other actors too"
+                 run {remedy}"
             );
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
         }

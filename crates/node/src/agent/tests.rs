@@ -215,6 +215,23 @@ async fn a_creation_can_wait_again_after_a_full_list_of_creations_has_found_a_ho
     agent.stop.cancel();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_agent_serves_clients_until_its_attached_workers_have_stopped() {
+    let (config, _dir) = settings();
+    let agent = Agent::start(config).await.unwrap();
+    agent.convention().ready().await;
+    let mut attached = connect_as(&agent, ProcessGreeting::Client, Role::Worker).await.unwrap();
+    let mut embedded = connect_as(&agent, ProcessGreeting::Embedded, Role::Worker).await.unwrap();
+    agent.stop.cancel();
+    hear(&mut attached, |said| matches!(said, FromAgent::Stop)).await;
+    connect_as(&agent, ProcessGreeting::Client, Role::Client).await.unwrap();
+    assert_eq!(connect_as(&agent, ProcessGreeting::Client, Role::Worker).await.unwrap_err(), "the agent is stopping");
+    drop(attached);
+    hear(&mut embedded, |said| matches!(said, FromAgent::Stop)).await;
+    drop(embedded);
+    agent.stop().await;
+}
+
 /// An agent with one worker that runs `test.actor`. The test acts as that worker.
 struct Played {
     agent: Agent,

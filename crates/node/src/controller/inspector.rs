@@ -9,6 +9,7 @@ use crate::{
         traces::Tracer,
     },
     questions::WorkerQuestions,
+    workers::output::log_line,
     workflows::Workflows,
 };
 use odeon_protocol::{
@@ -98,13 +99,14 @@ impl Inspector {
 
     /// Handles a worker's periodic report.
     pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) {
-        let (Ok(mut report), true) = (serde_json::from_str::<Activity>(json), processes.workers.contains_key(&process))
+        let (Ok(mut report), Some(worker)) = (serde_json::from_str::<Activity>(json), processes.workers.get(&process))
         else {
             return;
         };
         for stuck in report.stuck.iter_mut().flatten() {
             (stuck.host, stuck.worker) = (self.host_name.clone(), processes.shown_id(process).to_string());
         }
+        report.log.drain(..).for_each(|line| _ = log_line(&worker.name, &line));
         self.workflows.suspect(&report);
         self.report_lost_changes(&report.lost);
         report.spans.drain(..).for_each(|span| self.tracer.export(span));

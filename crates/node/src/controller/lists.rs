@@ -44,6 +44,7 @@ impl Controller {
             }))
         });
         let asked: Vec<_> = asked.collect();
+        let attached = tokio::spawn(boxed(self.reporter.observer().attached_actors()));
         async move {
             let mut all = Page::whole(actor_rows((me, boot), &own_name, own.await.unwrap_or_default()));
             for host in asked {
@@ -53,7 +54,8 @@ impl Controller {
                     Err(_) => {}
                 }
             }
-            all
+            let attached = attached.await.unwrap_or_default();
+            all.map(|row| attached.get(&row.place).cloned().unwrap_or(row))
         }
     }
 
@@ -100,6 +102,7 @@ pub(super) fn actor_rows(
             mailbox: actor.mailbox,
             handled: actor.handled,
             epoch: actor.epoch,
+            ..ActorRow::default()
         }
     };
     actors.into_iter().map(row).collect()

@@ -6,7 +6,7 @@ use odeon_protocol::{
     Direct, Reason,
     api::{ActorDetail, ListKind, ListQuery, TroupeRow, TypeRow},
     control::Refusal,
-    limits::PAGE_ENTRIES_MAX,
+    limits::{ACTORS_LISTED_MAX, PAGE_ENTRIES_MAX},
 };
 use odeon_sys::clock::unix_millis;
 use serde_json::json;
@@ -61,6 +61,12 @@ impl Controller {
                 reply(Ok(json!(places)));
             }
             HostQuery::Actors(query) => self.select_own_actors(query, reply),
+            HostQuery::AttachedActors => {
+                let attached = self.processes.attached();
+                let local = self.inspector.local_workers(&self.processes, &|process| attached.contains(&process));
+                let query = ListQuery { limit: Some(ACTORS_LISTED_MAX), ..ListQuery::default() };
+                self.answer(reply, async move { Ok(local.actors(query).await.items) });
+            }
             HostQuery::DescribeTypes(name) => {
                 self.answer(reply, self.inspector.describe_types(&self.processes, &self.shapes, name))
             }

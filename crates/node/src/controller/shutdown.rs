@@ -33,6 +33,7 @@ impl Controller {
         });
         if self.evacuation.shutdown.replace(shutdown).is_none() {
             self.publish_facts();
+            self.stop_attached();
         }
         let may_move = !self.stopping
             && shutdown.may_move(now())
@@ -45,7 +46,7 @@ impl Controller {
         }
         let waits = may_move && shutdown.waits_for_moves(now(), self.evacuation.moves.pending());
         self.evacuation.shutdown = Some(shutdown);
-        if !waits && !self.stopping {
+        if !waits && !self.stopping && self.processes.attached().is_empty() {
             self.stop_workers();
         }
         self.later(POLL_INTERVAL, Self::shut_down);

@@ -45,6 +45,12 @@ impl Observer {
         Ok(query.merge(given.into_iter().map(|(_, page)| page).chain([unanswered])))
     }
 
+    /// Returns the actors of all attached workers by their places.
+    pub(crate) async fn attached_actors(self) -> BTreeMap<String, ActorRow> {
+        let given = self.ask_all::<Vec<ActorRow>>(&HostQuery::AttachedActors).await.given;
+        given.into_iter().flat_map(|(_, rows)| rows).map(|row| (row.place.clone(), row)).collect_tree()
+    }
+
     /// Selects from a short list, of which each host sends its whole part. An entry that several hosts have is listed once.
     pub(crate) async fn union<T>(self, asked: HostQuery, query: ListQuery) -> Result<Page<T>, Refusal>
     where

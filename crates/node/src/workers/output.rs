@@ -46,18 +46,24 @@ impl Tail {
 /// Reads a process's output to its end.
 pub(super) async fn follow(output: OwnedFd, name: String, tail: Tail) -> io::Result<()> {
     lines(pipe::Receiver::from_owned_fd(output)?, |line| {
-        let (level, text) = split_level(&line);
-        match level {
-            0..=3 => error!(target: "worker", worker = name, "{text}"),
-            4 => warn!(target: "worker", worker = name, "{text}"),
-            5 | 6 => info!(target: "worker", worker = name, "{text}"),
-            _ => debug!(target: "worker", worker = name, "{text}"),
-        }
+        let text = log_line(&name, &line);
         if !is_backtrace_line(text) {
             tail.push(text.to_owned());
         }
     })
     .await
+}
+
+/// Logs a line of the worker `name`, and returns it without its level.
+pub(crate) fn log_line<'a>(name: &str, line: &'a str) -> &'a str {
+    let (level, text) = split_level(line);
+    match level {
+        0..=3 => error!(target: "worker", worker = name, "{text}"),
+        4 => warn!(target: "worker", worker = name, "{text}"),
+        5 | 6 => info!(target: "worker", worker = name, "{text}"),
+        _ => debug!(target: "worker", worker = name, "{text}"),
+    }
+    text
 }
 
 /// Backtrace lines are not kept, because they would push the panic message out of the last lines. The same applies to

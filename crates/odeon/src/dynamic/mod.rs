@@ -32,7 +32,11 @@ mod tests;
 mod transaction;
 mod value;
 
-pub use crate::{core::scheduler::HostedRunner, hidden::AsyncHooks, worker::Interpreter};
+pub use crate::{
+    core::scheduler::HostedRunner,
+    hidden::AsyncHooks,
+    worker::{Attachment, Interpreter},
+};
 pub(crate) use actor::DynamicActor;
 pub use actor::{Completion, Event, Failure, Instance, Progress, Restore};
 pub use context::ActorContext;

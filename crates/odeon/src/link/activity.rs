@@ -55,7 +55,7 @@ impl Link {
     fn send_figures(&self) {
         let Some(system) = self.system() else { return };
         let activity = system.activity.report(system.scheduler.take_counts());
-        if activity != Activity::default() {
+        if activity != Activity::default() && self.external.get().is_none() {
             self.observed.lock().has_run = true;
             self.say(&ToAgent::Activity(json!(activity).to_string()));
         }
@@ -65,7 +65,7 @@ impl Link {
         let (mut pause, mut actors, mut had_stuck) = (REPORT_INTERVAL, 0, false);
         loop {
             sleep(pause).await;
-            let Some(system) = self.system() else { continue };
+            let Some(system) = self.system().filter(|_| self.external.get().is_none()) else { continue };
             // An idle worker is not scanned. A new actor may be stuck in `start`.
             let has_new_actors = std::mem::replace(&mut actors, system.registry.len()) != actors;
             if !self.observed.lock().take_is_due() && !has_new_actors {
@@ -122,11 +122,18 @@ impl Link {
 
     fn look_up(&self, system: &SystemInner, query: WorkerQuery) -> Value {
         match query {
-            WorkerQuery::Inspect(serial) => json!(system.registry.get(serial).map(|cell| {
-                let busy_for = self.observed.lock().busy.busy_for(&cell, Instant::now());
-                inspect::detail(&cell, busy_for)
-            })),
-            WorkerQuery::Actors(query) => json!(inspect::list(system, &query)),
+            WorkerQuery::Inspect(serial) => {
+                let own = system.registry.get(serial).map(|cell| {
+                    let busy_for = self.observed.lock().busy.busy_for(&cell, Instant::now());
+                    inspect::detail(&cell, busy_for)
+                });
+                let name = own.as_ref().and_then(|own| own.name.as_deref());
+                json!(self.external.get().and_then(|external| external.lock().detail(serial, name)).or(own))
+            }
+            WorkerQuery::Actors(query) => match self.external.get() {
+                Some(external) => json!(query.select(external.lock().rows())),
+                None => json!(inspect::list(system, &query)),
+            },
             WorkerQuery::Unsaved { only, .. } => json!(system.unsaved.by_type(only)),
             WorkerQuery::Types(name) => {
                 let kinds =

@@ -286,7 +286,10 @@ impl Link {
         let Some(system) = self.system() else { return };
         let mut all = system.registry.all();
         all.sort_unstable_by_key(|cell| cell.head().serial);
-        let actors = all.iter().take(ACTORS_LISTED_MAX).map(info).collect();
+        let actors = match self.external.get() {
+            Some(external) => external.lock().infos().take(ACTORS_LISTED_MAX).collect(),
+            None => all.iter().take(ACTORS_LISTED_MAX).map(info).collect(),
+        };
         self.say(&ToAgent::Listed { request, actors });
     }
 

@@ -19,6 +19,7 @@
 //! | `topics` | publications and subscriptions |
 //! | `counts` | counts messages by outcome, and reports the counts to the agent |
 //! | `activity` | reports the figures of handlers, and answers queries about actors |
+//! | `external` | the actors that an attached worker runs in other processes |
 //! | `pause_ack` | notifies the agent that named actors are paused |
 //! | `backend` | implements [`crate::backend::Backend`] on top of these modules |
 //!
@@ -36,6 +37,7 @@ pub(crate) mod backend;
 mod chain;
 mod control;
 mod counts;
+pub(crate) mod external;
 pub(crate) mod flow;
 pub(crate) mod handshake;
 mod incoming;
@@ -150,6 +152,8 @@ pub(crate) struct Link {
     rest: pause_ack::PauseAck,
     counting: CountsChange,
     observed: Mutex<activity::Observed>,
+    /// It is set if this is an attached worker.
+    pub(crate) external: OnceLock<Mutex<external::ExternalActors>>,
     /// Whether this is a worker whose agent accepts reports of its activity.
     reports_activity: AtomicBool,
     /// Whether the agent supports workflows.
@@ -193,6 +197,7 @@ impl Link {
             rest: pause_ack::PauseAck::default(),
             counting: CountsChange::default(),
             observed: Mutex::default(),
+            external: OnceLock::new(),
             reports_activity: AtomicBool::new(false),
             has_workflows: AtomicBool::new(false),
             has_topics: AtomicBool::new(false),

@@ -126,7 +126,7 @@ async fn keep(dial: AgentDial, introduction: Introduction, sender: oneshot::Send
     if sender.send(Ok(Greeted { link: link.clone(), admitted, begin })).is_err() || begun.await.is_err() {
         return;
     }
-    serve(link, socket).await;
+    serve(link, socket, is_worker).await;
 }
 
 /// A guard that marks the link as lost and notifies its waiters, no matter how the link's task ends.
@@ -144,7 +144,7 @@ impl Drop for Served {
     }
 }
 
-async fn serve(link: Arc<Link>, socket: Socket) {
+async fn serve(link: Arc<Link>, socket: Socket, is_worker: bool) {
     let served = Served(Some(link.clone()));
     let broke = |error: io::Error| format!("the connection to the agent failed: {error}");
     let (mut reading, writer) = match begin_reading(&link, socket) {
@@ -155,7 +155,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
     outbox.write_directly(&writer);
     let mut writing = tokio::spawn(boxed(async move { write_frames(&outbox, writer).await }));
     let reporting = tokio::spawn(boxed(report_lazily(link.clone())));
-    let weighing = tokio::spawn(boxed(report_load(link.clone())));
+    let weighing = is_worker.then(|| tokio::spawn(boxed(report_load(link.clone()))));
     let counting = tokio::spawn(boxed(link.clone().report_counts()));
     let observing =
         link.reports_activity.load(Ordering::Relaxed).then(|| tokio::spawn(boxed(link.clone().report_activity())));
@@ -181,7 +181,7 @@ async fn serve(link: Arc<Link>, socket: Socket) {
         _ => why,
     };
     reporting.abort();
-    weighing.abort();
+    weighing.inspect(JoinHandle::abort);
     counting.abort();
     observing.inspect(JoinHandle::abort);
     served.end(&why);
@@ -240,6 +240,7 @@ async fn report_load(link: Arc<Link>) {
         let cells = if actors <= WEIGHED_MAX { system.registry.all() } else { Vec::new() };
         let waiting = cells.iter().map(|cell| cell.head().load().0 as u64).sum();
         drop((cells, system));
+        let (actors, waiting) = link.external.get().map_or((actors, waiting), |external| external.lock().load());
         if reported != (actors, waiting) {
             reported = (actors, waiting);
             link.say(&ToAgent::Load { actors, waiting });

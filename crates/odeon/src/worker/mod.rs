@@ -3,8 +3,10 @@
 //! An agent starts a worker with one end of a socket pair as file descriptor 3 and sets `ODEON_WORKER_FD=3`. If the same program is
 //! started in any other way, it runs as a standalone system and binds its listening sockets itself.
 
+mod attachment;
 mod hosted;
 
+pub use attachment::Attachment;
 pub use hosted::Interpreter;
 
 use crate::{

@@ -23,6 +23,12 @@ pub struct ActorRow {
     pub host: String,
     /// The id of its worker.
     pub worker: String,
+    /// The id of its process, if that is not its worker's. Thespian actors have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid: Option<u32>,
+    /// The `globalName` of a Thespian actor, if it is valid only in its actor system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_name: Option<String>,
     /// The address of its parent.
     pub parent: Option<String>,
     /// The number of messages that wait.
@@ -177,6 +183,12 @@ pub struct ActorDetail {
     pub host: Option<String>,
     /// The id of its worker.
     pub worker: Option<String>,
+    /// The id of its process, if that is not its worker's. Thespian actors have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid: Option<u32>,
+    /// The `globalName` of a Thespian actor, if it is valid only in its actor system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_name: Option<String>,
     /// The epoch of its global name, or 0.
     pub epoch: u64,
     /// What it is doing.

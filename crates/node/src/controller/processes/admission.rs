@@ -53,9 +53,13 @@ impl Controller {
                     .workers
                     .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
             }
-            (Role::Worker, ProcessGreeting::Embedded) => {
+            (Role::Worker, ProcessGreeting::Embedded | ProcessGreeting::Client) => {
                 Types::check(&hello.types)?;
-                let worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
+                let mut worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
+                worker.is_attached = matches!(greeting, ProcessGreeting::Client);
+                if worker.is_attached {
+                    self.check_attachment()?;
+                }
                 self.processes
                     .workers
                     .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
@@ -89,6 +93,13 @@ impl Controller {
         Ok(HelloAnswer { welcome: Box::new(welcome), name: hello.name, descriptors, is_staged })
     }
 
+    fn check_attachment(&self) -> Result<(), AdmissionError> {
+        if self.evacuation.shutdown.is_some() {
+            return Err(AdmissionError::Stopping);
+        }
+        if self.processes.workers.len() >= WORKERS_MAX { Err(AdmissionError::TooManyWorkers) } else { Ok(()) }
+    }
+
     /// Applies what a unit's process declares about its program. Returns whether the process has to wait before it serves.
     fn admit_program(&mut self, id: u32, program: ProgramInfo) -> Result<bool, AdmissionError> {
         let processes = program
@@ -117,6 +128,9 @@ impl Controller {
         let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
         self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));
         let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
+        if worker.is_attached && self.evacuation.shutdown.is_some() {
+            self.parts.router.control(id, &FromAgent::Stop);
+        }
         if worker.has_workflows {
             self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
         }

@@ -5,7 +5,7 @@ use crate::{controller::Controller, workers::UnitOrder};
 use odeon_protocol::{
     WorkerId,
     control::{ActorInfo, FromAgent},
-    limits::STOP_GRACE,
+    limits::{ATTACHED_STOP_GRACE, STOP_GRACE},
 };
 use tokio::sync::oneshot;
 use tracing::info;
@@ -19,6 +19,15 @@ impl Controller {
         missing.iter().for_each(|worker| self.parts.router.control(*worker, &FromAgent::List { request }));
         self.later(LIST_WAIT, move |controller| controller.listings.finish(request));
         answer
+    }
+
+    /// Asks the attached workers to stop. They come first, because their actors may save their data in those of other workers.
+    pub(in crate::controller) fn stop_attached(&self) {
+        for worker in self.processes.attached() {
+            info!(%worker, "waiting for an attached worker to stop its actors");
+            self.parts.router.control(worker, &FromAgent::Stop);
+            self.later(ATTACHED_STOP_GRACE, move |controller| controller.parts.router.detach(worker));
+        }
     }
 
     /// Stops every unit. Each global name is released when its actor exits.

@@ -151,7 +151,7 @@ impl Controller {
             warn!(%worker, name, "killing a worker: {why}");
             match self.processes.unit_of(worker) {
                 Some(unit) => self.order(unit, UnitOrder::Kill),
-                // An embedded worker cannot be killed, so close its link.
+                // An embedded or attached worker cannot be killed, so close its link.
                 None => self.parts.router.detach(worker),
             }
         }

@@ -33,7 +33,7 @@ use tokio::sync::mpsc;
 
 /// Workers that do not list their actors within this time are left out of the list.
 const LIST_WAIT: Duration = Duration::from_secs(2);
-/// The unit of workers that live in the agent's own process.
+/// The unit of workers that have none, because they live in the agent's own process or are attached.
 const EMBEDDED: u32 = 0;
 /// Actors whose names are lost must exit within this time, or their workers are killed.
 const END_WAIT: Duration = Duration::from_secs(1);
@@ -141,6 +141,8 @@ pub(super) struct WorkerProcess {
     /// Whether it supports workflows.
     pub(super) has_workflows: bool,
     pub(super) dedicated: bool,
+    /// Whether it has connected through the agent's socket, as a Thespian system does. The agent cannot restart or kill it.
+    pub(super) is_attached: bool,
     /// The expiry of the lease since which its named actors have been paused.
     paused_since: Option<Time>,
     /// Whether its link has closed.
@@ -188,6 +190,7 @@ impl WorkerProcess {
             reports_activity: false,
             has_workflows: false,
             dedicated,
+            is_attached: false,
             paused_since: None,
             closed: false,
             ended: None,

@@ -118,6 +118,10 @@ impl ProcessTable {
         Ok(())
     }
 
+    pub(in crate::controller) fn attached(&self) -> Vec<WorkerId> {
+        self.workers.iter().filter(|(_, worker)| worker.is_attached).map(|(id, _)| *id).collect()
+    }
+
     pub(in crate::controller) fn load_reported(&mut self, process: WorkerId, actors: u64, waiting: u64) {
         if let Some(worker) = self.workers.get_mut(&process) {
             (worker.reported, worker.waiting) = (actors, waiting);

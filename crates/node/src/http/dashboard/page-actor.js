@@ -102,6 +102,8 @@ function summarize(actor) {
       ['Status', isStuck ? badge('stuck', 'warn') : badge(actor.status)],
       ['Type', typeLink(actor.type)],
       ['Host', actor.host && [actor.host, actor.worker && muted(` · ${actor.worker}`)]],
+      actor.pid && ['Process', String(actor.pid)],
+      actor.local_name && ['Name in its system', actor.local_name],
       ['Mailbox', count(actor.mailbox)],
       ['Handled', count(actor.handled)],
       actor.name && ['Epoch', count(actor.epoch)],
@@ -132,7 +134,8 @@ function stateTable({ state }) {
   ];
 }
 
-function senderTable({ senders, mailbox }) {
+function senderTable({ senders, mailbox, pid }) {
+  if (pid) return empty(`${count(mailbox)} waiting`, 'A Thespian actor reports only the number of its messages.');
   return table(senders, (row) => `${row.sender} ${row.message}`, [
     ['Sender', (row) => (row.sender ? actorLink(row.sender) : muted('HTTP, the command line or its worker')), 'name'],
     ['Message', (row) => code(row.message)],

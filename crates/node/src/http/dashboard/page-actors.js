@@ -6,7 +6,7 @@ import { LIST_REFRESH_MS } from './feed.js';
 import { Filters, pager, toolbar } from './filters.js';
 import { count, duration, rate } from './format.js';
 import { failureTable, stuckTable } from './tables.js';
-import { actorLink, badge, bind, card, columns, empty, heading, link, panel, table, typeLink } from './widgets.js';
+import { actorLink, badge, bind, card, columns, empty, heading, link, muted, panel, table, typeLink } from './widgets.js';
 
 const PAGE_SIZE = 25;
 const RANKING_SIZE = 5;
@@ -74,9 +74,9 @@ function noActors({ search, type, view }, feed) {
 
 export function actorTable(rows) {
   return table(rows, (row) => row.address, [
-    ['Actor', (row) => actorLink(targetOf(row)), 'name'],
+    ['Actor', (row) => [actorLink(targetOf(row)), row.local_name && muted(` · ${row.local_name}`)], 'name'],
     ['Type', (row) => typeLink(row.type)],
-    ['Host', (row) => row.host],
+    ['Host', (row) => [row.host, row.pid && muted(` · process ${row.pid}`)]],
     ['Mailbox', (row) => count(row.mailbox), 'number'],
     ['Handled', (row) => count(row.handled), 'number'],
   ]);

@@ -41,8 +41,9 @@ export function typePage(page, name) {
   const [type, stats] = [page.feed(`types/${encodeURIComponent(name)}`), page.feed('stats')];
   const actors = page.feed(withQuery('actors', { type: name, sort: 'handled', limit: 10 }), LIST_REFRESH_MS);
   const details = h('div', { class: 'live' });
-  bind(page, details, [type], () => {
+  bind(page, details, [type, actors], () => {
     if (type.error?.status !== 404) return whenLoaded(type, describeType);
+    if (actors.value?.[0]?.pid) return card({}, empty('This is a Thespian class', 'Its messages are pickles, which have no schema.'));
     return card({}, empty('There is no such type', 'No running worker provides it. `odeon types` lists the known types.'));
   });
   return [

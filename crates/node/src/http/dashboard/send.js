@@ -13,7 +13,7 @@ const QUERIES = { ask: 'strict=true&timeout=5s', tell: 'strict=true&settled=1' }
 /** `actor` is the feed of the actor's details, which name its type. */
 export function sendPanel(page, target, actor) {
   const type = page.feed(null, LIST_REFRESH_MS);
-  actor.subscribe(page.signal, () => actor.value && type.setPath(`types/${encodeURIComponent(actor.value.type)}`));
+  actor.subscribe(page.signal, () => actor.value && !actor.value.pid && type.setPath(`types/${encodeURIComponent(actor.value.type)}`));
   const select = h('select', { id: 'message', onchange: () => showMessage() });
   const [doc, slot, placeholder] = [h('p', { class: 'muted doc' }), h('div'), h('div')];
   const result = h('div', { id: 'reply', role: 'status' });
@@ -66,8 +66,9 @@ export function sendPanel(page, target, actor) {
     patch(select, messages.map(({ name }) => h('option', { key: name, value: name }, name)));
     showMessage();
   });
-  bind(page, placeholder, [type], () => form.hidden
-    && whenLoaded(type, () => empty('This type has no public messages', '`odeon types TYPE` also lists the internal ones.')));
+  bind(page, placeholder, [type, actor], () => form.hidden && (actor.value?.pid
+    ? empty('This is a Thespian actor', 'Only Thespian programs can send to it, because its messages are pickles.')
+    : whenLoaded(type, () => empty('This type has no public messages', '`odeon types TYPE` also lists the internal ones.'))));
   return card({ id: 'send', title: 'Send a message' }, placeholder, form);
 }
 

@@ -198,6 +198,7 @@ impl ActivityLog {
         }
         actors.truncate(2 * ACTORS_REPORTED);
         Activity {
+            log: Vec::new(),
             lost: Vec::new(),
             handlers: handlers.into_iter().map(named).collect(),
             actors,
