@@ -232,6 +232,21 @@ async fn a_stopping_agent_serves_clients_until_its_attached_workers_have_stopped
     agent.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn senders_are_notified_of_the_exit_of_a_client_that_has_received_messages() {
+    let (config, _dir) = settings();
+    let agent = Agent::start(config).await.unwrap();
+    let mut sender = connect_as(&agent, ProcessGreeting::Client, Role::Client).await.unwrap();
+    let mut receiver = connect_as(&agent, ProcessGreeting::Client, Role::Client).await.unwrap();
+    let counts = odeon_protocol::Counts { taken: 1, handled: 1, ..Default::default() };
+    say(&mut receiver, &ToAgent::Counts(Box::new(counts))).await;
+    say(&mut receiver, &ToAgent::Lease { request: 1 }).await;
+    hear(&mut receiver, |said| matches!(said, FromAgent::Leased { .. })).await;
+    drop(receiver);
+    hear(&mut sender, |said| matches!(said, FromAgent::Lost { .. })).await;
+    agent.stop().await;
+}
+
 /// An agent with one worker that runs `test.actor`. The test acts as that worker.
 struct Played {
     agent: Agent,

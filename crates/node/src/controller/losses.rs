@@ -9,7 +9,8 @@ use super::{Controller, RETRY_DELAY, pending_notices::PendingNotices};
 use odeon_cluster::directory::Standing;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
-    NodeId,
+    NodeId, Reason,
+    control::FromAgent,
     limits::LOSSES_KEPT,
     peer::{PeerReply, PeerRequest},
 };
@@ -18,17 +19,30 @@ use std::collections::BTreeMap;
 /// The maximum number of blocks in one request.
 const BLOCKS_AT_ONCE: usize = 4096;
 
-/// The pending notifications, by destination host.
+/// The pending notifications.
 #[derive(Debug, Default)]
-pub(super) struct Losses(BTreeMap<NodeId, PendingNotices<u64>>);
+pub(super) struct Losses {
+    by_host: BTreeMap<NodeId, PendingNotices<u64>>,
+    /// The blocks of the clients that have exited since the last tick, and may have had inboxes.
+    pub(super) of_clients: Vec<u64>,
+}
 
 impl Controller {
+    /// Releases the senders that wait for exited clients. It is batched, because it wakes every process of the cluster.
+    pub(super) fn tell_lost_clients(&mut self) {
+        let (node, boot, blocks) = (self.here.node, self.here.boot, std::mem::take(&mut self.losses.of_clients));
+        if !blocks.is_empty() {
+            self.tell_lost(&blocks);
+            self.parts.router.control_all(&FromAgent::Lost { node, boot, blocks, reason: Reason::WorkerLost });
+        }
+    }
+
     /// Notifies all other hosts that the process which owned these blocks is gone.
     pub(super) fn tell_lost(&mut self, blocks: &[u64]) {
         let me = self.here.node;
         let others = self.parts.convention.hosts().into_iter().filter(|host| host.node != me);
         for to in others.map(|host| host.node) {
-            let notices = self.losses.0.entry(to).or_default();
+            let notices = self.losses.by_host.entry(to).or_default();
             blocks.iter().for_each(|block| notices.push(*block));
             notices.keep_last(LOSSES_KEPT);
             self.send_lost(to);
@@ -44,13 +58,13 @@ impl Controller {
                 .map(|member| (member.boot, member.dead))
         });
         let Some((boot, dead)) = member else {
-            self.losses.0.remove(&to);
+            self.losses.by_host.remove(&to);
             return;
         };
         if dead || self.watched.is_dead(to, boot) {
             return;
         }
-        let batch = self.losses.0.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
+        let batch = self.losses.by_host.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
         let Some((_, blocks)) = batch else { return };
         let (boot, count) = (self.here.boot, blocks.len());
         self.call(
@@ -58,14 +72,14 @@ impl Controller {
             PeerRequest::Lost { boot, blocks },
             CALL_WAIT,
             Box::new(move |controller, answer| {
-                let Some(notices) = controller.losses.0.get_mut(&to) else { return };
+                let Some(notices) = controller.losses.by_host.get_mut(&to) else { return };
                 if !matches!(answer, Ok(PeerReply::Done)) {
                     notices.end(0);
                     return controller.later(RETRY_DELAY, move |controller| controller.send_lost(to));
                 }
                 notices.end(count);
                 if notices.len() == 0 {
-                    controller.losses.0.remove(&to);
+                    controller.losses.by_host.remove(&to);
                 } else {
                     controller.send_lost(to);
                 }

@@ -232,7 +232,9 @@ impl Controller {
             });
         }
         if let Some(has_children) = client {
-            // Clients receive only replies, and those can be dropped.
+            if self.processes.clients.get(&process).is_some_and(|client| client.may_have_senders()) {
+                self.losses.of_clients.extend(&blocks);
+            }
             self.parts.router.forget_blocks(&blocks);
             if has_children {
                 self.tell_lost(&blocks);

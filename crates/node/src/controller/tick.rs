@@ -23,6 +23,7 @@ impl Controller {
         }
         self.processes.sum_messages(&self.parts.metrics);
         *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
+        self.tell_lost_clients();
         self.reconcile_troupes();
         self.reconcile_drain();
         self.archive_due();

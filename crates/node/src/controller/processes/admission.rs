@@ -74,6 +74,8 @@ impl Controller {
             }
             _ => self.processes.admit_client(id, &hello)?,
         }
+        // The clients of the command line set no flags.
+        self.processes.set_runs_system(id, keeps_states);
         let is_deployed = |unit| self.processes.units.get(&unit).is_some_and(|unit| unit.launch.version.is_some());
         if keeps_states && self.processes.workers.get(&id).is_some_and(|worker| !is_deployed(worker.unit)) {
             self.processes.gate.hold(id);

@@ -22,6 +22,10 @@ pub(in crate::controller) struct ReportedCounts {
 }
 
 impl ReportedCounts {
+    pub(super) const fn has_received(&self) -> bool {
+        self.counts.taken > 0
+    }
+
     pub(in crate::controller) fn to_json(&self) -> Value {
         to_json(&self.counts).into()
     }

@@ -161,6 +161,15 @@ pub(super) struct ClientProcess {
     reported_counts: ReportedCounts,
     /// Whether its actors have created children.
     pub(super) has_children: bool,
+    /// Whether it runs a system, which can have inboxes, and has not stopped that system and reported its final counts.
+    pub(super) runs_system: bool,
+}
+
+impl ClientProcess {
+    /// Returns whether other processes may still wait for it to settle their messages.
+    pub(super) const fn may_have_senders(&self) -> bool {
+        self.runs_system || self.reported_counts.has_received()
+    }
 }
 
 impl WorkerProcess {

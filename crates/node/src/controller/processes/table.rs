@@ -113,9 +113,14 @@ impl ProcessTable {
             pid: hello.pid,
             reported_counts: ReportedCounts::default(),
             has_children: false,
+            runs_system: false,
         };
         self.clients.insert(id, client);
         Ok(())
+    }
+
+    pub(in crate::controller) fn set_runs_system(&mut self, client: WorkerId, runs_system: bool) {
+        self.clients.entry(client).and_modify(|client| client.runs_system = runs_system);
     }
 
     pub(in crate::controller) fn attached(&self) -> Vec<WorkerId> {
