@@ -52,13 +52,17 @@ pub fn lost_changes(Event { time, subject, detail, .. }: &Event) -> Problem {
 
 /// Describes a handler that does not finish.
 #[must_use]
-pub fn stuck_handler(StuckHandler { actor, host, worker, running, .. }: &StuckHandler, now: UnixMillis) -> Problem {
+pub fn stuck_handler(
+    StuckHandler { actor, host, worker, pid, running, .. }: &StuckHandler,
+    now: UnixMillis,
+) -> Problem {
     let name = quoted(actor);
-    let remedy = match running.blocks_thread {
-        true => {
+    let remedy = match (pid, running.blocks_thread) {
+        (Some(pid), _) => format!("See `odeon inspect {name}`, or kill its process with `kill -9 {pid}` on {host}"),
+        (None, true) => {
             format!("See `odeon inspect {name}`, or restart its worker with `odeon workers restart {worker}` on {host}")
         }
-        false => format!("See `odeon inspect {name}`, or kill the actor with `odeon stop --kill {name}`"),
+        (None, false) => format!("See `odeon inspect {name}`, or kill the actor with `odeon stop --kill {name}`"),
     };
     Problem::new(ProblemKind::StuckHandler, actor, format!("{actor} on {host} is stuck: {running}"), remedy)
         .since(now.saturating_sub(running.for_ms))

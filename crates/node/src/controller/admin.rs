@@ -259,6 +259,12 @@ impl Controller {
     }
 
     fn tell_worker(&mut self, id: &str, order: UnitOrder) -> Result<WorkerReply, Refusal> {
+        if self.processes.attached().iter().any(|worker| worker.to_string() == id) {
+            let text = format!(
+                "{id} was not started by the agent. To stop it, send SIGTERM to its process. See `odeon workers`"
+            );
+            return Err(Refusal::new(Reason::Unsupported, text));
+        }
         let unknown =
             || Refusal::new(Reason::NoSuchActor, format!("{id}: there is no such worker. See `odeon workers`"));
         let unit = self.processes.unit_with_id(id).ok_or_else(unknown)?;

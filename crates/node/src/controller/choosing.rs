@@ -22,6 +22,12 @@ impl Controller {
     /// Chooses a host for an actor and calls `then`. If no host is suitable, it waits briefly, because capabilities take a moment to spread
     /// and a new agent may not have joined yet. It waits longer if the creator's timeout allows that.
     pub(super) fn choose_host(&mut self, wanted: HostRequest, then: WithHost) {
+        // An attached worker may need a new actor to finish its work, even if all hosts are stopping.
+        let is_near =
+            wanted.spec.near.is_some_and(|near| self.here.contains(near)) && !wanted.not.contains(&self.here.node);
+        if is_near && self.evacuation.shutdown.is_some() && self.processes.attached_runs_type(&wanted.spec.type_name) {
+            return self.chosen(wanted, Ok(self.here.node), then);
+        }
         let mut cached = self.placer.take_hosts().unwrap_or_else(|| CachedHosts::new(self.parts.convention.hosts()));
         self.update_own_host(&mut cached.hosts);
         if let Ok(host) = self.placer.choose(&wanted, &cached.hosts, &self.processes) {

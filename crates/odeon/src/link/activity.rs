@@ -127,8 +127,10 @@ impl Link {
                     let busy_for = self.observed.lock().busy.busy_for(&cell, Instant::now());
                     inspect::detail(&cell, busy_for)
                 });
-                let name = own.as_ref().and_then(|own| own.name.as_deref());
-                json!(self.external.get().and_then(|external| external.lock().detail(serial, name)).or(own))
+                match self.external.get() {
+                    Some(external) => json!(external.lock().detail(serial, own)),
+                    None => json!(own),
+                }
             }
             WorkerQuery::Actors(query) => match self.external.get() {
                 Some(external) => json!(query.select(external.lock().rows())),

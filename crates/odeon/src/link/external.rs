@@ -3,7 +3,7 @@
 use odeon_protocol::{
     Address, Direct, Serial,
     activity::Activity,
-    api::{ActorDetail, ActorRow},
+    api::{ActorDetail, ActorRow, ActorStatus},
     control::ActorInfo,
 };
 use serde::Deserialize;
@@ -47,13 +47,18 @@ impl ExternalActors {
         (self.0.len() as u64, self.0.values().map(|actor| actor.detail.mailbox).sum())
     }
 
-    /// Finds an actor by its inbox, or by the global name that one of the worker's own actors holds for it.
-    pub(super) fn detail(&self, serial: Serial, name: Option<&str>) -> Option<ActorDetail> {
-        let has_name = |actor: &ExternalActor| name.is_some() && actor.detail.name.as_deref() == name;
-        self.0
-            .iter()
-            .find(|(place, actor)| place.serial == serial || has_name(actor))
-            .map(|(_, actor)| actor.detail.clone())
+    /// Finds an actor by its inbox, or by `holder`, which is one of the worker's own actors and holds its global name.
+    pub(super) fn detail(&self, serial: Serial, holder: Option<ActorDetail>) -> Option<ActorDetail> {
+        let Some(holder) = holder else {
+            return self.0.iter().find(|(place, _)| place.serial == serial).map(|(_, actor)| actor.detail.clone());
+        };
+        Some(match self.0.values().find(|actor| holder.name.is_some() && actor.detail.name == holder.name) {
+            Some(ExternalActor { detail, .. }) => {
+                ActorDetail { mailbox: detail.mailbox + holder.mailbox, ..detail.clone() }
+            }
+            None if holder.status == ActorStatus::Idle => ActorDetail { status: ActorStatus::Dormant, ..holder },
+            None => holder,
+        })
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = ActorRow> {
@@ -102,7 +107,15 @@ mod tests {
         let mut actors = ExternalActors::default();
         let changes = json!({ at(1): { "detail": { "pid": 10 } }, at(2): { "detail": { "name": "n", "pid": 20, "mailbox": 3 } } });
         actors.update(from_value(changes).unwrap());
-        let pid = |(serial, name)| actors.detail(Serial(serial), name)?.pid;
+        let holder = |name: &str| ActorDetail {
+            name: Some(name.to_owned()),
+            status: ActorStatus::Idle,
+            mailbox: 1,
+            ..ActorDetail::default()
+        };
+        assert_eq!(actors.detail(Serial(9), Some(holder("n"))).unwrap().mailbox, 4);
+        assert_eq!(actors.detail(Serial(9), Some(holder("moved"))).unwrap().status, ActorStatus::Dormant);
+        let pid = |(serial, name): (_, Option<&str>)| actors.detail(Serial(serial), name.map(holder))?.pid;
         assert_eq!([(1, None), (9, Some("n")), (9, None)].map(pid), [Some(10), Some(20), None]);
         assert_eq!(actors.load(), (2, 3));
         actors.update(BTreeMap::from([(at(2), None)]));

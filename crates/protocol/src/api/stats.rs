@@ -93,6 +93,9 @@ pub struct StuckHandler {
     pub host: String,
     /// The id of its worker.
     pub worker: String,
+    /// The id of its process, if that is not its worker's. Thespian actors have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid: Option<u32>,
     /// The number of messages that wait behind the handler.
     pub mailbox: u64,
     /// The handler.

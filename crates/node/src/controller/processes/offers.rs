@@ -66,6 +66,10 @@ impl ProcessTable {
         self.workers_for(type_name).next().is_some()
     }
 
+    pub(in crate::controller) fn attached_runs_type(&self, type_name: &str) -> bool {
+        self.workers_for(type_name).any(|id| self.workers.get(&id).is_some_and(|worker| worker.is_attached))
+    }
+
     /// Returns the process, the type and the admission of everything that the gate holds back.
     pub(in crate::controller) fn withheld(&self) -> impl Iterator<Item = (WorkerId, &str, Admission<'_>)> {
         let workers = self.workers.iter().filter(|(_, worker)| !worker.dedicated && worker.takes_actors());

@@ -1,6 +1,6 @@
 //! Describes this host's workers for operators and for other agents.
 
-use super::ProcessTable;
+use super::{ProcessTable, UnitState};
 use crate::workers::listeners::Listeners;
 use odeon_protocol::{
     WorkerId,
@@ -37,7 +37,15 @@ impl ProcessTable {
                 messages: worker.map(|worker| worker.reported_counts.to_json()),
             }
         });
-        rows.collect()
+        let attached = self.workers.iter().filter(|(_, worker)| worker.is_attached).map(|(id, worker)| WorkerRow {
+            id: id.to_string(),
+            name: worker.name.clone(),
+            state: if worker.stopping { UnitState::Stopping } else { UnitState::Running }.word().to_owned(),
+            pid: Some(worker.pid),
+            actors: worker.actors,
+            ..WorkerRow::default()
+        });
+        rows.chain(attached).collect()
     }
 
     /// This host's workers.

@@ -180,7 +180,9 @@ impl ProcessTable {
     /// Updates the actor counts. Workers report theirs periodically, but the number of records is always current.
     pub(in crate::controller) fn count_actors(&mut self, records: &Records) {
         for (id, worker) in &mut self.workers {
-            worker.actors = worker.reported.max(records.on_worker(*id)).saturating_sub(worker.deactivated);
+            // The records of an attached worker are names, which need not have an actor.
+            let recorded = if worker.is_attached { 0 } else { records.on_worker(*id) };
+            worker.actors = worker.reported.max(recorded).saturating_sub(worker.deactivated);
         }
     }
 

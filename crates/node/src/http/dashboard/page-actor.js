@@ -112,7 +112,7 @@ function summarize(actor) {
       actor.workflow?.expires != null && ['Expires', when(actor.workflow.expires)],
     ]),
     // This row is always present, so that the form does not move when a handler starts or finishes.
-    facts([['Running handler', running ? [code(running.message), ` for ${duration(running.for_ms)}. `, waitingFor(running)] : 'None']]),
+    facts([['Running handler', running ? [code(running.message), ` for ${duration(running.for_ms)}. `, waitingFor(actor)] : 'None']]),
     [STATUS_NOTES[actor.status], actor.workflow?.deleting && DELETING, ...actor.notes].filter(Boolean).map((note) => notice('plain', prose(sentence(note)))),
   ];
 }

@@ -37,7 +37,8 @@ export function failureTable(failures, { withActor }) {
 }
 
 /** Describes why a handler has not finished. */
-export function waitingFor(running) {
+export function waitingFor({ running, pid }) {
+  if (pid) return `It can be ended only together with its process, ${pid}.`;
   if (running.blocks_thread) return 'It blocks its thread, so it cannot be killed.';
   return running.waiting_for ? ['It awaits ', code(running.waiting_for), '.'] : 'It is not waiting for an ask.';
 }
@@ -49,7 +50,7 @@ export function stuckTable(stuck) {
     ['Host', (row) => row.host],
     ['Running for', (row) => duration(row.running.for_ms), 'number'],
     ['Mailbox', (row) => count(row.mailbox), 'number'],
-    ['Cause', (row) => waitingFor(row.running), 'wide'],
+    ['Cause', (row) => waitingFor(row), 'wide'],
   ]);
 }
 
