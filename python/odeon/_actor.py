@@ -127,6 +127,9 @@ class Actor:
             for name in (options.name, *options.was):
                 checked_name(cls, name)
 
+    def _odeon_ended(self) -> None:
+        """Runs before the actor's name is released, even after a kill. It is only for Odeon's own actors."""
+
 
 def options_of(cls: type[Actor]) -> ActorOptions:
     if not isinstance(cls, type) or not issubclass(cls, Actor):

@@ -18,9 +18,14 @@ _clients: dict[object, "_Client"] = {}
 
 class _Client(System):
     async def stop(self) -> None:
-        for agent in [agent for agent, client in _clients.items() if client is self]:
-            del _clients[agent]
+        forget(self)
         await super().stop()
+
+
+def forget(system: System) -> None:
+    """`connect` no longer returns this client, and the exit handlers do not stop it."""
+    for agent in [agent for agent, client in _clients.items() if client is system]:
+        del _clients[agent]
 
 
 def _client(agent: object, make: Callable[[], _native.System]) -> System:

@@ -89,6 +89,7 @@ class Instance:
 
     def ended(self) -> None:
         _tasks.end(self._context.task_scope())
+        self.actor._odeon_ended()
         if self._thread is not None:
             self._thread.calls.put(None)
 

@@ -134,7 +134,7 @@ def _signals(worker: _native.Worker, is_under_agent: bool) -> Iterator[None]:
         restore()
 
 
-class _AgentFormatter(logging.Formatter):
+class AgentFormatter(logging.Formatter):
     """Begins each line with the systemd-style level that the agent reads. The agent adds the time."""
 
     _PREFIXES = ((logging.ERROR, "<3>"), (logging.WARNING, "<4>"), (logging.INFO, "<6>"))
@@ -151,7 +151,7 @@ def _configure_output(is_under_agent: bool) -> None:
         sys.stdout.reconfigure(line_buffering=True)
     handler = logging.StreamHandler()
     if is_under_agent:
-        handler.setFormatter(_AgentFormatter("%(name)s: %(message)s"))
+        handler.setFormatter(AgentFormatter("%(name)s: %(message)s"))
     # It does nothing if the program has configured logging itself.
     logging.basicConfig(
         level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s", handlers=[handler]

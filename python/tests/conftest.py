@@ -8,6 +8,8 @@ import pytest
 
 from odeon.testing import TestSystem
 
+pytest_plugins = ["thespian_systems"]
+
 # A shell starts a background job with SIGINT ignored, and the programs under test would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 

@@ -1,7 +1,6 @@
 """The behavior of Thespian actors that Thespian's own suite does not check, on three real hosts."""
 
 import atexit
-import contextlib
 import decimal
 import io
 import itertools
@@ -18,11 +17,11 @@ import zipfile
 
 import pytest
 from thespian import actors
-from thespian.actors import Actor, ActorExitRequest, ActorSystem, ChildActorExited
+from thespian.actors import Actor, ActorExitRequest, ChildActorExited
 
 import odeon
 from hosts import dev_cluster, until
-from odeon.thespian import _admin, _base, _link
+from odeon.thespian import _admin, _base, _mailbox, _settings
 from odeon.thespian._protocol import Pickled
 from thespian_actors import (
     WAIT,
@@ -37,52 +36,17 @@ from thespian_actors import (
     send_numbers,
     variable,
 )
-
-PORTS = itertools.count(2000)
-
-
-@pytest.fixture(scope="module")
-def cluster():
-    with dev_cluster(hosts=3) as cluster:
-        yield cluster
+from thespian_systems import create_when_possible, exited_children, status
 
 
-@pytest.fixture
-def start(cluster, monkeypatch):
-    """Starts a system. All systems of one test have the first one as their leader."""
-    ports = []
-
-    def start(host="h1", processes="2", cluster=cluster, **capabilities):
-        monkeypatch.setenv("ODEON_AGENT", cluster.socket.replace("/h1/", f"/{host}/"))
-        monkeypatch.setenv("ODEON_THESPIAN_PROCESSES", processes)
-        monkeypatch.setenv("HOST", host)
-        ports.append(next(PORTS))
-        capabilities |= {"Admin Port": ports[-1], "Convention Address.IPv4": ("127.0.0.1", ports[0])}
-        system = ActorSystem("multiprocTCPBase", capabilities, transientUnique=True)
-        stack.callback(system.shutdown)
-        until(lambda: len(ports) == 1 or status(system).conventionLeader)
-        return system
-
-    with contextlib.ExitStack() as stack:
-        yield start
-
-
-def status(system):
-    return system.ask(system._systemBase.adminAddr, actors.Thespian_StatusReq(), WAIT)
-
-
-def exited_children(system, parent):
-    return sorted(str(exit.childAddress) for exit in call(system, parent, received, ChildActorExited))
-
-
-@pytest.mark.parametrize("processes", ["2", "each"])
+@pytest.mark.parametrize("processes", ["2", "each", ""])
 def test_a_parent_is_notified_once_of_each_child_of_a_killed_worker(start, processes):
     system = start(processes=processes)
     parent = system.createActor(Puppet)
     children = [call(system, parent, Actor.createActor, Puppet, None, name) for name in ("named", None, None, None)]
     victim = call(system, children[0], pid)
     lost = sorted(str(child) for child in children if call(system, child, pid) == victim)
-    assert len(lost) == (1 if processes == "each" else 2)
+    assert len(lost) == (2 if processes == "2" else 1)
     os.kill(victim, signal.SIGKILL)
     until(lambda: exited_children(system, parent) == lost)
     successor = call(system, parent, Actor.createActor, Puppet, None, "named")
@@ -108,14 +72,57 @@ def own_the_process(_, folder):
     return before
 
 
-def test_each_actor_can_have_its_own_process_and_main_thread(start, tmp_path):
-    system = start(processes="each")
+@pytest.mark.parametrize("processes", ["", "each"])
+def test_each_actor_can_have_its_own_process_and_main_thread(start, tmp_path, processes):
+    system = start(processes=processes)
     created = [system.createActor(Puppet) for _ in range(5)]
     assert {call(system, actor, own_the_process, tmp_path) for actor in created} == {os.getcwd()}
     assert len({call(system, actor, pid) for actor in created}) == 5
     process = call(system, created[0], pid)
     system.tell(created[0], ActorExitRequest())
     until(lambda: not is_running(process))
+
+
+def test_actors_beyond_the_limit_share_processes_until_there_is_room(start, cluster, monkeypatch):
+    monkeypatch.setattr(_settings, "OWN_PROCESSES", 3)
+    system, cores = start(processes=""), len(os.sched_getaffinity(0))
+    created = [system.createActor(Puppet) for _ in range(3 + 2 * cores)]
+    processes = [call(system, actor, pid) for actor in created]
+    assert [processes.count(process) for process in processes] == [1] * 3 + [2] * 2 * cores
+    until(lambda: cluster.log().count("3 actors have a process each") == 1)
+    system.tell(created[0], ActorExitRequest())
+    until(lambda: not is_running(processes[0]))
+    assert call(system, system.createActor(Puppet), pid) not in processes
+
+
+class SlowToExit(Puppet):
+    def receiveMessage(self, message, sender):
+        time.sleep(0.1 * isinstance(message, ActorExitRequest))
+        super().receiveMessage(message, sender)
+
+
+def test_a_programs_next_request_follows_the_exit_that_it_has_asked_for(start, monkeypatch):
+    monkeypatch.setattr(_base, "EFFECT_WAIT", WAIT, raising=False)
+    system = start(processes="")
+    parent = system.createActor(Puppet)
+    system.tell(child := call(system, parent, Actor.createActor, SlowToExit), ActorExitRequest())
+    assert exited_children(system, parent) == [str(child)]
+    system.tell(named := system.createActor(SlowToExit, globalName="named"), ActorExitRequest())
+    assert system.createActor(SlowToExit, globalName="named") != named
+
+
+@pytest.mark.parametrize("role", ["near", "far"])
+def test_a_sender_that_waits_for_an_actor_continues_when_its_process_is_killed(start, tmp_path, monkeypatch, role):
+    system, _ = start(processes="each", role="near"), start("h2", role="far")
+    victim = call(system, actor := create_when_possible(system, Puppet, {"role": role}), pid)
+    system.tell(actor, Call(block_until, tmp_path / "never"))
+    with monkeypatch.context() as patch, pytest.raises(actors.ActorSystemRequestTimeout):
+        patch.setattr(_base, "TELL_TIMEOUT", 0.5)
+        for number in range(10_000):
+            system.tell(actor, number)
+    os.kill(victim, signal.SIGKILL)
+    monkeypatch.setattr(_base, "TELL_TIMEOUT", WAIT)
+    assert [system.ask(actor, number) for number in range(100)] == [None] * 100
 
 
 def send_and_exit(actor, receiver, count):
@@ -224,6 +231,16 @@ def test_shutdown_waits_for_the_threads_and_exit_handlers_of_actors(start, tmp_p
     assert {path.name for path in tmp_path.iterdir()} == {"thread", "handler"}
 
 
+def test_after_a_shutdown_a_tell_raises_and_an_ask_gets_no_reply(start):
+    system = start()
+    actor = system.createActor(Echo)
+    with system.private() as other:
+        system.shutdown()
+        assert other.ask(actor, "anyone?") is None
+        with pytest.raises(actors.ActorSystemFailure, match="has shut down"):
+            other.tell(actor, "lost")
+
+
 def raise_precision(_):
     decimal.getcontext().prec += 1
     return decimal.getcontext().prec
@@ -262,14 +279,6 @@ def test_another_thread_can_wake_an_idle_actor(start):
     assert system.ask(system.createActor(Sleeper), "sleep", WAIT) == "awake"
 
 
-def create_when_possible(system, *arguments, **keywords):
-    def attempt():
-        with contextlib.suppress(actors.NoCompatibleSystemForActor):
-            return system.createActor(*arguments, **keywords)
-
-    return until(attempt)
-
-
 def test_actors_are_placed_by_capability_across_three_hosts(start):
     systems = [start("h1", role="web"), start("h2", role="gpu"), start("h3", role="disk")]
     for system, (role, host) in itertools.product(systems, {"web": "h1", "gpu": "h2", "disk": "h3"}.items()):
@@ -299,12 +308,14 @@ class Authority(Puppet):
         super().receiveMessage(message, sender)
 
 
-def test_a_loaded_source_runs_on_another_host(start):
+def test_a_loaded_source_runs_on_another_host(start, monkeypatch):
+    monkeypatch.setattr(_base.Endpoint, "_validation_wait", WAIT)
     system, _ = start("h1"), start("h2", role="gpu")
     call(system, system.createActor(Authority), Actor.registerSourceAuthority)
     with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
         archive.writestr("zipped.py", "from thespian_actors import Puppet\nclass Zipped(Puppet): pass")
     digest = system.loadActorSource(io.BytesIO(file.getvalue()))
+    assert [loaded for loaded, _ in status(system).loadedSources] == [digest]
     actor = create_when_possible(system, "zipped.Zipped", {"role": "gpu"}, sourceHash=digest)
     assert call(system, actor, variable, "HOST") == "h2"
 
@@ -369,7 +380,7 @@ class Late(Puppet):
     monkeypatch.syspath_prepend(tmp_path)
     with monkeypatch.context() as patch:
         patch.setattr(_admin, "REQUEST_TIMEOUT", 0)
-        patch.setattr(_link, "REQUEST_TIMEOUT", 0.5)
+        patch.setattr(_mailbox, "REQUEST_TIMEOUT", 0.5)
         system = start()
         with pytest.raises(actors.ActorSystemRequestTimeout):
             system.createActor("late.Late", globalName=name)

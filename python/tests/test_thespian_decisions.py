@@ -1,8 +1,9 @@
 """The pure decisions of an admin: conventions, and the choice of a worker."""
 
 from collections import Counter
+from dataclasses import replace
 
-from odeon.thespian._convention import Announcement, Convention
+from odeon.thespian._convention import Announcement, Convention, holder_type
 from odeon.thespian._limits import ACTORS_PER_WORKER
 from odeon.thespian._locations import Location, parse
 from odeon.thespian._pool import Worker, choose
@@ -37,6 +38,21 @@ def test_a_member_follows_the_first_running_leader():
     assert [one.admin for one in view.others] == ["a", "d", "b"]
     assert change(view, system("a again", "ab")) == ["-a", "+a again"]
     assert change(view, leaving="a") == []
+
+
+def test_a_member_takes_the_scope_of_its_names_from_its_leader_or_another_member():
+    view = Convention(system("c", "a"))
+    assert view.scope("of c") == ""
+    change(view, replace(system("x"), scope="of x"), replace(system("b", "a"), scope="of a"))
+    assert view.scope("of c") == "of a"
+    change(view, replace(system("a"), scope="of the new a"))
+    assert view.scope("of c") == "of the new a"
+    assert {Convention(system("c", leaders)).scope("own") for leaders in ("", "c", "ab")} == {"own"}
+
+
+def test_a_name_gets_the_widest_type_that_no_unfit_system_runs():
+    a, b, c = (replace(system(name), holder_types=("all", role, name)) for name, role in ("ag", "bg", "cw"))
+    assert [holder_type(a, unfit) for unfit in ([], [c], [b, c])] == ["all", "g", "a"]
 
 
 def test_every_spelling_of_loopback_is_one_location():

@@ -1,82 +1,19 @@
 """Whole Thespian programs under `python -m odeon.thespian`, which start their own agent."""
 
-import contextlib
 import fcntl
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
-import tempfile
-import textwrap
 import urllib.request
-from pathlib import Path
 
 import pytest
 
-from hosts import BIN, ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, until
+from hosts import BIN, ROOT, dev_cluster, free_port, is_listening, until
 from odeon.thespian import _agent_keeper
-
-PRELUDE = """
-import logging, os, sys, time
-from thespian.actors import *
-from thespian.troupe import troupe
-
-class Counter(Actor):
-    count = 0
-    def receiveMessage(self, message, sender):
-        self.count += 1
-        self.send(sender, self.count)
-"""
-
-
-class Machine:
-    def __init__(self, folder):
-        self.folder = Path(folder)
-        self.variables = {**ENVIRONMENT, "XDG_STATE_HOME": folder, "PATH": f"{BIN}:{os.environ['PATH']}"}
-        self.variables.pop("ODEON_AGENT", None)
-
-    def write(self, code, name="app.py"):
-        (self.folder / name).write_text(PRELUDE + textwrap.dedent(code))
-        return name
-
-    def start(self, *arguments, **variables):
-        # It is not a pipe, because a system that outlives its program keeps the program's output open.
-        with open(self.folder / "output", "a") as output:
-            command, environment = [sys.executable, "-m", "odeon.thespian", *arguments], self.variables | variables
-            return subprocess.Popen(command, cwd=self.folder, env=environment, stdout=output, stderr=output)
-
-    def output(self):
-        return (self.folder / "output").read_text()
-
-    def run(self, *arguments, code=0, **variables):
-        (self.folder / "output").write_text("")
-        assert self.start(*arguments, **variables).wait() == code, self.output()
-        return self.output()
-
-    def processes(self):
-        """Returns the processes that the programs have started, which all work in this folder."""
-        found = []
-        for process in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError):
-                if (process / "cwd").readlink().is_relative_to(self.folder):
-                    found.append(int(process.name))
-        return found
-
-    def agent(self):
-        [agent] = [one for one in self.processes() if Path(f"/proc/{one}/exe").readlink().name == "odeon"]
-        return agent
-
-
-@pytest.fixture
-def machine():
-    with tempfile.TemporaryDirectory() as folder:
-        yield (machine := Machine(folder))
-        try:
-            until(lambda: not machine.processes())
-        finally:
-            for process in machine.processes():
-                os.kill(process, signal.SIGKILL)
+from thespian_systems import admin_of, parent_of
 
 
 @pytest.mark.parametrize("base", ["multiprocTCPBase", "multiprocUDPBase", "multiprocQueueBase", "odeon"])
@@ -128,6 +65,133 @@ def test_logging_reaches_the_terminal_or_the_handlers_of_log_defs(machine):
     assert log.startswith(f"{address} got ActorExitRequest\n") and "ZeroDivisionError" in log
 
 
+@pytest.mark.parametrize("owner", ["early", "logging.getLogger()"])
+def test_a_logger_of_the_program_keeps_its_handlers_in_actors(machine, owner):
+    program = f"""
+        early = logging.getLogger("early")
+        {owner}.addHandler(logging.FileHandler("log"))
+
+        class Talker(Actor):
+            def receiveMessage(self, message, sender):
+                early.warning("to the file")
+                logging.getLogger("late").warning("to the admin")
+
+        system = ActorSystem("multiprocTCPBase")
+        system.createActor(Talker)
+        system.shutdown()
+    """
+    assert machine.run(machine.write(program)) == "WARNING:late:to the admin\n"
+    assert (machine.folder / "log").read_text() == "to the file\n"
+
+
+@pytest.mark.parametrize("processes", ["", "1"])
+def test_a_queue_system_passes_pipes_and_sockets_in_both_directions(machine, processes):
+    program = """
+        import multiprocessing, socket
+
+        class Plumber(Actor):
+            def receiveMessage(self, message, sender):
+                if isinstance(message, list):
+                    message[0].send("through the pipe")
+                    ours, theirs = socket.socketpair()
+                    ours.send(b"through the socket")
+                    self.send(sender, theirs)
+
+        for _ in range(2):
+            system = ActorSystem("multiprocQueueBase")
+            ours, theirs = multiprocessing.Pipe()
+            print(system.ask(system.createActor(Plumber), [theirs], 30).recv(99).decode(), "and", ours.recv())
+            system.shutdown()
+    """
+    output = machine.run(machine.write(program), ODEON_THESPIAN_PROCESSES=processes)
+    assert output == "through the socket and through the pipe\n" * 2
+
+
+@pytest.mark.parametrize("processes", ["", "1"])
+def test_the_managers_pools_and_daemons_of_an_actor_end_with_it_but_not_those_of_the_program(machine, processes):
+    program = """
+        import multiprocessing
+        kept, own = [], multiprocessing.Manager().list()
+
+        class Parent(Actor):
+            def receiveMessage(self, message, sender):
+                if message == "start":
+                    kept.extend([multiprocessing.Manager(), multiprocessing.Pool(1)])
+                    multiprocessing.Process(target=time.sleep, args=[300], daemon=True).start()
+                    own.append(kept[1].apply(abs, [-1]))
+                    self.send(sender, "started")
+
+        system = ActorSystem("multiprocTCPBase")
+        system.ask(system.createActor(Parent), "start", 30)
+        system.shutdown()
+        print(own)
+    """
+    assert machine.run(machine.write(program), ODEON_THESPIAN_PROCESSES=processes) == "[1]\n"
+    until(lambda: not machine.processes())
+
+
+def test_a_daemon_has_its_port_open_and_a_child_to_wait_for_until_the_shutdown(machine):
+    start = f"ActorSystem('multiprocTCPBase', {{'Admin Port': {(port := free_port())}}})"
+    program = f"""
+        import ctypes
+        ctypes.CDLL(None).prctl(36, int(sys.argv[1]))  # PR_SET_CHILD_SUBREAPER: it adopts orphans, like process 1.
+        {start}
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG)  # It fails without a child.
+        print("started", flush=True)
+        try:
+            while os.wait():
+                pass
+        except ChildProcessError:
+            pass
+    """
+    for adopts in (0, 1):
+        daemon = machine.start(machine.write(program), str(adopts))
+        assert until(machine.output).startswith("started")
+        with socket.create_connection(("127.0.0.1", port), 30) as connection:
+            assert connection.recv(1) == b""
+        machine.run(machine.write(f"{start}.shutdown()", "stop.py"))
+        assert not is_listening(port) and daemon.wait(30) == 0
+
+
+def test_a_system_runs_although_its_port_is_taken(machine):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        program = f"ActorSystem('multiprocTCPBase', {{'Admin Port': {taken.getsockname()[1]}}}).shutdown()"
+        assert "runs without its Admin Port" in machine.run(machine.write(program))
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_actors_can_save_when_the_agent_ends_and_a_tell_raises_from_then_on(machine, how):
+    program = """
+        class Saver(Actor):
+            def receiveMessage(self, message, sender):
+                if isinstance(message, ActorExitRequest):
+                    print("saved")
+                else:
+                    self.send(sender, message)
+
+        def tell():
+            try:
+                system.tell(saver, "lost")
+            except ActorSystemFailure:
+                print("refused")
+
+        system = ActorSystem("multiprocTCPBase", transientUnique=True)
+        print(system.ask(saver := system.createActor(Saver), "ready", 30), flush=True)
+        try:
+            system.listen()
+        except ActorSystemFailure:
+            tell()
+        successor = ActorSystem("multiprocTCPBase", transientUnique=True)
+        tell()
+        successor.shutdown()
+    """
+    running = machine.start(machine.write(program))
+    until(machine.output)
+    os.kill(machine.agent(), how)
+    assert running.wait() == 0, machine.output()
+    assert [machine.output().count(word) for word in ("saved", "refused")] == [1, 2], machine.output()
+
+
 COUNT = """
     system = ActorSystem(sys.argv[1])
     os.write(1, b"%d " % system.ask(system.createActor(Counter, globalName="counter"), "", 30))
@@ -150,16 +214,18 @@ def test_a_queue_system_ends_with_its_program(machine):
     until(lambda: not machine.processes())
 
 
+@pytest.mark.parametrize("call", ["count()", "await asyncio.to_thread(count)"])
+def test_a_system_can_start_on_an_event_loop_or_another_thread(machine, call):
+    program = f"import asyncio\ndef count():{COUNT}\nasync def main(): {call}\nasyncio.run(main())"
+    assert machine.run(machine.write(program), "multiprocQueueBase") == "1 "
+
+
 def test_a_program_uses_the_agent_at_the_default_socket(machine):
     (state := machine.folder / "odeon").mkdir()
     with dev_cluster() as cluster:
         (state / "agent.sock").symlink_to(cluster.socket)
         assert machine.run(machine.write(COUNT + "    system.shutdown()"), "multiprocTCPBase") == "1 "
     assert not (state / "thespian").exists()
-
-
-def parent_of(process):
-    return int(Path(f"/proc/{process}/stat").read_text().rpartition(") ")[2].split()[1])
 
 
 @pytest.mark.long
@@ -174,7 +240,7 @@ def test_a_system_leaves_nothing_behind_when_a_vital_process_is_killed(machine, 
         print(system.ask(system.createActor(Reporter), "", 30))
     """
     worker = int(machine.run(machine.write(program)))
-    [admin] = [one for one in machine.processes() if one != worker and parent_of(one) == parent_of(worker)]
+    admin = admin_of(worker)
     os.kill({"agent": machine.agent(), "supervisor": parent_of(worker), "admin": admin}[victim], signal.SIGKILL)
     until(lambda: not machine.processes())
     assert machine.run(machine.write(COUNT + "    system.shutdown()"), "multiprocTCPBase") == "1 "

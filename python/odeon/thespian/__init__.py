@@ -7,8 +7,11 @@ An actor system is a tree of processes that the program forks, and each of them 
 
     program (_base)
     supervisor (_supervisor)      forks and reaps the others
-        admin (_admin)            names, placement (_pool), sources (_sources), other systems (_convention), logging
+        admin (_admin)            placement (_pool), sources (_sources), other systems (_convention), logging
         workers (_worker)         a thread (_runner) and an inbox (_mailbox) for each actor
+
+The admin also attaches itself to the agent as a worker (_attachment). In that way it shows the actors to operators
+(_monitor), learns that the agent stops (_shutdown), and holds names for the whole convention (_names, _holders).
 """
 
 import importlib.util

@@ -7,7 +7,8 @@ Usage:
 The program uses the agent of this host, or the one whose socket is in ODEON_AGENT. Without either, it starts an agent.
 
 Environment:
-  ODEON_THESPIAN_PROCESSES   the number of processes that actors share, `cores` (the default), or `each` for one each
+  ODEON_THESPIAN_PROCESSES   `auto` (the default) for a process each up to 256 actors, `each` for no sharing at all,
+                             or `cores` or a number for that many shared processes
   ODEON_THESPIAN_NAMES       where a globalName is unique: `system` (the default) or `convention`"""
 
 import importlib.util

@@ -1,12 +1,11 @@
 """The `_myRef` of an actor, which implements the methods of Thespian's `Actor`. Any thread can call them."""
 
-import asyncio
-import concurrent.futures
 import pickle
 import threading
 import time
 import traceback
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -17,9 +16,9 @@ from .._errors import Full
 from . import _classes
 from ._limits import ACTOR_SEND_TIMEOUT, EXIT_NOTICE_TIMEOUT
 from ._link import Link, log
-from ._mailbox import Mailbox
+from ._mailbox import Closed, Mailbox, call
 from ._participant import FailedChild, NeverCreated, Participant, seconds, text_of
-from ._protocol import ChildExited, Create, Failure, Interrupt, Pickled, SetRole, Shutdown, control
+from ._protocol import ChildExited, Create, Created, Failure, Interrupt, Pickled, SetRole, Shutdown, control
 from ._wakeups import Wakeups
 
 
@@ -36,21 +35,26 @@ class Home:
 class ActorRef(Participant):
     def __init__(self, home: Home, mailbox: Mailbox, create: Create) -> None:
         self._home, self._mailbox, self._create = home, mailbox, create
-        self._default_port, self._thread = home.default_port, threading.get_ident()
-        self.address, self.globalName = ActorAddress(mailbox.address), create.global_name
+        super().__init__(home.default_port)
+        self._thread, self._sender = threading.get_ident(), create.alias or mailbox.address
+        self.address, self.globalName = ActorAddress(self._sender), create.global_name
+        self.aliases: dict[str, str] = {}
+        """The aliases of the actors in `watches`."""
         self.is_exiting = False
         self._watching = threading.Lock()
         self.wakeups = Wakeups()
         self.notices: deque[tuple[object, ActorAddress]] = deque()
         """Messages for the actor that cannot be pickled, with their senders."""
-        self.watches: dict[str, concurrent.futures.Future[None]] = {}
+        self.watches: dict[str, Callable[[], object]] = {}
         """The actors that this one has created, and whose exit it has not been notified of."""
         self.children: set[str] = set()
         """Those of them that have no global name, and therefore exit with this actor."""
 
     def _call(self, request: object) -> Any:
+        if self._mailbox.lease:
+            self._mailbox.lease.wait()
         try:
-            return self._home.link.submit(self._home.link.call(self._home.admin, request)).result()
+            return call(self._home.link, self._home.admin, request)
         except Failure as failure:
             raise ActorSystemFailure(failure.text) from None
 
@@ -58,14 +62,23 @@ class ActorRef(Participant):
         try:
             self._mailbox.send(letter, ACTOR_SEND_TIMEOUT)
         except Full as error:
-            self._home.link.loop.call_soon_threadsafe(self._home.link.undeliverable, letter, error)
+            self._home.link.undeliverable(letter, error)
+        except Closed:
+            if letter.sender:
+                log.warning(
+                    "dropped a message from %s to %s, because the agent is gone", self._create.cls, letter.receiver
+                )
+
+    def _route(self, receiver: str) -> str:
+        """A child bypasses its parent's alias, so that its messages arrive before the notice of its exit."""
+        return (self._create.creator or receiver) if receiver == self._create.creators_alias else receiver
 
     def tell_admin(self, message: object) -> None:
         self.send_letter(control(self._home.admin, message))
 
     def _wake(self) -> None:
         if threading.get_ident() != self._thread:
-            self._home.link.post_soon(control(self._mailbox.address, Interrupt()))
+            self._home.link.post(control(self._mailbox.address, Interrupt()))
 
     def _notify(self, message: object, sender: ActorAddress) -> None:
         self.notices.append((message, sender))
@@ -78,7 +91,7 @@ class ActorRef(Participant):
     def actor_send(self, receiver: ActorAddress, message: object) -> None:
         try:
             if not isinstance(child := receiver.addressDetails, FailedChild):
-                self.send_letter(Pickled(self._mailbox.address, text_of(receiver), pickle.dumps(message)))
+                self.send_letter(Pickled(self._sender, self._route(text_of(receiver)), self._pickle(message)))
             elif child.is_reported:
                 raise NeverCreated
             else:
@@ -92,7 +105,15 @@ class ActorRef(Participant):
 
     def createActor(self, cls: Any, requirements: Any, name: Any, digest: str | None = None) -> ActorAddress:
         class_name, digest = _classes.name_of(cls), digest or self._create.digest
-        create = Create(class_name, pickle.dumps(requirements), name, digest, self._mailbox.address, self._home.worker)
+        create = Create(
+            class_name,
+            pickle.dumps(requirements),
+            name,
+            digest,
+            self._mailbox.address,
+            self._home.worker,
+            creators_alias=None if name else self._create.alias,
+        )
         if self.is_exiting:
             return ActorAddress(FailedChild())
         try:
@@ -106,21 +127,29 @@ class ActorRef(Participant):
             self.children.add(created.address)
         if created.is_new:
             with self._watching:
-                self.watches[created.address] = self._home.link.submit(self._watch(created.address))
-        return ActorAddress(created.address)
+                if created.alias:
+                    self.aliases[created.address] = created.alias
+                self.watches[created.address] = self._watch(created)
+        return ActorAddress(created.alias or created.address)
 
     def unwatch(self, child: str) -> bool:
         """Returns whether this is the first notice of the child's exit."""
         with self._watching:
-            if watch := self.watches.pop(child, None):
-                watch.cancel()
-        return watch is not None
+            if cancel := self.watches.pop(child, None):
+                cancel()
+        return cancel is not None
 
-    async def _watch(self, child: str) -> None:
+    def _watch(self, child: Created) -> Callable[[], object]:
         """Reports the exit of a child whose process or host has died, because it cannot do that itself."""
-        if await self._home.link.exit_of(child) in ("Stopped", "NotRunning"):
-            await asyncio.sleep(EXIT_NOTICE_TIMEOUT)
-        self._home.link.post(control(self._mailbox.address, ChildExited(child)))
+        link, own = self._home.link, self._mailbox.address
+
+        def exited(cause: str) -> None:
+            delay = EXIT_NOTICE_TIMEOUT if cause in ("Stopped", "NotRunning") else 0
+            link.reactor.later(delay, lambda: link.post(control(own, ChildExited(child.address))))
+
+        # On another thread, the actor may have discarded the admin's notice already.
+        is_covered = child.is_supervised and threading.get_ident() == self._thread
+        return (lambda: None) if is_covered else link.watch(child.address, exited)
 
     def wakeupAfter(self, period: timedelta | float, payload: object = None) -> None:
         delay = seconds(period)

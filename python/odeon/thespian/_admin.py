@@ -1,6 +1,8 @@
 """The admin of an actor system, which serves the requests of programs, actors and other admins."""
 
 import asyncio
+import contextlib
+import functools
 import pickle
 import socket
 from typing import Any
@@ -8,29 +10,45 @@ from typing import Any
 from thespian import actors
 from thespian.actors import ActorAddress
 
+from .. import _native
+from .._errors import Protocol
+from .._loop import wait
 from . import _protocol as protocol
-from ._convention import Announcement
+from ._async_link import AsyncLink
+from ._attachment import attached
+from ._convention import Announcement, Phase
 from ._discovery import Discovery
-from ._limits import FLUSH_TIMEOUT, REQUEST_TIMEOUT, SHUTDOWN_TIMEOUT
-from ._link import Link, log
+from ._holder import Services
+from ._holders import Holders
+from ._limits import REQUEST_TIMEOUT
+from ._link import log
 from ._locations import Location, this_machine
 from ._logging import Collector
+from ._monitor import Monitor
+from ._names import Names
 from ._placement import Placement
 from ._pool import Pool
+from ._port import listening
 from ._protocol import Failure, Reason, control
 from ._roles import Roles
 from ._settings import Settings
+from ._shared import Shared
+from ._shutdown import Shutdown
 from ._sources import Sources
-
-_SHUTDOWN_CHECK_SECONDS = 0.005
 
 
 class Admin:
-    def __init__(self, link: Link, settings: Settings, supervisor: socket.socket, collector: Collector) -> None:
-        self._link, self._settings, self._collector = link, settings, collector
+    def __init__(self, link: AsyncLink, settings: Settings, shared: Shared, supervisor: socket.socket) -> None:
+        self._link, self._settings = link, settings
         self.address, self._inbox = link.open_inbox()
-        self.is_closing = asyncio.Event()
+        self._door_address, self._door = link.open_inbox()
+        """See `Hello`."""
+        self._is_closing = asyncio.Event()
+        self._drains = False
         self._has_agent = True
+        self._resources = contextlib.AsyncExitStack()
+        self._monitor, self._names_monitor = Monitor(link.loop), Monitor(link.loop)
+        self._collector = collector = Collector(link, self._monitor.log)
         self._capabilities = settings.capabilities
         here = frozenset([Location(this_machine(), settings.port or 0)])
         own = Announcement(self.address, collector.address, pickle.dumps(self._capabilities), here, settings.leaders)
@@ -39,19 +57,65 @@ class Admin:
         self._discovery = Discovery(link, settings.port, own, self._convention_changed)
         self._convention = self._discovery.convention
         self._pool = Pool(link, supervisor, settings.processes, self.address, collector.address)
-        self._placement = Placement(link, self._pool, self._sources, self._discovery, self._roles.forget)
+        self._placement = Placement(link, self._pool, self._sources, self._discovery, self._monitor, self._roles)
+        shares_names = settings.shares_names and settings.port is not None
+        self._names = Names(link, self._placement, self._discovery) if shares_names else None
+        services = Services(link, self._placement, self._convention, self._names_monitor)
+        self._holders = Holders(services, self._discovery, settings, shared)
+        self._shutdown = Shutdown(services, self._pool, self._roles, self._discovery, self._holders)
+        link.on_returned[None] = functools.partial(link.report_dead, self.address)
+        link.on_returned[self.address] = lambda _: None
 
     async def start(self) -> None:
+        await self._attach()
+        if self._settings.opens_port and self._settings.port:
+            self._resources.enter_context(listening(self._settings.port))
         await self._discovery.start()
+        if self._names:
+            self._holders.start()
+        for vital in (self._serve(), self._pool.follow_supervisor(self._placement.worker_exited)):
+            self._link.spawn(vital).add_done_callback(lambda _: self.close(drains=False))
+        self._pool.fill_spares()
+        await self._pool.await_spares()
+
+    async def _attach(self) -> None:
+        try:
+            attachment = self._monitor.attachment = await self._resources.enter_async_context(attached(self._settings))
+        except Protocol as refusal:
+            if "agent is stopping" in str(refusal):
+                raise Protocol("the agent is stopping. Try again when it has restarted") from None
+            if "must be started by their agent" not in str(refusal):
+                raise
+            if self._names:
+                raise Protocol("ODEON_THESPIAN_NAMES=convention needs a newer agent. Upgrade it") from None
+            return log.warning("the agent is too old to show Thespian actors or to wait for their exit. Upgrade it")
+        self._link.spawn(self._close_with_agent(attachment))
+
+    async def _close_with_agent(self, attachment: _native.Attachment) -> None:
+        if await wait(attachment.stop_requested()) and not self._is_closing.is_set():
+            log.warning("the actor system is shutting down, because its agent is stopping")
+            self.close(drains=True)
+
+    def close(self, drains: bool) -> None:
+        """With `drains`, the actors finish their work before they are asked to exit."""
+        self._drains |= drains
+        self._is_closing.set()
 
     async def run(self) -> None:
-        for vital in (self._serve(), self._pool.follow_supervisor()):
-            self._link.spawn(vital).add_done_callback(lambda _: self.is_closing.set())
-        await self.is_closing.wait()
-        if not self._has_agent:
-            return log.error("the actor system has ended, because its agent has stopped or its host was declared dead")
-        await self._stop_actors()
-        await self._stop_workers()
+        await self._is_closing.wait()
+        self._pool.keeps_spares = False
+        if self._has_agent:
+            if self._drains:
+                self._door.ref.kill()
+            else:
+                self._door.ref.stop()
+            await self._shutdown.run(self._drains or self._names is not None)
+        else:
+            log.error("the actor system has ended, because its agent has crashed or was killed")
+            await asyncio.gather(self._holders.close(), self._shutdown.await_workers())
+        await asyncio.to_thread(self._collector.finish)
+        self._monitor.report()
+        await self._resources.aclose()
 
     async def _serve(self) -> None:
         async for letter in self._inbox:
@@ -82,14 +146,18 @@ class Admin:
                     self._link.post(control(handler, message))
             case protocol.ChildExited(actor):
                 self._placement.exited(actor)
-            case protocol.WorkerReady(number, address):
-                self._pool.connected(number, address)
+            case protocol.WorkerReady(number, address, pid):
+                self._pool.connected(number, address, pid)
+            case protocol.Figures(actor):
+                (self._names_monitor if actor in self._names_monitor else self._monitor).take(message)
+            case protocol.Skipped(letter):
+                self._holders.keep_skipped(letter)
             case protocol.SetRole():
                 self._set_role(message)
             case protocol.UnloadSource(digest):
                 self._sources.unload(digest)
             case protocol.Shutdown():
-                self.is_closing.set()
+                self.close(drains=False)
 
     async def _reply(self, request: protocol.Request) -> None:
         try:
@@ -102,8 +170,14 @@ class Admin:
 
     async def _on_request(self, request: object) -> object:
         match request:
-            case protocol.Hello() | protocol.Create() if self.is_closing.is_set():
+            case protocol.Hello() | protocol.Create(creator=None) | protocol.Create(origin=str()) if (
+                self._is_closing.is_set()
+            ):
                 raise Failure(Reason.GONE, "the actor system is shutting down")
+            case protocol.Hello():
+                return self._door_address
+            case protocol.Create() if request.global_name and self._names and request.may_forward:
+                return await self._names.create(request)
             case protocol.Create():
                 return await self._create(request)
             case protocol.SetCapability(name, value):
@@ -114,8 +188,12 @@ class Admin:
                 if (found := self._convention.by_location().get(location)) is None:
                     raise Failure(Reason.SYSTEM, f"no actor system is known at {location}")
                 return found.admin
-            case protocol.LoadSource(digest, original, info):
+            case protocol.FindName(name):
+                return self._placement.names.get(name)
+            case protocol.LoadSource(digest, original, info, timeout):
                 self._sources.load(digest, original, info)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._sources.await_validation(digest), timeout)
             case protocol.FetchSource(digest):
                 return await self._sources.get(digest)
             case protocol.UnloadSource(digest):
@@ -125,8 +203,10 @@ class Admin:
         return None
 
     async def _create(self, request: protocol.Create) -> protocol.Created:
+        if self._convention.own.phase == Phase.ENDING:
+            raise Failure(Reason.GONE, "the actor system is shutting down")
         deadline = self._link.loop.time() + REQUEST_TIMEOUT
-        created = await self._placement.create(request, self._settings.shares_names)
+        created = await self._placement.create(request)
         if self._link.loop.time() > deadline and not request.global_name:
             log.warning("stopping a new %s, because its createActor has timed out", request.cls)
             self._roles.tell(created.address, actors.ActorExitRequest())
@@ -162,7 +242,7 @@ class Admin:
         convention, roles = self._convention, self._roles
         leader = None if convention.leader is convention.own else address(convention.leader.admin)
         status = actors.Thespian_SystemStatus(
-            address(self.address), leader, self._capabilities, self.is_closing.is_set()
+            address(self.address), leader, self._capabilities, self._is_closing.is_set()
         )
         status.childActors = [address(actor) for actor in self._placement.top_level()]
         status.globalActors = {name: address(actor) for name, actor in self._placement.names.items()}
@@ -172,30 +252,6 @@ class Admin:
         status.sourceAuthority = address(roles.holder("source authority"))
         status.loadedSources = [(source.digest, source.info) for source in self._sources.loaded.values()]
         return status
-
-    async def _stop_actors(self) -> None:
-        asked: set[str] = set()
-        try:
-            async with asyncio.timeout(SHUTDOWN_TIMEOUT):
-                while self._placement.actors or self._placement.starting:
-                    for actor in set(self._placement.top_level()) - asked:
-                        asked.add(actor)
-                        self._roles.tell(actor, actors.ActorExitRequest())
-                    await asyncio.sleep(_SHUTDOWN_CHECK_SECONDS)
-        except TimeoutError:
-            classes = ", ".join(sorted({str(placed.create.cls) for placed in self._placement.actors.values()}))
-            log.error("killing the actors that have not exited within %.0f s: %s", SHUTDOWN_TIMEOUT, classes)
-
-    async def _stop_workers(self) -> None:
-        """The supervisor kills those that remain."""
-        for worker in self._pool.workers.values():
-            self._pool.retire(worker)
-        try:
-            async with asyncio.timeout(FLUSH_TIMEOUT):
-                while any(not worker.actors for worker in self._pool.workers.values()):
-                    await asyncio.sleep(_SHUTDOWN_CHECK_SECONDS)
-        except TimeoutError:
-            log.error("killing the threads that actors have left running for %.0f s", FLUSH_TIMEOUT)
 
 
 def _convention_update(system: Announcement, has_joined: bool) -> object:

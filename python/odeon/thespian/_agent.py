@@ -1,23 +1,24 @@
-"""Finds the host's agent, or starts a private one that runs for as long as a program or an actor system uses it."""
+"""Finds the host's agent, or starts a private one that runs for as long as an actor system uses it."""
 
+import contextlib
 import fcntl
-import functools
 import os
 import shutil
 import socket
 import subprocess
 import sys
 import sysconfig
+import time
 from pathlib import Path
 
 from thespian.actors import ActorSystemStartupFailure
 
 from .. import _native
-from ._limits import START_TIMEOUT
+from ._limits import FLUSH_TIMEOUT, START_TIMEOUT
 
 
-def find_or_start() -> Path:
-    """Returns the agent's socket."""
+def find_or_start(use: contextlib.ExitStack) -> Path:
+    """Returns the agent's socket. A private agent runs at least until `use` is closed."""
     hosts = _native.System.default_socket().absolute()
     private = hosts.with_name("thespian") / "agent.sock"
     # A running private agent comes first, because it has the systems that earlier programs have started.
@@ -26,7 +27,9 @@ def find_or_start() -> Path:
     try:
         hosts.parent.mkdir(0o700, parents=True, exist_ok=True)
         private.parent.mkdir(0o700, exist_ok=True)
-        _register_as_user(private.parent)
+        # Forked processes inherit this lock, and `_agent_keeper` waits for all of them.
+        use.callback(os.close, users := os.open(private.with_name("users.lock"), os.O_RDWR | os.O_CREAT, 0o600))
+        fcntl.flock(users, fcntl.LOCK_SH)
         if not is_listening(private):
             _start(private)
     except OSError as error:
@@ -44,10 +47,10 @@ def is_listening(path: Path) -> bool:
     return True
 
 
-@functools.cache
-def _register_as_user(folder: Path) -> None:
-    """Takes a shared lock that is never released. Forked processes inherit it, and `_agent_keeper` waits for all."""
-    fcntl.flock(os.open(folder / "users.lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_SH)
+def await_exit(path: Path) -> None:
+    deadline = time.monotonic() + FLUSH_TIMEOUT
+    while is_listening(path) and time.monotonic() < deadline:
+        time.sleep(0.1)
 
 
 def _start(path: Path) -> None:

@@ -37,6 +37,9 @@ def _wait_until_ready(agent: "subprocess.Popen[bytes]", path: Path, timeout: flo
 def main(odeon: str, path: Path, timeout: float) -> None:
     if os.fork():
         return
+    # Programs such as Rally take any `python` process of their virtualenv for another instance of themselves.
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text("odeon-keeper")
     os.chdir(path.parent)
     fcntl.flock(starting := os.open("start.lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX)
     if _is_listening(path):

@@ -2,10 +2,12 @@
 
 import contextlib
 import dataclasses
+import functools
 import itertools
 import os
 import pickle
 import sys
+import threading
 import time
 from datetime import timedelta
 from pathlib import Path
@@ -16,11 +18,12 @@ from thespian.system import isInternalActorSystemMessage
 
 from .._errors import Error, Full, TooBig
 from . import _agent, _classes, _launch, _locations
-from ._limits import FLUSH_TIMEOUT, SHUTDOWN_TIMEOUT, TELL_TIMEOUT
+from ._limits import DRAIN_TIMEOUT, EFFECT_WAIT, FLUSH_TIMEOUT, SHUTDOWN_TIMEOUT, TELL_TIMEOUT
 from ._link import link_to, log
-from ._mailbox import Closed, Mailbox
+from ._mailbox import Closed, Mailbox, call
 from ._participant import UNPICKLING_ADVICE, Participant, seconds, text_of
-from ._protocol import Create, DeadLetter, Failure, FindAdmin, Pickled, Reason, Shutdown, Unhandled, control
+from ._presence import presence_of
+from ._protocol import Create, Failure, FindAdmin, Pickled, Reason, Shutdown, Unhandled, control
 from ._settings import Settings
 
 DEFAULT_PORTS = {"odeon": 1900, "multiprocTCPBase": 1900, "multiprocUDPBase": 1029, "multiprocQueueBase": 0}
@@ -31,8 +34,13 @@ _SYSTEM_GONE = "the actor system has shut down, or its agent has stopped. Call `
 class Endpoint(Participant):
     """A program's own address, from which it sends to actors and at which it gets their replies."""
 
+    _validation_wait = EFFECT_WAIT
+
     def __init__(self, agent: Path, admin: str, default_port: int) -> None:
-        self._agent, self._admin, self._default_port = agent, admin, default_port
+        super().__init__(default_port)
+        self._agent, self._admin = agent, admin
+        self._exiting: tuple[str, float] | None = None
+        """The last actor that this endpoint has told to exit, and the time until which it waits for that."""
         self._pid = 0
         self._asks = itertools.count(1)
         self._open()
@@ -43,39 +51,56 @@ class Endpoint(Participant):
             try:
                 self._link = link_to(self._agent)
                 self._mailbox = Mailbox(self._link)
-            except Error as error:
+                self._presence = presence_of(self._link, self._admin)
+            except (Error, Failure) as error:
                 raise actors.ActorSystemFailure(str(error)) from None
-            self._link.on_returned[self._mailbox.address] = self._report_dead
+            self._link.on_returned[self._mailbox.address] = functools.partial(self._link.report_dead, self._admin)
             self._pid = os.getpid()
         return self._mailbox
-
-    def _report_dead(self, letter: Pickled) -> None:
-        self._link.post(control(self._admin, DeadLetter(letter.receiver, letter.body)))
-        if letter.ask:
-            self._link.post(control(letter.sender, Unhandled(letter.ask)))
 
     def _call(self, request: object) -> Any:
         self._open()
         try:
-            return self._link.submit(self._link.call(self._admin, request)).result()
+            return call(self._link, self._admin, request)
         except Failure as failure:
             raise _exception(failure, request) from None
 
     def newPrimaryActor(self, cls: Any, requirements: Any, name: Any, digest: str | None = None) -> actors.ActorAddress:
         create = Create(_classes.name_of(cls), pickle.dumps(requirements), name, digest)
-        return actors.ActorAddress(self._call(create).address)
+        if name:
+            self._await_exit()
+        created = self._call(create)
+        return actors.ActorAddress(created.alias or created.address)
+
+    def _await_exit(self) -> None:
+        """Thespian's requests take longer than an actor's exit, and programs rely on that order."""
+        exiting, self._exiting = self._exiting, None
+        if exiting and (remaining := exiting[1] - time.monotonic()) > 0:
+            self._open()
+            exited = threading.Event()
+            unwatch = self._link.watch(exiting[0], lambda _: exited.set())
+            exited.wait(remaining)
+            unwatch()
 
     def tell(self, receiver: actors.ActorAddress, message: object, ask: int = 0) -> None:
         mailbox = self._open()
-        letter = Pickled(mailbox.address, text_of(receiver), pickle.dumps(message), ask)
+        letter = Pickled(mailbox.address, text_of(receiver), self._pickle(message), ask)
+        if isinstance(message, actors.ActorExitRequest):
+            self._exiting = letter.receiver, time.monotonic() + EFFECT_WAIT
         try:
+            # As in Thespian, an ask after a shutdown returns `None`.
+            if self._presence.is_gone and not (ask and self._presence.was_shut_down):
+                raise Closed
             mailbox.send(letter, TELL_TIMEOUT)
+        except Closed:
+            raise actors.ActorSystemFailure(_SYSTEM_GONE) from None
         except Full:
             raise actors.ActorSystemRequestTimeout(f"{receiver} took no message for {TELL_TIMEOUT:.0f} s") from None
         except TooBig as error:
             raise actors.ActorSystemFailure(str(error)) from None
 
     def ask(self, receiver: actors.ActorAddress, message: object, timeout: timedelta | float | None) -> Any:
+        self._await_exit()
         self.tell(receiver, message, ask := next(self._asks))
         return self.listen(timeout, ask)
 
@@ -108,14 +133,15 @@ class Endpoint(Participant):
 
     def shutdown(self) -> None:
         self._open()
-        self._link.post_soon(control(self._admin, Shutdown()))
-        exited = self._link.submit(self._link.exit_of(self._admin))
-        deadline = time.monotonic() + SHUTDOWN_TIMEOUT + 3 * FLUSH_TIMEOUT
+        self._link.post(control(self._admin, Shutdown()))
+        exited = threading.Event()
+        unwatch = self._link.watch(self._admin, lambda _: exited.set())
+        deadline = time.monotonic() + DRAIN_TIMEOUT + 2 * SHUTDOWN_TIMEOUT + 3 * FLUSH_TIMEOUT
         # Replies are discarded, because an actor that waits to send one cannot exit.
         with contextlib.suppress(Closed):
-            while not exited.done() and time.monotonic() < deadline:
+            while not exited.is_set() and time.monotonic() < deadline:
                 self._mailbox.receive(time.monotonic() + 0.005)
-        exited.cancel()
+        unwatch()
         self.exit_context()
 
     def __getstate__(self) -> NoReturn:
@@ -158,16 +184,19 @@ class SystemBase(Endpoint):
             port = int(text)
             given = capabilities.get("Convention Address.IPv4") or []
             leaders = [_locations.parse(one, default_port) for one in (given if isinstance(given, list) else [given])]
-        agent = _agent.find_or_start()
-        settings = Settings(agent, port, default_port, tuple(leaders), dict(capabilities), logDefs or None)
-        try:
-            admin = _launch.find_or_start(settings)
-        except actors.ActorSystemStartupFailure:
-            if _agent.is_listening(agent):
-                raise
-            # An agent that is exiting still listens for a moment after it has disconnected its clients.
-            agent = _agent.find_or_start()
-            admin = _launch.find_or_start(dataclasses.replace(settings, agent=agent))
+        with contextlib.ExitStack() as agent_use:
+            agent, is_tcp = _agent.find_or_start(agent_use), default_port == DEFAULT_PORTS["multiprocTCPBase"]
+            settings = Settings(agent, port, default_port, tuple(leaders), dict(capabilities), logDefs or None, is_tcp)
+            try:
+                admin = _launch.find_or_start(settings, agent_use)
+            except actors.ActorSystemStartupFailure as failure:
+                if "agent is stopping" in str(failure):
+                    _agent.await_exit(agent)
+                if _agent.is_listening(agent):
+                    raise
+                # An agent that is exiting still listens for a moment after it has disconnected its clients.
+                agent = _agent.find_or_start(agent_use)
+                admin = _launch.find_or_start(dataclasses.replace(settings, agent=agent), agent_use)
         super().__init__(agent, admin, default_port)
 
 

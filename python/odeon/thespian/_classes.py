@@ -8,7 +8,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from thespian.system.sourceLoader import loadModuleFromHashSource
-from thespian.system.utilis import actualActorClass
+from thespian.system.utilis import actualActorClass, withPossibleInitArgs
 
 _unnamed: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
@@ -46,3 +46,11 @@ def load(name: ClassName, digest: str | None, archive: bytes) -> Any:
         loader = functools.partial(loadModuleFromHashSource, digest, {digest: archive}) if digest else None
         return actualActorClass(str(name), loader)
     return functools.reduce(getattr, name.name.split("."), importlib.import_module(name.module))
+
+
+def construct(cls: Any, capabilities: dict[Any, Any], requirements: Any) -> Any:
+    # Inspecting a signature takes a millisecond in a new process.
+    code = getattr(cls.__init__, "__code__", None)
+    if code and code.co_argcount <= 1 and not hasattr(cls.__init__, "__signature__"):
+        return cls()
+    return withPossibleInitArgs(capabilities=capabilities, requirements=requirements).create(cls)

@@ -1,8 +1,20 @@
 """Derives conventions from the announcements of all systems in the cluster. It does no I/O."""
 
 from dataclasses import dataclass
+from enum import IntEnum
 
 from ._locations import Location
+
+
+class Phase(IntEnum):
+    """Systems that share names and stop together go through these in step."""
+
+    RUNNING = 0
+    DRAINING = 1
+    """Its actors finish their work, for which they may need the named actors of other systems."""
+    SAVING = 2
+    """Its named actors exit, for which they need a quorum of the agents."""
+    ENDING = 3
 
 
 @dataclass(frozen=True)
@@ -16,6 +28,12 @@ class Announcement:
     """Its `Convention Address.IPv4`, in the order of preference."""
     invited: frozenset[Location] = frozenset()
     """The systems that it has preregistered."""
+    phase: int = Phase.RUNNING.value
+    """It is a plain number, because the admins of earlier releases cannot unpickle a `Phase`."""
+    scope: str = ""
+    """The prefix of its convention's names in the name directory, if it shares names."""
+    holder_types: tuple[str, ...] = ()
+    """The types of the holders of names that it runs. Each one is run by fewer systems than the one before."""
 
 
 class Convention:
@@ -43,6 +61,16 @@ class Convention:
         own = self.own
         return bool(own.leaders) and self.leader.admin == own.admin and own.locations.isdisjoint(own.leaders)
 
+    def scope(self, default: str) -> str:
+        """Returns the scope of the leader, whose own is `default`. A member keeps it while the leader is down."""
+        own = self.own
+        if self.leader.admin != own.admin:
+            return self.leader.scope or own.scope
+        if not own.leaders:
+            return default
+        known = (one.scope for one in self.systems.values() if one.scope and one.leaders == own.leaders)
+        return next(known, "" if self.lacks_leader and len(own.leaders) == 1 else default)
+
     def by_location(self) -> dict[Location, Announcement]:
         """A restarted system replaces its predecessor, whose host may not have been declared dead yet."""
         return {location: system for system in self.systems.values() for location in system.locations}
@@ -63,3 +91,9 @@ class Convention:
         before, self._reported = self._reported, {system.admin: system for system in self.registered}
         left = [(system, False) for admin, system in before.items() if admin not in self._reported]
         return left + [(system, True) for admin, system in self._reported.items() if admin not in before]
+
+
+def holder_type(chosen: Announcement, unfit: list[Announcement]) -> str:
+    """Returns the type that lets a name move to the most systems, but to none that is unfit for its actor."""
+    excluded = {name for system in unfit for name in system.holder_types}
+    return next((name for name in chosen.holder_types if name not in excluded), chosen.holder_types[-1])

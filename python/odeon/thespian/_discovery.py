@@ -10,9 +10,10 @@ from typing import Any
 from .._errors import TooBig, Unreachable
 from .._events import Missed
 from .._live import Receiver
-from ._convention import Announcement, Convention
+from ._async_link import AsyncLink
+from ._convention import Announcement, Convention, Phase
 from ._limits import ANNOUNCE_INTERVAL, SILENCE_TIMEOUT
-from ._link import Link, log
+from ._link import log
 from ._locations import Location, is_this_machine
 from ._protocol import Pickled, control
 
@@ -22,7 +23,7 @@ _TOPIC = "odeon.thespian/systems"
 class Discovery:
     def __init__(
         self,
-        link: Link,
+        link: AsyncLink,
         port: int | None,
         own: Announcement,
         on_change: Callable[[list[tuple[Announcement, bool]]], None],
@@ -64,8 +65,29 @@ class Discovery:
 
     def candidates(self) -> dict[str, bytes]:
         """Returns the capabilities of the other members that can take actors."""
-        earliest = time.monotonic() - SILENCE_TIMEOUT
-        return {one.admin: one.capabilities for one in self.convention.others if self._heard[one.admin] > earliest}
+        return {one.admin: one.capabilities for one in self.convention.others if self._takes_actors(one)}
+
+    def name_holders(self, latest: Phase = Phase.RUNNING) -> list[Announcement]:
+        """Returns the systems that can hold the names of this one's scope. They need no leader for that."""
+        return [one for one in self._of_scope(latest) if one.holder_types]
+
+    def others_are(self, *phases: Phase) -> bool:
+        own = self.convention.own
+        return bool(own.scope) and any(one is not own and one.phase in phases for one in self._of_scope(max(phases)))
+
+    def _of_scope(self, latest: Phase) -> list[Announcement]:
+        systems, scope = self.convention.systems.values(), self.convention.own.scope
+        return [one for one in systems if one.scope == scope and self._takes_actors(one, latest)]
+
+    def overdue(self) -> set[str]:
+        """Returns the admins of this scope that have missed an announcement, so that their hosts may have died."""
+        earliest, own = time.monotonic() - 1.25 * ANNOUNCE_INTERVAL, self.convention.own
+        others = (one for one in self.convention.systems.values() if one is not own and one.scope == own.scope)
+        return {one.admin for one in others if self._heard[one.admin] < earliest}
+
+    def _takes_actors(self, system: Announcement, latest: Phase = Phase.RUNNING) -> bool:
+        is_heard = system is self.convention.own or self._heard[system.admin] > time.monotonic() - SILENCE_TIMEOUT
+        return is_heard and system.phase <= latest
 
     def _note(self, system: Announcement) -> None:
         known = self.convention.systems.get(system.admin)

@@ -6,16 +6,19 @@ A system holds a lock on a file beside the agent's socket, and the file contains
 import fcntl
 import os
 import select
+import threading
 import time
 import uuid
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from thespian.actors import ActorSystemStartupFailure
 
 from .._errors import Error
 from . import _supervisor
-from ._limits import START_TIMEOUT
+from ._limits import AGENT_LINGER, START_TIMEOUT
 from ._link import link_to
+from ._mailbox import call
 from ._processes import fork
 from ._protocol import Failure, Hello
 from ._settings import Settings
@@ -23,7 +26,7 @@ from ._settings import Settings
 _REPORT_BYTES = 4096
 
 
-def find_or_start(settings: Settings) -> str:
+def find_or_start(settings: Settings, agent_use: ExitStack) -> str:
     """Returns the address of the admin."""
     key = uuid.uuid4().hex if settings.port is None else settings.port
     path = Path(f"{settings.agent.resolve()}.thespian-{key}")
@@ -33,7 +36,7 @@ def find_or_start(settings: Settings) -> str:
             link_to(settings.agent)  # Its error explains what to do.
         while time.monotonic() < deadline:
             # Even a new system is checked, because after a restart of the agent this program may not have reconnected.
-            if (admin := _try_once(settings, path)) and _is_running(settings, admin):
+            if (admin := _try_once(settings, path, agent_use)) and _is_running(settings, admin):
                 return admin
             time.sleep(0.02)
     except (OSError, Error) as error:
@@ -41,7 +44,7 @@ def find_or_start(settings: Settings) -> str:
     raise ActorSystemStartupFailure(f"the actor system with the port {key} does not respond. It has locked {path}")
 
 
-def _try_once(settings: Settings, path: Path) -> str | None:
+def _try_once(settings: Settings, path: Path, agent_use: ExitStack) -> str | None:
     claim = os.open(path, os.O_RDONLY | os.O_CREAT, 0o644)
     try:
         try:
@@ -50,7 +53,7 @@ def _try_once(settings: Settings, path: Path) -> str | None:
             admin = os.read(claim, _REPORT_BYTES).decode()
             return admin if admin.endswith(")") else None
         # A system deletes its file at its end, and a lock on a deleted file excludes no other process.
-        return _start(settings, path, claim) if os.fstat(claim).st_nlink else None
+        return _start(settings, path, claim, agent_use) if os.fstat(claim).st_nlink else None
     finally:
         os.close(claim)
 
@@ -58,26 +61,25 @@ def _try_once(settings: Settings, path: Path) -> str | None:
 def _is_running(settings: Settings, admin: str) -> bool:
     link = link_to(settings.agent)
     try:
-        link.submit(link.call(admin, Hello())).result()
+        call(link, admin, Hello())
     except Failure:
         return False
     return True
 
 
-def _start(settings: Settings, path: Path, claim: int) -> str:
+def _start(settings: Settings, path: Path, claim: int, agent_use: ExitStack) -> str:
     path.write_text("")
     reader, writer = os.pipe()
 
-    def detach() -> None:
+    def supervise() -> None:
         os.setsid()
         os.close(reader)
-        fork(lambda: _supervisor.run(settings, path, claim, writer))
+        _supervisor.run(settings, path, claim, writer)
 
     with open(reader, "rb", buffering=0) as reports:
         try:
-            os.waitpid(fork(detach), 0)
-        except ChildProcessError:
-            pass  # The program reaps all its children itself.
+            # It remains a child, because the main program of a container waits for its children.
+            threading.Thread(target=_reap, args=(fork(supervise), agent_use.pop_all()), daemon=True).start()
         finally:
             os.close(writer)
         poller = select.poll()
@@ -86,3 +88,10 @@ def _start(settings: Settings, path: Path, claim: int) -> str:
     if not report.startswith("(O|"):
         raise ActorSystemStartupFailure(f"cannot start the actor system: {report or 'its admin has not responded'}")
     return report
+
+
+def _reap(supervisor: int, agent_use: ExitStack) -> None:
+    with agent_use:
+        with suppress(ChildProcessError):  # The program reaps all its children itself.
+            os.waitpid(supervisor, 0)
+        time.sleep(AGENT_LINGER)

@@ -1,4 +1,4 @@
-"""The `host:port` by which Thespian programs name an actor system. It is only a name, and no port is opened."""
+"""The `host:port` by which Thespian programs name an actor system. No message travels through that port."""
 
 import functools
 import ipaddress
@@ -17,8 +17,12 @@ class Location(NamedTuple):
     """An IP address. Loopback addresses are replaced by the machine's identity, because every machine has them."""
     port: int
 
+    @property
+    def is_loopback(self) -> bool:
+        return self.host.startswith(_MACHINE)
+
     def __str__(self) -> str:
-        return f"{'localhost' if self.host.startswith(_MACHINE) else self.host}:{self.port}"
+        return f"{'localhost' if self.is_loopback else self.host}:{self.port}"
 
 
 @functools.cache

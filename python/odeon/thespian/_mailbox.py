@@ -9,13 +9,16 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from .. import _native
-from .._errors import Error, Full, TooBig
-from ._limits import BACKLOG_BYTES
-from ._link import Link
-from ._protocol import Pickled
+from .._errors import Error, Full, TooBig, Unreachable
+from .._message import TYPES
+from ._lease import Lease
+from ._limits import BACKLOG_BYTES, QUICK_REPLY, REQUEST_TIMEOUT
+from ._link import Link, reply_in, timed_out
+from ._protocol import Failure, Pickled, Reason, Request, control
 
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.02
 _LONGEST_POLL = 3600.0
+_PICKLED = TYPES[Pickled]
 
 
 class Closed(Exception):
@@ -23,14 +26,13 @@ class Closed(Exception):
 
 
 class Mailbox:
-    def __init__(self, link: Link) -> None:
-        self._link = link
+    def __init__(self, link: Link, lease: Lease | None = None) -> None:
+        self._link, self.lease = link, lease
         self._bell = _native.Doorbell()
         self.address, self._inbox = link.open_inbox()
         self._poller = select.poll()
         self._poller.register(self._bell, select.POLLIN)
         self._reading = threading.Lock()
-        self._pending: _native.Operation[Any] | None = None
         self._backlog: deque[Pickled] = deque()
         self._backlog_memory = 0
 
@@ -50,10 +52,7 @@ class Mailbox:
             self._reading.release()
 
     def _take(self) -> Pickled | None:
-        operation, self._pending = self._pending or self._inbox._raw.next(), None
-        result: tuple[Any] | None = operation.poll(self._bell, 0)
-        if result is None:
-            self._pending = operation
+        if (result := self._inbox._raw.poll(self._bell)) is None:
             return None
         letter: Pickled | None = result[0]
         if letter is None:
@@ -89,6 +88,9 @@ class Mailbox:
             finally:
                 self._reading.release()
 
+    def waiting(self) -> int:
+        return len(self._backlog) + self._inbox._raw.waiting()
+
     def stop(self) -> None:
         """Refuses new letters. `receive` raises `Closed` after those that were accepted."""
         self._inbox.ref.stop()
@@ -103,24 +105,48 @@ class Mailbox:
 
 
 def send(link: Link, letter: Pickled, timeout: float, own: Mailbox | None = None) -> None:
-    """Waits while the receiver is behind. Raises `Full` after the timeout, or `TooBig`."""
-    receiver, pause = link.ref(letter.receiver), _FIRST_PAUSE
-    deadline = time.monotonic() + timeout
+    """Waits while the receiver is behind. Raises `Full` after the timeout, `TooBig`, or `Closed` without an agent."""
+    receiver, pause, deadline = link.ref(letter.receiver)._raw, _FIRST_PAUSE, None
     while True:
+        if own is not None and own.lease is not None:
+            own.lease.wait()
         try:
-            return receiver.try_tell(letter)
+            return receiver.try_tell(_PICKLED, letter)
         except Full:
+            deadline = deadline or time.monotonic() + timeout
             if time.monotonic() >= deadline:
                 raise
         except TooBig:
             raise
+        except Unreachable:
+            raise Closed from None
         except Error as error:
-            link.loop.call_soon_threadsafe(link.undeliverable, letter, error)
+            link.undeliverable(letter, error)
             return
         if own is not None:
             own.buffer_incoming()
         time.sleep(pause)
         pause = min(pause * 2, _LONGEST_PAUSE)
+
+
+def call(link: Link, receiver: str, message: object) -> Any:
+    """Does the same as `AsyncLink.call`, but blocks this thread."""
+    replies, began, unwatch = Mailbox(link), time.monotonic(), None
+    try:
+        send(link, control(receiver, Request(replies.address, message)), REQUEST_TIMEOUT)
+        if (letter := replies.receive(began + QUICK_REPLY)) is None:
+            unwatch = link.watch(receiver, lambda _: replies.stop())
+            if (letter := replies.receive(began + REQUEST_TIMEOUT)) is None:
+                raise timed_out(receiver)
+    except Closed:
+        letter = None
+    except (Full, TooBig) as error:
+        raise Failure(Reason.SYSTEM, str(error)) from None
+    finally:
+        if unwatch:
+            unwatch()
+        replies.close()
+    return reply_in(letter, receiver)
 
 
 def _remaining(deadline: float | None) -> float:

@@ -1,8 +1,11 @@
 """The operations that both actors and programs have. Thespian calls the methods whose names are in camel case."""
 
 import hashlib
+import pickle
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from datetime import timedelta
+from multiprocessing.reduction import ForkingPickler
 from typing import Any, NoReturn
 
 from thespian.actors import ActorAddress, InvalidActorAddress
@@ -11,8 +14,18 @@ from . import _locations
 from ._protocol import Invite, LoadSource, SetCapability, UnloadSource
 
 
+def _pickle_for_queue(message: object) -> bytes:
+    """The messages of `multiprocQueueBase` can contain pipes and sockets, whose descriptors have to be passed on."""
+    return bytes(ForkingPickler.dumps(message))
+
+
 class Participant(ABC):
-    _default_port: int
+    _validation_wait = 0.0
+    """An actor does not wait, because it may be the source authority."""
+
+    def __init__(self, default_port: int) -> None:
+        self._default_port = default_port
+        self._pickle: Callable[[object], bytes] = pickle.dumps if default_port else _pickle_for_queue
 
     @abstractmethod
     def _call(self, request: object) -> Any:
@@ -25,7 +38,7 @@ class Participant(ABC):
         with given if hasattr(given, "read") else open(given, "rb") as file:
             original = file.read()
         digest = hashlib.md5(original, usedforsecurity=False).hexdigest()
-        self._call(LoadSource(digest, original, getattr(file, "name", str(given))))
+        self._call(LoadSource(digest, original, getattr(file, "name", str(given)), self._validation_wait))
         return digest
 
     def unloadActorSource(self, digest: str) -> None:

@@ -1,30 +1,40 @@
 """The worker processes of a system, as its admin sees them."""
 
 import asyncio
+import contextlib
 import dataclasses
 import itertools
+import os
 import pickle
+import signal
 import socket
-from collections import Counter
-from collections.abc import Iterable
+from collections import Counter, deque
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from ._limits import ACTORS_PER_WORKER, WORKERS_MAX
-from ._link import Link, log
+from ._async_link import AsyncLink
+from ._limits import ACTORS_PER_WORKER, SPARE_WORKERS, SPARE_WORKERS_MIN, SPARES_KEPT, SPARES_WAIT, WORKERS_MAX
+from ._link import log
 from ._protocol import Failure, Reason, Shutdown, Source, control
+from ._settings import Processes
 
+_BURST_SECONDS = 0.1
 CHANNEL_BYTES = 4096
 """The size limit of a message between the admin and the supervisor."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Worker:
     number: int
     source: Source | None = None
     """A loaded source has its own workers, because its importer answers every import of a process."""
     actors: Counter[str] = field(default_factory=Counter)
     """The number of actors of each class, including those that are starting."""
+    is_shared: bool = False
+    has_names: bool = False
+    """Actors with a name in the whole convention have their own workers, which are killed if the names are lost."""
     address: str = ""
+    pid: int = 0
     is_settled: asyncio.Event = field(default_factory=asyncio.Event)
     """It is set when the worker has connected or has exited."""
     is_retired: bool = False
@@ -33,6 +43,12 @@ class Worker:
     @property
     def digest(self) -> str | None:
         return self.source.digest if self.source else None
+
+    def kill(self) -> None:
+        self.is_retired = True
+        if self.pid and not self.exit:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, signal.SIGKILL)
 
 
 def choose(workers: Iterable[Worker], processes: int, cls: str, digest: str | None) -> Worker | None:
@@ -44,70 +60,158 @@ def choose(workers: Iterable[Worker], processes: int, cls: str, digest: str | No
 
 
 class Pool:
-    def __init__(self, link: Link, supervisor: socket.socket, processes: int | None, admin: str, logger: str) -> None:
+    def __init__(
+        self, link: AsyncLink, supervisor: socket.socket, processes: Processes, admin: str, logger: str
+    ) -> None:
         self._link, self._supervisor, self._processes = link, supervisor, processes
         self._admin, self._logger = admin, logger
         self._numbers = itertools.count(1)
         self._sending = asyncio.Lock()
         self.workers: dict[int, Worker] = {}
+        self._spares: deque[Worker] = deque()
+        self._exclusive: set[Worker] = set()
+        self._has_logged_sharing = False
+        self.keeps_spares, self._spares_wanted = True, 0
+        self._next_step: asyncio.TimerHandle | None = None
         supervisor.setblocking(False)
 
-    async def acquire(self, cls: str, source: Source | None, worker: Worker | None = None) -> Worker:
+    async def acquire(self, cls: str, source: Source | None, has_name: bool, worker: Worker | None = None) -> Worker:
         """Reserves a place for an actor in a connected worker, until `release`."""
-        if worker is None and self._processes:
-            worker = choose(self.workers.values(), self._processes, cls, source.digest if source else None)
-        if worker is not None:
-            worker.actors[cls] += 1
-        elif len(self.workers) >= WORKERS_MAX:
-            raise Failure(Reason.SYSTEM, f"the system has reached its limit of {WORKERS_MAX} worker processes")
-        else:
-            worker = Worker(next(self._numbers), source, Counter([cls]))
-            self.workers[worker.number] = worker
-            async with self._sending:
-                request = pickle.dumps((worker.number, self._admin, self._logger))
-                await self._link.loop.sock_sendall(self._supervisor, request)
+        worker = worker or self._choose(cls, source, has_name)
+        worker.actors[cls] += 1
         await worker.is_settled.wait()
         if not worker.address:
             raise Failure(Reason.SYSTEM, worker.exit)
         return worker
 
+    def _choose(self, cls: str, source: Source | None, has_name: bool) -> Worker:
+        own, shared = self._processes
+        is_shared = shared > 0 and len(self._exclusive) >= own
+        if is_shared and own and not self._has_logged_sharing:
+            self._has_logged_sharing = True
+            log.warning(
+                "%d actors have a process each, so further ones share processes, with their module variables and "
+                "their crashes. Set ODEON_THESPIAN_PROCESSES=each to prevent that",
+                own,
+            )
+        if is_shared and (found := choose(self._shared(has_name), shared, cls, source.digest if source else None)):
+            return found
+        worker = self._spares.popleft() if self._spares else self._fork()
+        worker.source, worker.is_shared, worker.has_names = source, is_shared, has_name
+        self._send_source(worker)
+        if not is_shared:
+            self._exclusive.add(worker)
+        self._replace_spare()
+        return worker
+
+    def _shared(self, has_names: bool) -> list[Worker]:
+        return [one for one in self.workers.values() if one.is_shared and one.has_names == has_names]
+
+    def _replace_spare(self) -> None:
+        """During a burst, the processors are better spent on the actors that are being created."""
+        self._fork_spares(SPARE_WORKERS_MIN)
+        self._then(_BURST_SECONDS, self.fill_spares)
+
+    def fill_spares(self) -> None:
+        self._fork_spares(SPARE_WORKERS)
+        self._then(SPARES_KEPT, self._trim_spares)
+
+    def _trim_spares(self) -> None:
+        while len(self._spares) > SPARE_WORKERS_MIN:
+            self.retire(self._spares.pop())
+
+    def _then(self, delay: float, step: Callable[[], None]) -> None:
+        if self._next_step:
+            self._next_step.cancel()
+        self._next_step = self._link.loop.call_later(delay, step)
+
+    async def await_spares(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SPARES_WAIT):
+                while starting := self._starting_spares():
+                    await starting[0].is_settled.wait()
+
+    def _starting_spares(self) -> list[Worker]:
+        return [worker for worker in self._spares if not worker.is_settled.is_set()]
+
+    def _fork_spares(self, count: int) -> None:
+        """Only a few start at a time, so that they do not crowd out the running actors."""
+        self._spares_wanted = count
+        count = min(count, len(self._spares) + SPARE_WORKERS_MIN - len(self._starting_spares()))
+        wanted = min(count, self._processes.own - len(self._exclusive)) if self.keeps_spares else 0
+        while len(self._spares) < wanted and len(self.workers) < WORKERS_MAX:
+            self._spares.append(self._fork())
+
+    def _fork(self) -> Worker:
+        if len(self.workers) >= WORKERS_MAX:
+            raise Failure(Reason.SYSTEM, f"the system has reached its limit of {WORKERS_MAX} worker processes")
+        worker = Worker(next(self._numbers))
+        self.workers[worker.number] = worker
+        self._link.spawn(self._ask_supervisor(pickle.dumps((worker.number, self._admin, self._logger))))
+        return worker
+
+    async def _ask_supervisor(self, request: bytes) -> None:
+        async with self._sending:
+            with contextlib.suppress(ConnectionError):  # `follow_supervisor` reports that.
+                await self._link.loop.sock_sendall(self._supervisor, request)
+
+    def _send_source(self, worker: Worker) -> None:
+        if worker.source and worker.address:
+            self._link.post(control(worker.address, dataclasses.replace(worker.source, original=b"")))
+
     def release(self, worker: Worker, cls: str) -> None:
         worker.actors -= Counter([cls])
-        if worker.actors:
-            return
-        shared = sum(other.source is None and not other.is_retired for other in self.workers.values())
-        if worker.source or shared > (self._processes or 0):
+        if not worker.actors and not self._is_reusable(worker):
             self.retire(worker)
+
+    def _is_reusable(self, worker: Worker) -> bool:
+        if worker.source or not worker.is_shared:
+            return False
+        alike = [other for other in self._shared(worker.has_names) if not other.source and not other.is_retired]
+        return len(alike) <= self._processes.shared
+
+    def retire_all(self) -> None:
+        self.keeps_spares = False
+        for worker in self.workers.values():
+            if worker in self._spares and worker.pid:
+                worker.kill()
+            else:
+                self.retire(worker)
 
     def retire(self, worker: Worker) -> None:
         """The worker gets no more actors, and exits after its last one."""
-        worker.is_retired = True
-        if worker.address and not worker.exit:
+        was_retired, worker.is_retired = worker.is_retired, True
+        self._exclusive.discard(worker)
+        if worker.address and not worker.exit and not was_retired:
             self._link.post(control(worker.address, Shutdown()))
 
-    def connected(self, number: int, address: str) -> None:
+    def connected(self, number: int, address: str, pid: int) -> None:
         if worker := self.workers.get(number):
-            worker.address = address
+            worker.address, worker.pid = address, pid
             worker.is_settled.set()
-            if worker.source:
-                self._link.post(control(address, dataclasses.replace(worker.source, original=b"")))
+            self._send_source(worker)
             if worker.is_retired:
-                self.retire(worker)
+                self._link.post(control(address, Shutdown()))
+            self._fork_spares(self._spares_wanted)
 
     def broadcast(self, message: object) -> None:
         for worker in self.workers.values():
             if worker.address and not worker.is_retired:
                 self._link.post(control(worker.address, message))
 
-    async def follow_supervisor(self) -> None:
+    async def follow_supervisor(self, on_exit: Callable[[Worker], None]) -> None:
         """Returns when the supervisor has exited."""
         while report := await self._link.loop.sock_recv(self._supervisor, CHANNEL_BYTES):
             number, has_failed, text = pickle.loads(report)
             worker = self.workers.pop(number)
             worker.exit = text
             worker.is_settled.set()
-            if has_failed:
+            self._exclusive.discard(worker)
+            if worker in self._spares:
+                self._spares.remove(worker)
+            elif has_failed:
                 log.error("%s. Its actors and their queued messages are lost", text)
+            on_exit(worker)
         log.error("the actor system is shutting down, because its supervisor process was killed")
         self.broadcast(Shutdown())
         self.workers.clear()

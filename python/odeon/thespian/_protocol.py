@@ -1,7 +1,4 @@
-"""The messages between the processes of actor systems.
-
-An address is a string such as `(O|web1:ADDRESS)`, with the machine's name and the Odeon address of an inbox.
-"""
+"""The messages between the processes of actor systems. `_addresses` describes their addresses."""
 
 import pickle
 from dataclasses import dataclass
@@ -76,7 +73,11 @@ class Source:
 
 
 class Hello:
-    """Checks that the system is running and is not shutting down."""
+    """Checks that the system is running and is not shutting down.
+
+    The reply is the address of an inbox that closes when the system takes no more work from programs. It is stopped
+    if a program or an actor has asked for the shutdown, and killed otherwise.
+    """
 
 
 @dataclass(frozen=True)
@@ -93,12 +94,18 @@ class Create:
     origin: str | None = None
     """The admin that has forwarded this request."""
     may_forward: bool = True
+    alias: str | None = None
+    """The address that others use for the actor, if it has a name in the whole convention."""
+    creators_alias: str | None = None
 
 
 @dataclass(frozen=True)
 class Created:
     address: str
     is_new: bool = True
+    is_supervised: bool = False
+    """Whether the creator's own admin notifies it if the actor's process dies."""
+    alias: str | None = None
 
 
 @dataclass(frozen=True)
@@ -130,10 +137,19 @@ class FindAdmin:
 
 
 @dataclass(frozen=True)
+class FindName:
+    """The reply is the address of this system's actor with that `globalName`, or `None`."""
+
+    name: Any
+
+
+@dataclass(frozen=True)
 class LoadSource:
     digest: str
     original: bytes
     info: str
+    wait: float = 0
+    """For how long the reply waits for the validation."""
 
 
 @dataclass(frozen=True)
@@ -157,9 +173,29 @@ class DeadLetter:
 
 
 @dataclass(frozen=True)
+class Skipped:
+    """A message for the next instance of a named actor. See `Hurry`."""
+
+    letter: Pickled
+
+
+@dataclass(frozen=True)
 class WorkerReady:
     number: int
     address: str
+    pid: int
+
+
+@dataclass(frozen=True)
+class Figures:
+    """What operators see of one actor. The dictionaries have the JSON fields of the agent's reports."""
+
+    actor: str
+    target: str
+    type_name: str
+    detail: dict[str, Any]
+    handlers: list[dict[str, Any]]
+    failures: list[dict[str, Any]]
 
 
 class Shutdown:
@@ -177,6 +213,21 @@ class Start:
     capabilities: bytes
     others: dict[str, bytes]
     """The capabilities of the other systems in the convention, by admin."""
+    is_alone: bool
+    """Whether the actor has the process to itself, and so runs on the main thread."""
+    is_trial: bool
+    """Only finds the `others` that are fit."""
+
+
+@dataclass(frozen=True)
+class Hurry:
+    """Makes an actor skip the messages before its `ActorExitRequest`, so that it still has time to save."""
+
+    actor: str
+
+
+class CountHandled:
+    """The reply is the number of messages that a worker's actors have received, or `None` if one of them has work."""
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """The message loop of one actor, with Thespian's rules for retries, children and exits."""
 
 import copy
+import dataclasses
 import logging
 import pickle
 import select
@@ -12,12 +13,14 @@ from typing import Any
 from thespian import actors
 from thespian.actors import ActorAddress, ActorExitRequest, ChildActorExited, PoisonMessage
 from thespian.system.timing import ExpirationTimer
-from thespian.system.utilis import checkActorCapabilities, withPossibleInitArgs
+from thespian.system.utilis import checkActorCapabilities
 
 from ._actor_ref import ActorRef, Home
+from ._classes import construct
 from ._mailbox import Closed, Mailbox
+from ._meter import Meter
 from ._participant import UNPICKLING_ADVICE, FailedChild
-from ._protocol import CapabilitiesChanged, ChildExited, Create, DeadLetter, Pickled, Unhandled, control
+from ._protocol import CapabilitiesChanged, ChildExited, Create, DeadLetter, Pickled, Skipped, Unhandled, control
 
 _FAILED = object()
 
@@ -26,6 +29,9 @@ class Runner:
     def __init__(self, home: Home, mailbox: Mailbox, create: Create, requirements: Any) -> None:
         self._home, self._mailbox, self._create, self._requirements = home, mailbox, create, requirements
         self._ref = ActorRef(home, mailbox, create)
+        self._meter = Meter(home.link, home.admin, mailbox, create)
+        self._received = self._skipped = 0
+        self.is_hurried = False
         self._log = logging.getLogger(str(create.cls))
         self._actor: Any = None
         self._watched: dict[int, Any] = {}
@@ -33,11 +39,11 @@ class Runner:
 
     def run(self, cls: Any, capabilities: dict[Any, Any]) -> None:
         try:
-            self._actor = withPossibleInitArgs(capabilities=capabilities, requirements=self._requirements).create(cls)
-            self._actor._myRef = self._ref
-            while not self._ref.is_exiting or self._ref.children:
-                self._turn()
-        except (SystemExit, Closed):
+            self._begin("__init__")
+            self._actor = construct(cls, capabilities, self._requirements)
+            self._actor._myRef, self._meter.running = self._ref, None
+            self._serve()
+        except SystemExit:
             self._begin_exit(is_recursive=True)
         except BaseException:
             failure = "could not be constructed" if self._actor is None else "has crashed"
@@ -45,11 +51,31 @@ class Runner:
             self._begin_exit(is_recursive=True)
         self._finish()
 
+    def count_handled(self) -> int | None:
+        """Returns `None` while the actor has work. Wakeups do not count, because they may never end."""
+        return None if self._meter.running or self._mailbox.waiting() else self._received
+
+    def _begin(self, handler: str) -> None:
+        self._meter.begin(handler)
+        if self._mailbox.lease is not None:
+            self._mailbox.lease.wait()
+
+    def _serve(self) -> None:
+        try:
+            while not self._ref.is_exiting or self._ref.children:
+                self._turn()
+        except Closed:
+            # An operator has stopped the actor, or the agent has crashed. A name may already have its next holder then.
+            if not self._ref.is_exiting and self._mailbox.lease is None:
+                self._deliver(ActorExitRequest(), self._ref.address)
+            self._begin_exit(is_recursive=True)
+
     def _turn(self) -> None:
         """Serves every source of messages once, so that none of them can starve the others."""
         ref = self._ref
-        due = ref.wakeups.next_due()
+        due = None if self.is_hurried else ref.wakeups.next_due()
         if (letter := self._mailbox.receive(0 if ref.notices else due, self._watched)) is not None:
+            self._received += 1
             self._open(letter)
         if ref.notices:
             for _ in range(len(ref.notices)):
@@ -72,8 +98,27 @@ class Runner:
             self._control(message)
         elif isinstance(message, actors.Thespian_StatusReq):
             self._ref.actor_send(ActorAddress(letter.sender), self._status())
+        elif self.is_hurried and not isinstance(message, ActorExitRequest):
+            self._skip(letter)
         elif not self._deliver(message, ActorAddress(letter.sender)):
             self._report_dead(letter)
+
+    def _skip(self, letter: Pickled) -> None:
+        self._skipped += 1
+        if self._create.alias:
+            self._ref.tell_admin(Skipped(dataclasses.replace(letter, receiver=self._create.alias)))
+        else:
+            self._report_dead(letter)
+
+    def _log_unfinished_work(self) -> None:
+        if self._skipped:
+            fate = "go to the next instance of its name, if there is one" if self._create.alias else "are dead letters"
+            self._log.warning(
+                "the actor has skipped %d messages in order to exit in time. They %s", self._skipped, fate
+            )
+        troupe = getattr(self._actor, "__dict__", {}).get("_troupe_mgr")
+        if dropped := len(getattr(troupe, "_pending_work", ())):
+            self._log.warning("the troupe has exited, and has dropped the %d messages in its queue", dropped)
 
     def _report_dead(self, letter: Pickled) -> None:
         self._ref.tell_admin(DeadLetter(letter.receiver, letter.body))
@@ -86,7 +131,8 @@ class Runner:
                 if child not in self._ref.children:
                     # Its global name has to be free, because this actor may react by creating it again.
                     self._ref.tell_admin(message)
-                self._deliver(ChildActorExited(ActorAddress(child)), ActorAddress(child))
+                address = ActorAddress(self._ref.aliases.pop(child, child))
+                self._deliver(ChildActorExited(address), address)
                 self._ref.children.discard(child)
             case CapabilitiesChanged(capabilities) if not self._ref.is_exiting:
                 if not checkActorCapabilities(self._actor, pickle.loads(capabilities), self._requirements):
@@ -117,7 +163,7 @@ class Runner:
         ):
             return False
         try:
-            result = self._actor.receiveMessage(message, sender)
+            result = self._handle(message, sender)
         except Exception:
             self._log.warning("%s failed to handle a %s", self._ref.address, type(message).__name__, exc_info=True)
             result = _FAILED
@@ -130,9 +176,19 @@ class Runner:
             self._watched = {file if isinstance(file, int) else file.fileno(): file for file in files}
         return True
 
+    def _handle(self, message: object, sender: ActorAddress) -> Any:
+        self._begin(handler := type(message).__name__)
+        try:
+            return self._actor.receiveMessage(message, sender)
+        except Exception as error:
+            self._meter.fail(handler, traceback.format_exception_only(error)[-1].strip())
+            raise
+        finally:
+            self._meter.end(handler)
+
     def _retry(self, message: object, sender: ActorAddress) -> object:
         try:
-            return self._actor.receiveMessage(copy.deepcopy(message), sender)
+            return self._handle(copy.deepcopy(message), sender)
         except Exception:
             self._log.exception("%s failed again, so the %s is poison", self._ref.address, type(message).__name__)
             if not isinstance(message, PoisonMessage):
@@ -173,11 +229,14 @@ class Runner:
             self._ref.actor_send(ActorAddress(child), ActorExitRequest())
 
     def _finish(self) -> None:
-        for watch in list(self._ref.watches.values()):
-            watch.cancel()
-        self._ref.tell_admin(ChildExited(self._mailbox.address))
+        self._log_unfinished_work()
+        self._meter.running = None
+        self._home.link.reactor.later(0, self._meter.report)
+        for child in list(self._ref.watches):
+            self._ref.unwatch(child)
         if self._create.creator:
             self._ref.send_letter(control(self._create.creator, ChildExited(self._mailbox.address)))
+        self._ref.tell_admin(ChildExited(self._mailbox.address))
         self._mailbox.stop()
         for letter in self._mailbox:
             if letter.sender:

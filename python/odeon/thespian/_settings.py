@@ -3,23 +3,29 @@
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from thespian.actors import ActorSystemStartupFailure
 
-from ._limits import WORKERS_MAX
+from ._limits import OWN_PROCESSES, WORKERS_MAX
 from ._locations import Location
 
 
-def _processes() -> int | None:
-    value = os.environ.get("ODEON_THESPIAN_PROCESSES") or "cores"
-    if value == "each":
-        return None
-    if value == "cores":
-        return len(os.sched_getaffinity(0))
+class Processes(NamedTuple):
+    own: int
+    """The number of actors that get a process each."""
+    shared: int
+    """The number of workers that further actors share."""
+
+
+def _processes() -> Processes:
+    value, cores = os.environ.get("ODEON_THESPIAN_PROCESSES") or "auto", len(os.sched_getaffinity(0))
+    named = {"auto": Processes(OWN_PROCESSES, cores), "each": Processes(WORKERS_MAX, 0), "cores": Processes(0, cores)}
+    if value in named:
+        return named[value]
     if value.isdecimal() and 1 <= int(value) <= WORKERS_MAX:
-        return int(value)
-    expected = f"`each`, `cores` or a number from 1 to {WORKERS_MAX}"
+        return Processes(0, int(value))
+    expected = f"`each`, `cores` or a number from 1 to {WORKERS_MAX}, or else `auto`"
     raise ActorSystemStartupFailure(f"ODEON_THESPIAN_PROCESSES must be {expected}, not {value!r}")
 
 
@@ -39,7 +45,7 @@ class Settings:
     leaders: tuple[Location, ...]
     capabilities: dict[Any, Any]
     log_defs: dict[str, Any] | None
+    opens_port: bool
     program_pid: int = field(default_factory=os.getpid)
-    processes: int | None = field(default_factory=_processes)
-    """The number of workers that actors share, or `None` for a process each."""
+    processes: Processes = field(default_factory=_processes)
     shares_names: bool = field(default_factory=_shares_names)

@@ -68,10 +68,12 @@ class Sources:
         if source := self.loaded.pop(digest, None):
             self._roles.notify("source changes", UnloadedSource(digest, source.info))
 
-    async def get(self, digest: str) -> Source:
-        """Waits for a validation that is in progress."""
+    async def await_validation(self, digest: str) -> None:
         if pending := self._pending.get(digest):
             await pending.decided.wait()
+
+    async def get(self, digest: str) -> Source:
+        await self.await_validation(digest)
         if digest not in self.loaded:
             raise Failure(Reason.SOURCE, f"the source {digest} is not loaded")
         return self.loaded[digest]

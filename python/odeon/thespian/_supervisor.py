@@ -19,20 +19,21 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from thespian.system.utilis import setProcName
-
-from . import _admin_process, _worker
+from . import _admin_process, _multiprocessing, _worker
+from ._logging import Forwarder
 from ._pool import CHANNEL_BYTES
-from ._processes import fork
+from ._processes import fork, reset_signals, set_title
 from ._settings import Settings
+from ._shared import Shared
 
 _PROGRAM_CHECK_MILLISECONDS = 500
+_SIGNALS = (signal.SIGCHLD, signal.SIGTERM)
 
 
 def run(settings: Settings, path: Path, claim: int, report: int) -> None:
     """`claim` has locked `path`. The admin writes its address or an error to `report`."""
     _leave_program()
-    setProcName("odeon.thespian supervisor", settings.port or "")
+    set_title("odeon.thespian supervisor", settings.port or "")
     try:
         _Supervisor(settings, claim).run(path, report)
     finally:
@@ -44,7 +45,8 @@ def _leave_program() -> None:
     # The collector would write to every inherited object, so that no memory stayed shared.
     gc.freeze()
     atexit._clear()
-    _reset_signals()
+    _multiprocessing.leave_program()
+    reset_signals()
     os.dup2(nothing := os.open(os.devnull, os.O_RDONLY), 0)
     if nothing != 0:
         os.close(nothing)
@@ -57,29 +59,24 @@ def _leave_program() -> None:
             object.__getattribute__(module, "__spec__")._initializing = False
 
 
-def _reset_signals() -> None:
-    signal.set_wakeup_fd(-1)
-    for number in signal.valid_signals():
-        if callable(signal.getsignal(number)):
-            signal.signal(number, signal.SIG_DFL)
-
-
 class _Supervisor:
     def __init__(self, settings: Settings, claim: int) -> None:
-        self._settings, self._claim = settings, claim
+        self._settings, self._claim, self._shared = settings, claim, Shared()
         self._workers: dict[int, int] = {}
         """The number of each worker, by its process id."""
         self._channel, self._admins_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self._channel.setblocking(True)
         self._signals, self._signals_writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(self._signals_writer)
-        for number in (signal.SIGCHLD, signal.SIGTERM):
+        for number in _SIGNALS:
             signal.signal(number, lambda *_: None)
 
     def run(self, path: Path, report: int) -> None:
-        admin = self._fork(partial(_admin_process.run, self._settings, self._admins_end, path, report))
+        admin = self._fork(partial(_admin_process.run, self._settings, self._shared, self._admins_end, path, report))
         self._admins_end.close()
+        self._shared.admin_has_started()
         os.close(report)
+        self._run_worker = partial(_worker.run, self._settings, self._shared, Forwarder(self._settings.log_defs))
         try:
             with contextlib.suppress(ConnectionError):
                 self._serve(admin)
@@ -88,7 +85,12 @@ class _Supervisor:
                 os.kill(pid, signal.SIGKILL)
             with contextlib.suppress(ChildProcessError):
                 while True:
-                    os.wait()
+                    self._check_admin(admin, *os.wait())
+
+    def _check_admin(self, admin: int, pid: int, status: int) -> None:
+        if pid == admin and os.WIFSIGNALED(status):
+            text = f"the admin was killed by signal {os.WTERMSIG(status)}, so all actors of its system are killed too"
+            print(f"odeon.thespian: {text}", file=sys.stderr)
 
     def _serve(self, admin: int) -> None:
         """Returns when the admin has exited."""
@@ -113,17 +115,20 @@ class _Supervisor:
             pid, code = exited[0], os.waitstatus_to_exitcode(exited[1])
             cause = f"was killed by signal {-code}" if code < 0 else f"has exited with code {code}"
             self._channel.send(pickle.dumps((self._workers.pop(pid), code != 0, f"the worker process {pid} {cause}")))
+        self._check_admin(admin, *exited)
         return exited[0] == 0
 
     def _start_worker(self, number: int, admin: str, logger: str) -> None:
         try:
-            self._workers[self._fork(partial(_worker.run, self._settings, number, admin, logger))] = number
+            self._workers[self._fork(partial(self._run_worker, number, admin, logger))] = number
         except OSError as error:
             self._channel.send(pickle.dumps((number, True, f"cannot fork a worker process: {error}")))
 
     def _fork(self, main: Callable[[], None]) -> int:
         def child() -> None:
-            _reset_signals()
+            signal.set_wakeup_fd(-1)
+            for number in _SIGNALS:
+                signal.signal(number, signal.SIG_DFL)
             self._channel.close()
             for descriptor in (self._claim, self._signals, self._signals_writer):
                 os.close(descriptor)

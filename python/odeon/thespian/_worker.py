@@ -5,6 +5,7 @@ import contextlib
 import contextvars
 import decimal
 import functools
+import os
 import pickle
 import queue
 import signal
@@ -13,19 +14,21 @@ from collections.abc import Callable
 from typing import Any
 
 from thespian.actors import ActorExitRequest, InvalidActorSpecification
-from thespian.system.utilis import checkActorCapabilities, setProcName
+from thespian.system.utilis import checkActorCapabilities
 
-from . import _classes
+from .. import _client
+from . import _classes, _multiprocessing
 from ._actor_ref import Home
 from ._link import link_to
 from ._logging import Forwarder, current_actor
 from ._mailbox import Mailbox
-from ._processes import exit_now
+from ._processes import exit_now, set_title
 from ._protocol import (
     CapabilitiesChanged,
+    CountHandled,
     Created,
-    DeadLetter,
     Failure,
+    Hurry,
     Pickled,
     Reason,
     Request,
@@ -37,63 +40,81 @@ from ._protocol import (
 )
 from ._runner import Runner
 from ._settings import Settings
+from ._shared import Shared
+
+_EXIT_SIGNALS = (signal.SIGTERM, signal.SIGQUIT)
+_IGNORED_SIGNALS = (signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 
 
-def run(settings: Settings, number: int, admin: str, logger: str) -> None:
-    setProcName("odeon.thespian worker", settings.port or "")
-    _Worker(settings, number, admin, logger).run()
+def run(settings: Settings, shared: Shared, forwarder: Forwarder, number: int, admin: str, logger: str) -> None:
+    set_title("odeon.thespian worker", settings.port or "")
+    shared.worker_has_started()
+    _multiprocessing.begin()
+    _Worker(Home(link_to(settings.agent), admin, number, settings.default_port), shared, forwarder, logger).run()
 
 
 class _Worker:
-    def __init__(self, settings: Settings, number: int, admin: str, logger: str) -> None:
-        self._link = link_to(settings.agent)
-        self._home = Home(self._link, admin, number, settings.default_port)
+    def __init__(self, home: Home, shared: Shared, forwarder: Forwarder, logger: str) -> None:
+        self._link, self._home, self._shared, self._forwarder = home.link, home, shared, forwarder
         self._address, self._inbox = self._link.open_inbox()
-        self._forwarder = Forwarder(self._link, logger, self._address, settings.log_defs)
+        forwarder.connect(self._link, logger, self._address)
         self._archive = b""
         self._programs_context = contextvars.copy_context()
         self._loading = threading.Lock()
-        self._actors: set[str] = set()
+        self._actors: dict[str, Runner | None] = {}
+        """An actor has no runner while its class is loaded."""
         self._is_retiring = False
-        self._offers_main_thread = settings.processes is None
-        self._main_thread = queue.SimpleQueue[Callable[[], None] | None]()
+        self._has_names = False
+        self._main_thread: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
 
     def run(self) -> None:
-        self._forwarder.install()
-        self._link.on_returned[None] = self._report_dead
-        for number in (signal.SIGTERM, signal.SIGQUIT):
-            signal.signal(number, lambda *_: self._link.loop.call_soon_threadsafe(self._terminate))
-        for number in (signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
-            signal.signal(number, lambda *_: None)
-        # Without its agent or its admin, the system is over.
-        vital = (self._link.submit(self._serve()), self._link.submit(self._link.exit_of(self._home.admin)))
-        for task in vital:
-            task.add_done_callback(lambda task: task.cancelled() or exit_now(1))
+        self._link.on_returned[None] = functools.partial(self._link.report_dead, self._home.admin)
+        for number in (*_EXIT_SIGNALS, *_IGNORED_SIGNALS):
+            signal.signal(number, self._on_signal)
+        os.register_at_fork(after_in_child=self._restore_signals)
+        self._link.reactor.on_readable(self._shared.admin_exit, lambda: exit_now(1))
+        self._link.reactor.when(self._inbox._raw.next(), self._serve)
+        self._link.post(control(self._home.admin, WorkerReady(self._home.worker, self._address, os.getpid())))
         while (work := self._main_thread.get()) is not None:
             work()
-        # The threads and exit handlers of actors finish, as in a process of `multiprocessing`.
+        # The processes, threads and exit handlers of actors finish. They can still send and log.
+        _client.forget(self._link.system)
+        _multiprocessing.finish()
         threading._shutdown()  # type: ignore[attr-defined]
         atexit._run_exitfuncs()
-        for task in vital:
-            task.cancel()
-        self._link.submit(self._link.close()).result()
+        self._has_names = False
+        self._link.close()
 
-    def _report_dead(self, letter: Pickled) -> None:
-        self._link.post(control(self._home.admin, DeadLetter(letter.receiver, letter.body)))
+    def _on_signal(self, number: int, _: object) -> None:
+        if number in _EXIT_SIGNALS:
+            self._link.reactor.later(0, self._terminate)
 
-    async def _serve(self) -> None:
-        self._link.post(control(self._home.admin, WorkerReady(self._home.worker, self._address)))
-        async for letter in self._inbox:
-            match pickle.loads(letter.body):
-                case Source(archive=archive):
-                    self._archive = archive
-                case Request(reply_to, Start() as start):
-                    self._start(start, reply_to)
-                case CapabilitiesChanged() as changed:
-                    for actor in self._actors:
-                        self._link.post(control(actor, changed))
-                case Shutdown():
-                    self._retire()
+    def _restore_signals(self) -> None:
+        """The child of an actor has no reactor, and so could not be terminated."""
+        for number in _EXIT_SIGNALS:
+            if signal.getsignal(number) == self._on_signal:
+                signal.signal(number, signal.SIG_DFL)
+
+    def _serve(self, letter: Pickled | None) -> None:
+        if letter is None:
+            # The agent is gone. Its next incarnation can give the names away at once.
+            return exit_now(1) if self._has_names else self._retire()
+        self._link.reactor.when(self._inbox._raw.next(), self._serve)
+        match pickle.loads(letter.body):
+            case Source(archive=archive):
+                self._archive = archive
+            case Request(reply_to, Start() as start):
+                self._start(start, reply_to)
+            case Request(reply_to, CountHandled()):
+                counts = [runner.count_handled() if runner else None for runner in self._actors.values()]
+                self._link.post(control(reply_to, None if None in counts else sum(filter(None, counts))))
+            case Hurry(actor) if runner := self._actors.get(actor):
+                runner.is_hurried = True
+            case CapabilitiesChanged() as changed:
+                for actor in self._actors:
+                    self._link.post(control(actor, changed))
+            case Shutdown():
+                self._retire()
 
     def _terminate(self) -> None:
         for actor in self._actors:
@@ -109,35 +130,37 @@ class _Worker:
         if self._is_retiring:
             return self._link.post(control(reply_to, Failure(Reason.GONE, "its worker process is exiting")))
         try:
-            mailbox = Mailbox(self._link)
+            self._has_names |= start.create.alias is not None
+            mailbox = Mailbox(self._link, self._shared.lease if start.create.alias else None)
             work = functools.partial(self._programs_context.copy().run, self._run_actor, start, reply_to, mailbox)
-            if self._offers_main_thread:
-                self._offers_main_thread = False
-                self._forwarder.default_actor = mailbox.address
-                setProcName(start.create.cls.name.rpartition(".")[2], f"ActorAddr-{mailbox.address}")
+            if start.is_alone:
+                self._forwarder.default_actor = start.create.alias or mailbox.address
+                set_title(start.create.cls.name.rpartition(".")[2], f"ActorAddr-{mailbox.address}")
                 self._main_thread.put(work)
             else:
                 threading.Thread(target=work, name=str(start.create.cls), daemon=False).start()
-            self._actors.add(mailbox.address)
+            self._actors.setdefault(mailbox.address, None)
         except (OSError, RuntimeError) as error:
             self._link.post(control(reply_to, Failure(Reason.SYSTEM, f"cannot start another actor: {error}")))
 
     def _run_actor(self, start: Start, reply_to: str, mailbox: Mailbox) -> None:
-        current_actor.set(mailbox.address)
+        current_actor.set(start.create.alias or mailbox.address)
         decimal.setcontext(decimal.getcontext().copy())
         try:
             cls, requirements = self._load(start)
-            if _fits(cls, start.capabilities, requirements):
-                self._link.post_soon(control(reply_to, Created(mailbox.address)))
-                Runner(self._home, mailbox, start.create, requirements).run(cls, pickle.loads(start.capabilities))
+            if not start.is_trial and _fits(cls, start.capabilities, requirements):
+                created = Created(mailbox.address, is_supervised=not start.create.origin, alias=start.create.alias)
+                self._link.post(control(reply_to, created))
+                runner = self._actors[mailbox.address] = Runner(self._home, mailbox, start.create, requirements)
+                runner.run(cls, pickle.loads(start.capabilities))
             else:
                 fit = [admin for admin, theirs in start.others.items() if _fits(cls, theirs, requirements)]
-                self._link.post_soon(control(reply_to, fit))
+                self._link.post(control(reply_to, fit))
         except Failure as failure:
-            self._link.post_soon(control(reply_to, failure))
+            self._link.post(control(reply_to, failure))
         finally:
             mailbox.close()
-            self._link.loop.call_soon_threadsafe(self._ended, mailbox.address)
+            self._link.reactor.later(0, functools.partial(self._ended, mailbox.address))
 
     def _load(self, start: Start) -> tuple[Any, Any]:
         create = start.create
@@ -157,7 +180,7 @@ class _Worker:
             raise Failure(Reason.SPECIFICATION, repr(error)) from None
 
     def _ended(self, actor: str) -> None:
-        self._actors.remove(actor)
+        del self._actors[actor]
         if self._is_retiring:
             self._retire()
 

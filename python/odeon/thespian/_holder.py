@@ -1,0 +1,201 @@
+"""The native actor that holds one name of the convention, and passes its messages on to the Thespian actor.
+
+The runtime therefore makes the name unique, and keeps its messages in order while it moves. A holder starts its
+Thespian actor at the first message, in its own system, because the actor depends on this host's lease.
+"""
+
+import asyncio
+import contextlib
+import functools
+import pickle
+import types
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from thespian.actors import ActorExitRequest
+
+from .._actor import Actor
+from .._context import Context
+from .._errors import Error, Full
+from ._addresses import recipe_of
+from ._async_link import AsyncLink
+from ._convention import Convention, Phase
+from ._limits import HOLDER_LETTERS, HOLDER_STOP_TIMEOUT, HURRY_AFTER
+from ._link import log
+from ._monitor import Monitor
+from ._placement import Placed, Placement
+from ._protocol import Create, Created, Failure, Interrupt, Pickled, Reason, Request, control
+
+_EXIT_REQUEST = pickle.dumps(ActorExitRequest())
+_FULL_PAUSE = 0.005
+
+
+@dataclass(frozen=True)
+class Services:
+    link: AsyncLink
+    placement: Placement
+    convention: Convention
+    monitor: Monitor
+
+
+class Relay:
+    """The work of one holder. It has its own task, which still reports dead letters after the holder was killed."""
+
+    def __init__(self, services: Services, type_name: str, context: Context) -> None:
+        self._services, self._link, self._admin = services, services.link, services.convention.own.admin
+        self.type_name, self._holder, self.name, self._epoch = type_name, context, context.global_name, context.epoch
+        self.letters = asyncio.Queue[Pickled | None](HOLDER_LETTERS)
+        """`None` asks the actor to exit."""
+        self._actor: tuple[str, Placed] | None = None
+        self._is_over = self._is_stopping = self._is_killed = False
+        self.skipped: list[Pickled] = []
+        self.actor_exit, self._holder_exit = asyncio.Event(), asyncio.Event()
+        self.task = self._link.spawn(self._run())
+
+    def hurry(self) -> None:
+        if self._actor:
+            self._services.placement.hurry(self._actor[0])
+
+    def free_name(self) -> None:
+        """The actor first gets its queued messages and an `ActorExitRequest`."""
+        if not self._is_stopping:
+            self._holder.stop()
+
+    def kill(self) -> None:
+        was_stopping = self._is_stopping or self._services.convention.own.phase > Phase.RUNNING
+        self._is_over = self._is_stopping = self._is_killed = True
+        if self._actor and (worker := self._actor[1].worker) and not self._actor[1].exit.done():
+            text = "killing the process of %s, because the actor has not exited and no longer holds its name"
+            worker.kill()
+            log.error(text, self.name)
+            if was_stopping:
+                self._services.monitor.report_unsaved(self._actor[1].create, f"{self.name} did not exit in time")
+        self._holder_exit.set()
+        if not self.actor_exit.is_set():
+            self._link.spawn(self.letters.put(None))
+
+    async def _run(self) -> None:
+        while (letter := await self.letters.get()) is not None:
+            try:
+                if not letter.sender and isinstance(request := pickle.loads(letter.body), Request):
+                    self._link.post(control(request.reply_to, await self._resolve(request.message)))
+                else:
+                    await self._deliver(letter)
+            except Exception as error:
+                log.error("%s cannot take a message: %s", self.name, error)
+                self._report_dead(letter)
+        self._is_stopping = True
+        if self._actor and await self._send(Pickled(self._admin, self._actor[0], _EXIT_REQUEST)):
+            await asyncio.wait([self._actor[1].exit], timeout=HOLDER_STOP_TIMEOUT)
+        self.actor_exit.set()
+        await self._holder_exit.wait()
+        if self.skipped:
+            await self._resend()
+
+    async def _resend(self) -> None:
+        """Returns when the messages have arrived, because this host may be about to stop."""
+        alias = self.skipped[0].receiver
+        for letter in self.skipped:
+            self._link.post(letter)
+        while self._link.has_queued(alias):
+            await asyncio.sleep(_FULL_PAUSE)
+        with contextlib.suppress(Error):
+            await self._link.ref(alias).ask(control(alias, Interrupt()))
+
+    async def stop(self) -> None:
+        hurry = self._link.loop.call_later(HURRY_AFTER, self.hurry)
+        await self.letters.put(None)
+        await self.actor_exit.wait()
+        hurry.cancel()
+
+    async def _resolve(self, create: object) -> Created | Failure:
+        assert isinstance(create, Create)
+        if self._is_over:
+            return Failure(Reason.GONE, "its previous actor is exiting")
+        if self._actor:
+            return Created(self._actor[0], is_new=False, alias=self._actor[1].create.alias)
+        try:
+            return await self._start(create if create.origin == self._admin else replace(create, creators_worker=None))
+        except Failure as failure:
+            return failure
+
+    async def _deliver(self, letter: Pickled) -> None:
+        if not self._actor and not self._is_over:
+            if letter.body == _EXIT_REQUEST:
+                return self._end()
+            await self._start(replace(recipe_of(letter.receiver), alias=letter.receiver))
+            log.warning("%s has moved to this system, and starts as a new instance", self.name)
+        if not await self._send(letter):
+            self._report_dead(letter)
+
+    async def _start(self, create: Create) -> Created:
+        try:
+            created = await self._create(replace(create, may_forward=False))
+        except Exception:
+            self._end()
+            raise
+        placed = self._services.placement.actors[created.address]
+        self._actor = created.address, placed
+        self._services.monitor.add(created.address, create, placed.worker.pid if placed.worker else 0, self._epoch)
+        placed.exit.add_done_callback(lambda _: self._end())
+        if self._is_killed:
+            self.kill()
+        return created
+
+    async def _create(self, create: Create) -> Created:
+        if create.digest and not create.origin:
+            # After a move, any other system may be the one that has the loaded source.
+            for system in self._services.convention.others:
+                with contextlib.suppress(Failure):
+                    return await self._services.placement.create(replace(create, origin=system.admin))
+        return await self._services.placement.create(create)
+
+    def _end(self) -> None:
+        self._is_over = True
+        if self._actor:
+            self._services.monitor.remove(self._actor[0])
+        self.free_name()
+
+    async def _send(self, letter: Pickled) -> bool:
+        while self._actor and not self._is_over:
+            try:
+                self._link.ref(self._actor[0]).try_tell(letter)
+                return True
+            except Full:
+                await asyncio.sleep(_FULL_PAUSE)
+            except Error:
+                break
+        return False
+
+    def _report_dead(self, letter: Pickled) -> None:
+        if letter.sender:
+            self._link.report_dead(self._admin, letter)
+
+
+class Holder(Actor):
+    """Holds the `globalName` of a Thespian actor, and starts that actor at its next message."""
+
+    open_relay: ClassVar[Callable[[str, Context], Relay]]
+    _relay: Relay | None = None
+
+    def started(self) -> None:
+        self._relay = Holder.open_relay(self._odeon_keywords["name"], self.ctx)
+
+    async def pass_on(self, letter: Pickled) -> None:
+        assert self._relay
+        await self._relay.letters.put(letter)
+
+    async def stopping(self) -> None:
+        assert self._relay
+        await self._relay.stop()
+
+    def _odeon_ended(self) -> None:
+        if self._relay:
+            self._relay.kill()
+
+
+@functools.cache
+def holder_class(type_name: str) -> type[Holder]:
+    members = {"__module__": __name__, "__doc__": Holder.__doc__}
+    return types.new_class("Holder", (Holder,), {"name": type_name}, lambda namespace: namespace.update(members))

@@ -1,0 +1,340 @@
+"""Names that are unique in a whole convention, through moves, stops and failures of real hosts."""
+
+import contextlib
+import itertools
+import json
+import os
+import signal
+import threading
+import time
+import urllib.error
+import urllib.request
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from thespian.actors import (
+    Actor,
+    ActorExitRequest,
+    ActorSystemFailure,
+    ActorSystemRequestTimeout,
+    NoCompatibleSystemForActor,
+    WakeupMessage,
+)
+from thespian.troupe import troupe
+
+from hosts import dev_cluster, free_port, is_listening, until
+from odeon.thespian._addresses import target_of
+from thespian_actors import WAIT, Call, Puppet, block_until, call, is_running, pid, received, variable
+from thespian_systems import PORTS, admin_of, create_when_possible, exited_children
+
+HOSTS = ["h1", "h2", "h3"]
+
+
+@pytest.fixture(autouse=True)
+def shared_names(monkeypatch):
+    monkeypatch.setenv("ODEON_THESPIAN_NAMES", "convention")
+
+
+@pytest.fixture
+def own():
+    """A cluster that the test may damage."""
+    with dev_cluster(hosts=3) as cluster:
+        until(lambda: cluster.run("doctor").returncode == 0)
+        yield cluster
+
+
+def agent_of(cluster, host):
+    return cluster.hosts[HOSTS.index(host)]["pid"]
+
+
+def named_on(system, host, cls=Puppet, requirements=None):
+    """Creates names until one is placed on the host."""
+    names = (f"{host}-{number}" for number in itertools.count())
+
+    def attempt():
+        actor = create_when_possible(system, cls, requirements, name := next(names))
+        return call(system, actor, variable, "HOST") == host and (name, actor)
+
+    return until(attempt)
+
+
+def test_creators_that_race_get_one_holder_and_the_holders_are_spread(start, cluster):
+    systems = [start(host) for host in HOSTS]
+    names = ["plain", "a/b:c)", "x" * 600, "new\nline", 1, "1", (1, 2)]
+
+    def create_all(system):
+        return [call(system, system.createActor(Puppet, globalName=name), identity) for name in names]
+
+    with ThreadPoolExecutor() as threads:
+        first, *others = threads.map(create_all, systems)
+    assert others == [first, first] and [name for name, *_ in first] == names
+    for host in HOSTS:
+        named_on(systems[0], host)
+    for system in systems:
+        system.shutdown()
+    until(lambda: not cluster.odeon("names"))
+
+
+def identity(actor):
+    return actor.globalName, str(actor.myAddress), os.getpid(), id(actor)
+
+
+def test_two_conventions_of_one_cluster_have_their_own_names(start, machine, cluster):
+    system = start()
+    system.createActor(Puppet, globalName="one")
+    program = """
+        system = ActorSystem("multiprocTCPBase")
+        print(system.ask(system.createActor(Counter, globalName="one"), "", 30))
+        system.shutdown()
+    """
+    assert machine.run(machine.write(program), ODEON_AGENT=cluster.socket, ODEON_THESPIAN_NAMES="convention") == "1\n"
+
+
+def test_a_name_keeps_its_holder_when_the_first_of_two_leaders_returns(start):
+    ports = [next(PORTS), next(PORTS)]
+    leaders = [f"127.0.0.1:{port}" for port in ports]
+    first, second = (start(host, leaders=leaders, port=port) for host, port in zip(HOSTS, ports, strict=False))
+    first.shutdown()
+    holder = call(second, second.createActor(Puppet, globalName="one"), identity)
+    for system in (start("h1", leaders=leaders, port=ports[0]), second):
+        assert call(system, system.createActor(Puppet, globalName="one"), identity) == holder
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_name_is_free_after_its_actor_has_exited(start, is_killed):
+    system = start(processes="")
+    creator = system.createActor(Puppet)
+    process = call(system, actor := call(system, creator, Actor.createActor, Puppet, None, "one"), pid)
+    os.kill(process, signal.SIGKILL) if is_killed else system.tell(actor, ActorExitRequest())
+    until(lambda: exited_children(system, creator) == [str(actor)])
+    assert system.ask(actor, Call(pid)) is None
+    assert call(system, system.createActor(Puppet, globalName="one"), pid) != process
+
+
+def test_a_name_is_placed_and_moved_only_where_its_actor_fits(start):
+    system, first = start("h1", role="web"), start("h1", role="gpu")
+    actors = [create_when_possible(system, Puppet, {"role": "gpu"}, name) for name in "abc"]
+    with pytest.raises(NoCompatibleSystemForActor):
+        system.createActor(Puppet, {"role": "disk"}, "unfit")
+    start("h2", role="web"), start("h3", role="gpu")
+    named_on(first, "h3", requirements={"role": "gpu"})
+    first.shutdown()
+    assert [call(system, actor, variable, "HOST") for actor in actors] == ["h3"] * 3
+
+
+def test_a_name_is_found_while_the_mailbox_of_its_actor_is_full(start, tmp_path, monkeypatch):
+    systems = [start("h1"), start("h2")]
+    name, actor = named_on(system := systems[0], "h2")
+    system.tell(actor, Call(block_until, tmp_path / "go"))
+    with monkeypatch.context() as patch, pytest.raises(ActorSystemRequestTimeout):
+        patch.setattr("odeon.thespian._base.TELL_TIMEOUT", 1)
+        for accepted in range(30_000):
+            system.tell(actor, accepted)
+    assert [one.createActor(Puppet, globalName=name) for one in systems] == [actor] * 2
+    (tmp_path / "go").touch()
+    assert system.listen(WAIT) == [None] and call(system, actor, received) == list(range(accepted))
+
+
+class Journal(Puppet):
+    """Saves its numbers only when it exits."""
+
+    def receiveMessage(self, message, sender):
+        super().receiveMessage(message, sender)
+        if isinstance(message, ActorExitRequest):
+            with open(os.environ["JOURNAL"], "a") as file:
+                file.writelines(f"{number}\n" for number in received(self, int))
+
+
+@pytest.mark.parametrize("how", ["shutdown", "move"])
+def test_messages_follow_a_moving_name_in_order(start, cluster, tmp_path, monkeypatch, how):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    system, leaving = start("h1"), start("h2")
+    _, actor = named_on(system, "h2", Journal)
+    name = target_of(actor.addressDetails)
+    sent = 0
+    with ThreadPoolExecutor() as threads:
+        moved = threads.submit(leaving.shutdown if how == "shutdown" else lambda: cluster.odeon("move", name, "h1"))
+        while not moved.done():
+            system.tell(actor, sent)
+            sent += 1
+        moved.result()
+    assert call(system, actor, variable, "HOST") == "h1"
+    system.shutdown()
+    assert list(map(int, journal.read_text().split())) == list(range(sent))
+
+
+class SlowJournal(Journal):
+    def receiveMessage(self, message, sender):
+        time.sleep(0.05 * (os.environ["HOST"] == "h2"))
+        super().receiveMessage(message, sender)
+
+
+@pytest.mark.parametrize("how", ["shutdown", "move", pytest.param("agent", marks=pytest.mark.long)])
+def test_an_actor_with_a_long_queue_saves_and_its_successor_gets_the_rest(request, start, tmp_path, monkeypatch, how):
+    cluster = request.getfixturevalue("own" if how == "agent" else "cluster")
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    for module in ("_holder", "_holders"):
+        monkeypatch.setattr(f"odeon.thespian.{module}.HURRY_AFTER", 0.3)
+    system, leaving = (start(host, cluster=cluster) for host in HOSTS[:2])
+    _, actor = named_on(system, "h2", SlowJournal)
+    for number in range(count := 3000):
+        system.tell(actor, number)
+    if how == "move":
+        cluster.odeon("move", target_of(actor.addressDetails), "h1")
+    elif how == "agent":
+        os.kill(agent_of(cluster, "h2"), signal.SIGTERM)
+    else:
+        leaving.shutdown()
+    saved = until(lambda: journal.exists() and list(map(int, journal.read_text().split())))
+    until(lambda: sorted(saved + call(system, actor, received, int)) == list(range(count)))
+
+
+@troupe(max_count=1)
+class Feeder(Actor):
+    def receiveMessage(self, message, sender):
+        if isinstance(message, int):
+            time.sleep(0.03)
+            self.send(self.createActor(Journal, globalName=f"journal {message % 6}"), message)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("how", ["agents", "systems"])
+def test_a_whole_cluster_stops_without_losing_the_queue_of_a_troupe(own, start, tmp_path, monkeypatch, how):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    systems = [start(host, cluster=own) for host in HOSTS]
+    for number in range(3):
+        systems[2].createActor(Journal, globalName=f"journal {number}")
+    feeder = systems[2].createActor(Feeder)
+    with systems[2].private() as sender, ThreadPoolExecutor() as threads, pytest.raises(ActorSystemFailure):
+        for accepted in range(1, 1000):  # A troupe ignores the message 0.
+            if accepted == 100 and how == "agents":
+                threads.map(lambda host: os.kill(agent_of(own, host), signal.SIGTERM), HOSTS)
+            elif accepted == 100:
+                threads.submit(lambda: [system.shutdown() for system in systems])
+            sender.tell(feeder, accepted)
+            time.sleep(0.04 * (accepted > 100))
+    until(lambda: journal.exists() and sorted(map(int, journal.read_text().split())) == list(range(1, accepted)))
+
+
+def send_forever(actor, path):
+    while True:
+        began = time.monotonic()
+        actor.send(actor.witness, began)
+        with open(path, "a") as file:
+            print(began, file=file)
+        time.sleep(0.01)
+
+
+def tick(actor, path):
+    actor.ticks = path
+    actor.wakeupAfter(0)
+
+
+class Ticker(Puppet):
+    def receiveMessage(self, message, sender):
+        super().receiveMessage(message, sender)
+        if isinstance(message, WakeupMessage):
+            with open(self.ticks, "a") as file:
+                print(time.monotonic(), file=file)
+            self.wakeupAfter(0.01)
+
+
+@pytest.mark.parametrize("work", [send_forever, pytest.param(tick, marks=pytest.mark.long)])
+def test_an_isolated_holder_pauses_before_its_name_moves_and_is_killed_afterwards(own, start, tmp_path, work):
+    system, isolated = (start(host, cluster=own) for host in ("h1", "h3"))
+    name, actor = named_on(system, "h3", Ticker)
+    process, witness = call(system, actor, pid), isolated.createActor(Puppet)
+    call(system, actor, setattr, "witness", witness)
+    with system.private() as private:
+        private.tell(actor, Call(work, times := tmp_path / "times"))
+    until(times.exists)
+    os.kill(agent_of(own, "h3"), signal.SIGSTOP)
+    try:
+        assert call(system, system.createActor(Ticker, globalName=name), variable, "HOST") == "h1"
+        succeeded = time.monotonic()
+    finally:
+        os.kill(agent_of(own, "h3"), signal.SIGCONT)
+    until(lambda: not is_running(process))
+    assert float(times.read_text().split()[-1]) < succeeded
+    assert call(isolated, witness, variable, "HOST") == "h3"
+    assert call(isolated, isolated.createActor(Ticker, globalName=name), variable, "HOST") == "h1"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim", ["h1", "h3", "admin"])
+@pytest.mark.parametrize("requirements", [{}, {"role": "gpu"}])
+def test_a_name_gets_a_new_holder_after_a_crash(own, start, victim, requirements):
+    """The two fit systems have different capabilities, so a name with requirements cannot move by itself."""
+    _, system, _ = (start(host, "", own, host_name=host, role="web" if host == "h2" else "gpu") for host in HOSTS)
+    named_on(system, "h2")
+    name, actor = named_on(system, "h3" if victim == "admin" else victim, requirements=requirements)
+    process, began = call(system, actor, pid), time.monotonic()
+    os.kill(admin_of(process) if victim == "admin" else agent_of(own, victim), signal.SIGKILL)
+    until(lambda: not is_running(process))
+    assert call(system, system.createActor(Puppet, requirements, name), pid) != process
+    print(f"a new holder replied after {time.monotonic() - began:.1f} s")
+
+
+@pytest.mark.parametrize("stopped", ["h1", pytest.param("h3", marks=pytest.mark.long)])
+def test_a_poll_on_three_hosts_loses_no_vote_in_a_planned_stop(machine, own, stopped):
+    admins, ports, questions = [next(PORTS) for _ in HOSTS], {host: free_port() for host in HOSTS}, "abcdefghi"
+    accepted, refused, is_over = [], set(), threading.Event()
+
+    def http(host, question, body=None):
+        return urllib.request.urlopen(f"http://127.0.0.1:{ports[host]}/{question}", body, WAIT).read()
+
+    def counts(host):
+        return {(one, answer): count for one in questions for answer, count in json.loads(http(host, one)).items()}
+
+    def vote(host):
+        for question, answer in itertools.cycle(itertools.product(questions, ["yes", "no"])):
+            if is_over.is_set():
+                return
+            try:
+                http(host, question, answer.upper().encode())
+                accepted.append((question, answer))
+            except urllib.error.HTTPError as error:
+                refused.add((host, error.code))
+            time.sleep(0.005)
+
+    @contextlib.contextmanager
+    def voting():
+        is_over.clear()
+        with ThreadPoolExecutor() as threads:
+            voters = threads.map(vote, HOSTS)
+            try:
+                yield
+                more_votes()
+            finally:
+                is_over.set()
+            list(voters)
+
+    def more_votes():
+        enough = len(accepted) + 300
+        until(lambda: len(accepted) > enough)
+
+    with contextlib.ExitStack() as stack:
+        for host, admin in zip(HOSTS, admins, strict=True):
+            server = machine.start(
+                *("-m", "gunicorn", "--preload", f"--bind=127.0.0.1:{ports[host]}", "thespian_poll"),
+                ODEON_AGENT=own.socket.replace("/h1/", f"/{host}/"),
+                ODEON_THESPIAN_NAMES="convention",
+                POLL_FOLDER=str(machine.folder),
+                POLL_CAPABILITIES=json.dumps(
+                    {"Admin Port": admin, "Convention Address.IPv4": f"127.0.0.1:{admins[0]}"}
+                ),
+            )
+            stack.enter_context(server), stack.callback(server.terminate)
+        until(lambda: all(map(is_listening, ports.values())))
+        assert counts("h3") == {}
+        with voting():
+            until(lambda: {row["host"] for row in own.odeon("names")} == set(HOSTS))
+        until(lambda: all(counts(host) == Counter(accepted) for host in HOSTS))
+        with voting():
+            more_votes()
+            os.kill(agent_of(own, stopped), signal.SIGTERM)
+            until(lambda: not is_running(agent_of(own, stopped)))
+        assert refused == {(stopped, 503)} and list(machine.folder.glob("*.json"))
+        until(lambda: all(counts(host) == Counter(accepted) for host in HOSTS if host != stopped))
+        print(f"{len(accepted)} votes")
