@@ -1,6 +1,7 @@
 """The behavior of Thespian actors that Thespian's own suite does not check, on three real hosts."""
 
 import atexit
+import contextlib
 import decimal
 import io
 import itertools
@@ -21,7 +22,7 @@ from thespian.actors import Actor, ActorExitRequest, ChildActorExited
 
 import odeon
 from hosts import dev_cluster, until
-from odeon.thespian import _admin, _base, _mailbox, _settings
+from odeon.thespian import _admin, _base, _mailbox, _settings, _worker
 from odeon.thespian._protocol import Pickled
 from thespian_actors import (
     WAIT,
@@ -93,6 +94,26 @@ def test_actors_beyond_the_limit_share_processes_until_there_is_room(start, clus
     system.tell(created[0], ActorExitRequest())
     until(lambda: not is_running(processes[0]))
     assert call(system, system.createActor(Puppet), pid) not in processes
+
+
+@pytest.mark.parametrize("processes", ["", "each"])
+def test_by_default_an_actor_shares_a_process_if_no_new_one_can_start(start, monkeypatch, processes):
+    run = _worker.run
+    monkeypatch.setattr(_worker, "run", lambda *given: run(*given) if given[3] == 1 else os._exit(1))
+    system = start(processes=processes)
+    only = call(system, system.createActor(Puppet), pid)
+    with pytest.raises(actors.ActorSystemFailure, match="code 1") if processes else contextlib.nullcontext():
+        assert call(system, system.createActor(Puppet), pid) == only
+
+
+@pytest.mark.long
+def test_thousands_of_actors_run_with_the_default_settings(start, tmp_path):
+    system = start(processes="")
+    created = [system.createActor(Puppet) for _ in range(2000)]
+    for number, actor in enumerate(created):
+        call(system, actor, setattr, "farewell", tmp_path / str(number))
+    system.shutdown()
+    assert len(list(tmp_path.iterdir())) == len(created)
 
 
 class SlowToExit(Puppet):

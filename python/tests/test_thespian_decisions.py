@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
+from odeon.thespian._budget import affordable_processes
 from odeon.thespian._convention import Announcement, Convention, holder_type
 from odeon.thespian._limits import ACTORS_PER_WORKER
 from odeon.thespian._locations import Location, parse
@@ -69,3 +70,14 @@ def test_the_actors_of_a_class_are_spread_over_the_workers_with_room():
     assert choose(workers, 2, "c", None) is light
     assert choose(workers, 3, "c", None) is None
     assert choose(workers, 2, "a", "digest") is loaded
+
+
+def test_the_smallest_limit_of_the_enclosing_control_groups_bounds_the_processes(tmp_path):
+    def write(name, text):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+        return affordable_processes(tmp_path)
+
+    assert write("proc/self/cgroup", "0::/a/b") == write("sys/fs/cgroup/a/b/memory.max", "max") > 20
+    assert write("sys/fs/cgroup/a/memory.max", 240 << 20) == 20
+    assert write("sys/fs/cgroup/pids.max", 100) == 6

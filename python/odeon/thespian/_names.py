@@ -21,7 +21,7 @@ from ._protocol import Create, Created, Failure, FindName, Pickled, Reason, Requ
 _ATTEMPT_SECONDS = 0.3
 """A request to a host that has just died gets no answer, so it is repeated."""
 _RETRY_SECONDS = 0.02
-_FORGET_SECONDS = 2.0
+_SLOW_SECONDS = 2.0
 _TRIALS_KEPT = 256
 
 
@@ -37,7 +37,9 @@ class Names:
         with replies:
             while clock() - began < REQUEST_TIMEOUT:
                 try:
-                    await self._request(create, reply_to)
+                    # After the time of a failover, the holder is more likely slow than dead.
+                    is_slow = clock() - began > NAME_TIMEOUT / 2
+                    await self._request(create, reply_to, _SLOW_SECONDS if is_slow else _ATTEMPT_SECONDS)
                     if created := await self._reply(replies, _ATTEMPT_SECONDS):
                         return created
                     progressed = clock()
@@ -66,7 +68,7 @@ class Names:
         )
         return next((Created(alias, is_new=False) for alias in found if isinstance(alias, str)), None)
 
-    async def _request(self, create: Create, reply_to: str) -> None:
+    async def _request(self, create: Create, reply_to: str, timeout: float) -> None:
         """Returns when the name has a holder, and that holder has the request."""
         own = self._discovery.convention.own
         if not own.scope:
@@ -74,7 +76,7 @@ class Names:
         alias = alias_of(own.scope, create)
         request = control(alias, Request(reply_to, replace(create, alias=alias, origin=own.admin)))
         try:
-            return await self._link.ref(alias).ask(request, _ATTEMPT_SECONDS)
+            return await self._link.ref(alias).ask(request, timeout)
         except (NoHost, NoSuchType, Deadline) as error:
             is_stranded = not isinstance(error, Deadline) or await self._may_be_stranded(create)
             if not (is_stranded and await self._forget(create)):
@@ -82,7 +84,7 @@ class Names:
         except NoSuchActor:
             pass
         await self._claim(target_of(alias), create)
-        await self._link.ref(alias).ask(request, _ATTEMPT_SECONDS)
+        await self._link.ref(alias).ask(request, timeout)
 
     async def _may_be_stranded(self, create: Create) -> bool:
         """Returns whether the name may wait for a dead host, because it cannot move to every system."""
@@ -107,7 +109,7 @@ class Names:
         """Frees a name that waits for a host, and returns whether it did. A name with a holder stays."""
         native, name = self._link.system._system, target_of(alias_of(self._discovery.convention.own.scope, create))
         with contextlib.suppress(Error, TimeoutError):
-            async with asyncio.timeout(_FORGET_SECONDS):
+            async with asyncio.timeout(_SLOW_SECONDS):
                 return await wait(native.find(name)) is not None and await wait(native.forget_name(name))
         return False
 

@@ -80,8 +80,17 @@ class Pool:
         worker = worker or self._choose(cls, source, has_name)
         worker.actors[cls] += 1
         await worker.is_settled.wait()
-        if not worker.address:
-            raise Failure(Reason.SYSTEM, worker.exit)
+        if worker.address:
+            return worker
+        if all(self._processes) and (running := self._share_running(cls, source, has_name)):
+            return await self.acquire(cls, source, has_name, running)
+        raise Failure(Reason.SYSTEM, worker.exit)
+
+    def _share_running(self, cls: str, source: Source | None, has_name: bool) -> Worker | None:
+        """No new process could start, for example because other systems have used up the agent's connections."""
+        running = [one for one in self.workers.values() if one.address and one.actors and one.has_names == has_name]
+        if worker := choose(running, 0, cls, source.digest if source else None):
+            log.warning("a new %s shares the process %d, because no further process could start", cls, worker.pid)
         return worker
 
     def _choose(self, cls: str, source: Source | None, has_name: bool) -> Worker:

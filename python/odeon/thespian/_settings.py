@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from thespian.actors import ActorSystemStartupFailure
 
+from ._budget import affordable_processes
 from ._limits import OWN_PROCESSES, WORKERS_MAX
 from ._locations import Location
 
@@ -20,7 +21,8 @@ class Processes(NamedTuple):
 
 def _processes() -> Processes:
     value, cores = os.environ.get("ODEON_THESPIAN_PROCESSES") or "auto", len(os.sched_getaffinity(0))
-    named = {"auto": Processes(OWN_PROCESSES, cores), "each": Processes(WORKERS_MAX, 0), "cores": Processes(0, cores)}
+    own = min(OWN_PROCESSES, affordable_processes())
+    named = {"auto": Processes(own, cores), "each": Processes(WORKERS_MAX, 0), "cores": Processes(0, cores)}
     if value in named:
         return named[value]
     if value.isdecimal() and 1 <= int(value) <= WORKERS_MAX:
