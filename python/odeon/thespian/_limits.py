@@ -4,7 +4,7 @@ WORKERS_MAX = 1000
 """An agent accepts 1,024 clients, and the admin, the programs and the command line need some."""
 OWN_PROCESSES = 256
 """By default, this many actors of a system have a process each, and further ones share processes."""
-SPARE_WORKERS, SPARE_WORKERS_MIN = 24, 3
+SPARE_WORKERS, SPARE_WORKERS_MIN = 32, 3
 """The workers that are forked and connected in advance, while a system creates actors and otherwise."""
 ACTORS_PER_WORKER = 256
 """Each actor has a file descriptor, and `select` in an actor's own code fails for descriptors above 1,023."""
@@ -48,7 +48,7 @@ NAME_TIMEOUT = 10.0
 EFFECT_WAIT = 0.25
 """How long a program waits for an exit or a validation that it has asked for, before its next request."""
 SPARES_KEPT = 60.0
-SPARES_WAIT = 0.3
+SPARES_WAIT = 0.4
 """How long a new system waits for its spare workers, whose start would slow its first messages down."""
 AGENT_LINGER = 3.0
 """How long a program keeps the private agent after its system has ended, because it may start another."""
