@@ -173,7 +173,7 @@ def test_actors_can_save_when_the_agent_ends_and_a_tell_raises_from_then_on(mach
             try:
                 system.tell(saver, "lost")
             except ActorSystemFailure:
-                print("refused")
+                print("the tell raised")
 
         system = ActorSystem("multiprocTCPBase", transientUnique=True)
         print(system.ask(saver := system.createActor(Saver), "ready", 30), flush=True)
@@ -189,7 +189,7 @@ def test_actors_can_save_when_the_agent_ends_and_a_tell_raises_from_then_on(mach
     until(machine.output)
     os.kill(machine.agent(), how)
     assert running.wait() == 0, machine.output()
-    assert [machine.output().count(word) for word in ("saved", "refused")] == [1, 2], machine.output()
+    assert [machine.output().count(word) for word in ("saved", "the tell raised")] == [1, 2], machine.output()
 
 
 COUNT = """

@@ -17,6 +17,7 @@ from thespian.actors import ActorExitRequest, InvalidActorSpecification
 from thespian.system.utilis import checkActorCapabilities
 
 from .. import _client
+from .._errors import Unreachable
 from . import _classes, _multiprocessing
 from ._actor_ref import Home
 from ._link import link_to
@@ -50,7 +51,11 @@ def run(settings: Settings, shared: Shared, forwarder: Forwarder, number: int, a
     set_title("odeon.thespian worker", settings.port or "")
     shared.worker_has_started()
     _multiprocessing.begin()
-    _Worker(Home(link_to(settings.agent), admin, number, settings.default_port), shared, forwarder, logger).run()
+    try:
+        link = link_to(settings.agent)
+    except Unreachable:
+        exit_now(1)  # The admin reports the loss of the agent once, and not for each spare worker.
+    _Worker(Home(link, admin, number, settings.default_port), shared, forwarder, logger).run()
 
 
 class _Worker:
