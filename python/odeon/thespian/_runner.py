@@ -223,13 +223,14 @@ class Runner:
         if self._ref.is_exiting:
             return
         self._ref.is_exiting = True
+        # Later, a troupe also queues the work that its exiting members have finished.
+        self._log_unfinished_work()
         if not is_recursive:
             self._ref.children.clear()
         for child in list(self._ref.children):
             self._ref.actor_send(ActorAddress(child), ActorExitRequest())
 
     def _finish(self) -> None:
-        self._log_unfinished_work()
         self._meter.running = None
         self._home.link.reactor.later(0, self._meter.report)
         for child in list(self._ref.watches):
