@@ -1,6 +1,6 @@
 //! Admits or refuses a process that sends its hello, and determines what the process may do afterwards.
 
-use super::{EMBEDDED, UnitState, WorkerProcess};
+use super::{NO_UNIT, UnitState, WorkerProcess};
 use crate::{
     controller::{Controller, types::Types, watch::tell_lease},
     observe::events::event,
@@ -55,7 +55,7 @@ impl Controller {
             }
             (Role::Worker, ProcessGreeting::Embedded | ProcessGreeting::Client) => {
                 Types::check(&hello.types)?;
-                let mut worker = WorkerProcess::new(&hello, (EMBEDDED, hello.pid, false), placed_block);
+                let mut worker = WorkerProcess::new(&hello, (NO_UNIT, hello.pid, false), placed_block);
                 worker.is_attached = matches!(greeting, ProcessGreeting::Client);
                 if worker.is_attached {
                     self.check_attachment()?;
@@ -125,7 +125,7 @@ impl Controller {
         self.dead_letters.greet(id);
         let Some(worker) = self.processes.workers.get_mut(&id) else { return };
         worker.admitted = true;
-        let shown = if worker.unit == EMBEDDED { id } else { WorkerId(worker.unit) };
+        let shown = if worker.unit == NO_UNIT { id } else { WorkerId(worker.unit) };
         info!(worker = worker.name, id = %shown, pid = worker.pid, types = worker.types.len(), "worker registered");
         let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
         self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));

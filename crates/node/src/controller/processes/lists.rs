@@ -1,6 +1,6 @@
 //! Asks the workers for their actors, and stops all workers when the agent stops.
 
-use super::{EMBEDDED, LIST_WAIT};
+use super::{LIST_WAIT, NO_UNIT};
 use crate::{controller::Controller, workers::UnitOrder};
 use odeon_protocol::{
     WorkerId,
@@ -44,7 +44,7 @@ impl Controller {
             self.order(unit, UnitOrder::Stop);
         }
         let embedded: Vec<_> =
-            self.processes.workers.iter().filter(|(_, worker)| worker.unit == EMBEDDED).map(|(id, _)| *id).collect();
+            self.processes.workers.iter().filter(|(_, worker)| worker.unit == NO_UNIT).map(|(id, _)| *id).collect();
         for worker in embedded {
             self.parts.router.control(worker, &FromAgent::Stop);
             self.later(STOP_GRACE, move |controller| controller.parts.router.detach(worker));

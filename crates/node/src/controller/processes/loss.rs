@@ -1,6 +1,6 @@
 //! Handles processes that have exited or have to be stopped.
 
-use super::{EMBEDDED, END_WAIT, LINK_WAIT};
+use super::{END_WAIT, LINK_WAIT, NO_UNIT};
 use crate::{
     controller::{Controller, troupes::TroupeEvent},
     observe::events::event,
@@ -31,7 +31,7 @@ impl Controller {
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         worker.closed = true;
         let unit = worker.unit;
-        if unit == EMBEDDED {
+        if unit == NO_UNIT {
             return self.worker_lost(process, &ExitCause::WorkerExited { code: 0 });
         }
         match worker.ended.clone() {
@@ -108,7 +108,7 @@ impl Controller {
         self.actors_lost(process, cause);
         self.capabilities_changed();
         self.report_names_stopped();
-        if worker.unit == EMBEDDED {
+        if worker.unit == NO_UNIT {
             self.report_registered();
         }
     }

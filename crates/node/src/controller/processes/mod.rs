@@ -33,8 +33,8 @@ use tokio::sync::mpsc;
 
 /// Workers that do not list their actors within this time are left out of the list.
 const LIST_WAIT: Duration = Duration::from_secs(2);
-/// The unit of workers that have none, because they live in the agent's own process or are attached.
-const EMBEDDED: u32 = 0;
+/// Stands for the unit of the workers that have none, because they live in the agent's own process or are attached.
+const NO_UNIT: u32 = 0;
 /// Actors whose names are lost must exit within this time, or their workers are killed.
 const END_WAIT: Duration = Duration::from_secs(1);
 /// The time allowed for reading the rest of an exited process's link.
