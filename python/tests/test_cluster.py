@@ -180,3 +180,32 @@ def test_a_named_actors_task_never_runs_after_the_lease_deadline(tmp_path):
         finally:
             os.kill(cluster.hosts[0]["pid"], signal.SIGCONT)
         until(lambda: last(gated) > deadline)
+
+
+STUCK_IN_STOPPING = """
+import asyncio, pathlib, odeon
+
+class Epoch(odeon.Message[int]):
+    pass
+
+class Stuck(odeon.Actor, name="py.stuck", durable="always"):
+    def epoch(self, _: Epoch) -> int:
+        return self.ctx.epoch
+
+    async def stopping(self) -> None:
+        if not (began := pathlib.Path(__file__).with_name("began")).exists():
+            began.touch()
+            await asyncio.Event().wait()
+
+odeon.run(Stuck)
+"""
+
+
+def test_a_kill_reaches_an_actor_that_is_stuck_in_its_stopping_hook(tmp_path):
+    (tmp_path / "app.py").write_text(STUCK_IN_STOPPING)
+    with dev_cluster(f"{sys.executable} {tmp_path / 'app.py'}") as cluster:
+        epoch = cluster.odeon("ask", "py.stuck/1", "Epoch")
+        cluster.odeon("stop", "py.stuck/1")
+        until((tmp_path / "began").exists)
+        cluster.odeon("stop", "--kill", "py.stuck/1")
+        assert cluster.odeon("ask", "py.stuck/1", "Epoch") > epoch

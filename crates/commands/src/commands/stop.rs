@@ -6,7 +6,7 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{ActorDetail, RunningHandler, StopReply, request},
+    api::{ActorDetail, StopReply, request},
     limits::HANDLER_STUCK,
 };
 use serde_json::json;
@@ -60,17 +60,19 @@ pub(crate) async fn forget(client: &AgentClient, target: &str, as_json: bool) ->
     Ok(())
 }
 
-/// Returns the actor and its handler, if one is running. The actor may be gone, and an older agent cannot tell.
-async fn running(client: &AgentClient, target: &str) -> Option<(RunningHandler, ActorDetail)> {
-    let mut actor: ActorDetail = client.call(request::Inspect { target: target.to_owned() }).await.ok()?;
-    Some((actor.running.take()?, actor))
+/// Returns `None` if the actor is gone, or if the agent is too old to describe it.
+async fn inspect(client: &AgentClient, target: &str) -> Option<ActorDetail> {
+    client.call(request::Inspect { target: target.to_owned() }).await.ok()
 }
 
 async fn report_stuck(client: &AgentClient, target: &str) -> CommandOutcome {
-    let Some((handler, _)) = running(client, target).await.filter(|(handler, _)| handler.for_ms > 0) else {
-        return Ok(());
+    let Some(actor) = inspect(client, target).await else { return Ok(()) };
+    let Some(handler) = actor.running.as_ref().filter(|handler| handler.for_ms > 0) else { return Ok(()) };
+    let advice = match (actor.pid, &actor.name) {
+        (Some(_), None) => format!("To end it now, run {}", command_to_end(&actor)),
+        _ => "Add --kill to end it now".to_owned(),
     };
-    let text = format!("{target} stops after its handler, but {handler}. Add --kill to end it now");
+    let text = format!("{target} stops after its handler, but {handler}. {advice}");
     if Duration::from_millis(handler.for_ms) < HANDLER_STUCK {
         output::note(output::printable(&text));
         return Ok(());
@@ -79,19 +81,17 @@ async fn report_stuck(client: &AgentClient, target: &str) -> CommandOutcome {
 }
 
 /// Waits until the instance with this epoch no longer runs a handler.
+///
+/// A Thespian actor, which has a process id, has to exit, because the report of its handler can be a second old.
 async fn confirm_kill(client: &AgentClient, target: &str, epoch: Option<u64>) -> CommandOutcome {
     let deadline = Instant::now() + KILL_WAIT;
-    while let Some((handler, actor)) = running(client, target).await.filter(|(_, actor)| Some(actor.epoch) == epoch) {
+    let remains = |actor: &ActorDetail| Some(actor.epoch) == epoch && (actor.running.is_some() || actor.pid.is_some());
+    while let Some(actor) = inspect(client, target).await.filter(remains) {
         if Instant::now() >= deadline {
-            let (worker, host) = (actor.worker.unwrap_or_default(), actor.host.unwrap_or_default());
-            let remedy = match actor.pid {
-                Some(pid) => format!("`kill -9 {pid}` on {host}, which ends all actors of that process"),
-                None => {
-                    format!("`odeon workers restart {worker}` on {host}, which restarts the worker's other actors too")
-                }
-            };
+            let remedy = command_to_end(&actor);
+            let cause = actor.running.map_or("its process does not respond".to_owned(), |handler| handler.to_string());
             let text = format!(
-                "stop: {target} cannot be interrupted, because {handler}. It ends when the handler returns or awaits. To end it now, \
+                "stop: {target} cannot be interrupted, because {cause}. It ends when the handler returns or awaits. To end it now, \
                  run {remedy}"
             );
             return Err(CommandFailure::new(ExitStatus::TimedOut, text));
@@ -99,4 +99,13 @@ async fn confirm_kill(client: &AgentClient, target: &str, epoch: Option<u64>) ->
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Returns the command that ends the process of an actor.
+fn command_to_end(actor: &ActorDetail) -> String {
+    let (worker, host) = (actor.worker.as_deref().unwrap_or_default(), actor.host.as_deref().unwrap_or_default());
+    match actor.pid {
+        Some(pid) => format!("`kill -9 {pid}` on {host}, which ends all actors of that process"),
+        None => format!("`odeon workers restart {worker}` on {host}, which restarts the worker's other actors too"),
+    }
 }

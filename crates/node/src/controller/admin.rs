@@ -312,8 +312,12 @@ impl Controller {
             Ok(Some(known)) => {
                 let unplaced = matches!(&known, KnownName::Recorded(record) if record.state.is_unplaced());
                 // Stopping a dormant actor has no effect.
-                if matches!(known, KnownName::Recorded(record) if record.holder.is_some()) {
-                    controller.end(&target, kill);
+                if let KnownName::Recorded(record) = known
+                    && let Some(holder) = record.holder
+                {
+                    // A signal for the name would wait while its actor is stopping, which may be where the actor is stuck.
+                    let direct = (kill && !holder.serial.is_troupe()).then_some(Address::Direct(holder));
+                    controller.end(direct.as_ref().unwrap_or(&target), kill);
                 }
                 reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced })));
             }
