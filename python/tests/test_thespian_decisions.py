@@ -1,4 +1,4 @@
-"""The pure decisions of an admin: conventions, and the choice of a worker."""
+"""The pure decisions of an admin: conventions, the loss of the quorum, and the choice of a worker."""
 
 from collections import Counter
 from dataclasses import replace
@@ -8,7 +8,8 @@ from odeon.thespian._convention import Announcement, Convention, holder_type
 from odeon.thespian._limits import ACTORS_PER_WORKER
 from odeon.thespian._locations import Location, parse
 from odeon.thespian._pool import Worker, choose
-from odeon.thespian._protocol import Source
+from odeon.thespian._protocol import QuorumEnds, Source
+from odeon.thespian._quorum import quorum_loss
 
 
 def system(name, leaders="", invited=""):
@@ -54,6 +55,16 @@ def test_a_member_takes_the_scope_of_its_names_from_its_leader_or_another_member
 def test_a_name_gets_the_widest_type_that_no_unfit_system_runs():
     a, b, c = (replace(system(name), holder_types=("all", role, name)) for name, role in ("ag", "bg", "cw"))
     assert [holder_type(a, unfit) for unfit in ([], [c], [b, c])] == ["all", "g", "a"]
+
+
+def test_a_stop_ends_the_quorum_if_no_majority_of_the_voters_remains():
+    def ends(*voters, stopping="h0"):
+        hosts = [(f"h{number}", "7", state, "voter") for number, state in enumerate(("draining", *voters))]
+        return quorum_loss([*hosts, ("m", "1", "up", "member"), ("gone", "1", "left", "witness")], stopping)
+
+    assert ends() == ends("up", "down") == ends("up", "draining") == QuorumEnds("h0", "7")
+    assert ends("up", "up", "suspect", "down")
+    assert not any([ends("up", "up"), ends("up", "up", "up", "down"), ends("down", stopping="m"), quorum_loss([], "m")])
 
 
 def test_every_spelling_of_loopback_is_one_location():

@@ -18,13 +18,15 @@ from thespian.actors import (
     ActorExitRequest,
     ActorSystemFailure,
     ActorSystemRequestTimeout,
+    DeadEnvelope,
     NoCompatibleSystemForActor,
     WakeupMessage,
 )
 from thespian.troupe import troupe
 
+import odeon
 from hosts import dev_cluster, free_port, is_listening, until
-from odeon.thespian._addresses import target_of
+from odeon.thespian._addresses import odeon_address, target_of
 from thespian_actors import WAIT, Call, Puppet, block_until, call, is_running, pid, received, variable
 from thespian_systems import PORTS, admin_of, create_when_possible, exited_children
 
@@ -46,6 +48,15 @@ def own():
 
 def agent_of(cluster, host):
     return cluster.hosts[HOSTS.index(host)]["pid"]
+
+
+def stop_agent(cluster, host):
+    os.kill(agent_of(cluster, host), signal.SIGTERM)
+    until(lambda: not is_running(agent_of(cluster, host)))
+
+
+def numbers_in(journal):
+    return list(map(int, journal.read_text().split())) if journal.exists() else []
 
 
 def named_on(system, host, cls=Puppet, requirements=None):
@@ -161,7 +172,7 @@ def test_messages_follow_a_moving_name_in_order(start, cluster, tmp_path, monkey
         moved.result()
     assert call(system, actor, variable, "HOST") == "h1"
     system.shutdown()
-    assert list(map(int, journal.read_text().split())) == list(range(sent))
+    assert numbers_in(journal) == list(range(sent))
 
 
 class SlowJournal(Journal):
@@ -171,7 +182,9 @@ class SlowJournal(Journal):
 
 
 @pytest.mark.parametrize("how", ["shutdown", "move", pytest.param("agent", marks=pytest.mark.long)])
-def test_an_actor_with_a_long_queue_saves_and_its_successor_gets_the_rest(request, start, tmp_path, monkeypatch, how):
+def test_an_actor_with_a_long_queue_saves_and_its_successor_gets_the_rest_in_order(
+    request, start, tmp_path, monkeypatch, how
+):
     cluster = request.getfixturevalue("own" if how == "agent" else "cluster")
     monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
     for module in ("_holder", "_holders"):
@@ -180,14 +193,86 @@ def test_an_actor_with_a_long_queue_saves_and_its_successor_gets_the_rest(reques
     _, actor = named_on(system, "h2", SlowJournal)
     for number in range(count := 3000):
         system.tell(actor, number)
-    if how == "move":
-        cluster.odeon("move", target_of(actor.addressDetails), "h1")
-    elif how == "agent":
-        os.kill(agent_of(cluster, "h2"), signal.SIGTERM)
-    else:
-        leaving.shutdown()
-    saved = until(lambda: journal.exists() and list(map(int, journal.read_text().split())))
-    until(lambda: sorted(saved + call(system, actor, received, int)) == list(range(count)))
+    stops = {
+        "move": lambda: cluster.odeon("move", target_of(actor.addressDetails), "h1"),
+        "agent": lambda: stop_agent(cluster, "h2"),
+        "shutdown": leaving.shutdown,
+    }
+    with ThreadPoolExecutor() as threads:
+        stopped = threads.submit(stops[how])
+        while not stopped.done():
+            system.tell(actor, count)
+            count += 1
+            time.sleep(0.002)
+        stopped.result()
+    rest = call(system, actor, received, int)
+    assert 0 < len(saved := numbers_in(journal)) < 3000 and saved + rest == list(range(count))
+
+
+def test_the_queue_of_an_actor_without_a_successor_becomes_dead_letters(start, tmp_path, monkeypatch):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    monkeypatch.setattr("odeon.thespian._holder.HURRY_AFTER", 0.3)
+    system = start("h2")
+    call(system, handler := system.createActor(Puppet), Actor.handleDeadLetters)
+    actor = system.createActor(SlowJournal, globalName="one")
+    for number in range(count := 300):
+        system.tell(actor, number)
+    odeon.connect().reference(odeon_address(actor.addressDetails)).stop()
+    saved = until(lambda: numbers_in(journal))
+    until(lambda: saved + [one.deadMessage for one in call(system, handler, received, DeadEnvelope)] == [*range(count)])
+    assert len(saved) < count
+
+
+def test_an_actor_that_is_killed_in_a_move_is_reported_as_lost(own, start, tmp_path, monkeypatch):
+    monkeypatch.setattr("odeon.thespian._holder.HOLDER_STOP_TIMEOUT", 0.5)
+    system, _ = (start(host, cluster=own) for host in HOSTS[:2])
+    _, actor = named_on(system, "h2")
+    system.tell(actor, Call(block_until, tmp_path / "never"))
+    until(lambda: own.odeon("inspect", target_of(actor.addressDetails))["running"])
+    own.odeon("move", name := target_of(actor.addressDetails), "h1")
+    until(lambda: any(f"{name} did not exit in time" in one["cause"] for one in own.odeon("status")["problems"]))
+    assert call(system, actor, variable, "HOST") == "h1"
+
+
+@pytest.mark.parametrize("order", ["123", pytest.param("321", marks=pytest.mark.long)])
+def test_a_cluster_that_stops_host_by_host_saves_the_actors_of_the_last_host(own, start, tmp_path, monkeypatch, order):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    systems, (first, second, last) = {host: start(host, cluster=own) for host in HOSTS}, (f"h{one}" for one in order)
+    actors = [named_on(systems[last], host, Journal)[1] for host in HOSTS]
+    process, numbers = call(systems[last], staying := actors[HOSTS.index(last)], pid), itertools.count()
+    for host in (first, second):
+        assert call(systems[last], staying, pid) == process, "an actor keeps running while there is a quorum"
+        for actor in actors:
+            systems[last].tell(actor, next(numbers))
+            call(systems[last], actor, pid)
+        stop_agent(own, host)
+    assert sorted(numbers_in(journal)) == list(range(next(numbers)))
+    stop_agent(own, last)
+
+
+@pytest.mark.parametrize("quorum", ["stays", pytest.param("returns", marks=pytest.mark.long)])
+def test_actors_that_have_saved_for_the_loss_of_the_quorum_resume_in_order(own, start, tmp_path, monkeypatch, quorum):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    system, _ = (start(host, cluster=own) for host in HOSTS[:2])
+    _, actor = named_on(system, "h1", Journal)
+    # A drained voter looks like one that is stopping.
+    own.odeon("drain", "h3")
+    until(lambda: own.odeon("--agent", own.socket.replace("/h1/", "/h2/"), "hosts")[2]["state"] == "draining")
+    if quorum == "returns":
+        os.kill(agent_of(own, "h3"), signal.SIGSTOP)
+    try:
+        os.kill(agent_of(own, "h2"), signal.SIGTERM)
+        sent = 0
+        while is_running(agent_of(own, "h2")):
+            system.tell(actor, sent)
+            sent += 1
+            time.sleep(0.02)
+        saved = numbers_in(journal)
+        if quorum == "returns":
+            until(lambda: "named actors are paused" in own.log())
+    finally:
+        os.kill(agent_of(own, "h3"), signal.SIGCONT)
+    assert saved and saved + call(system, actor, received, int) == list(range(sent))
 
 
 @troupe(max_count=1)
@@ -214,7 +299,7 @@ def test_a_whole_cluster_stops_without_losing_the_queue_of_a_troupe(own, start, 
                 threads.submit(lambda: [system.shutdown() for system in systems])
             sender.tell(feeder, accepted)
             time.sleep(0.04 * (accepted > 100))
-    until(lambda: journal.exists() and sorted(map(int, journal.read_text().split())) == list(range(1, accepted)))
+    until(lambda: sorted(numbers_in(journal)) == list(range(1, accepted)))
 
 
 def send_forever(actor, path):
@@ -333,8 +418,7 @@ def test_a_poll_on_three_hosts_loses_no_vote_in_a_planned_stop(machine, own, sto
         until(lambda: all(counts(host) == Counter(accepted) for host in HOSTS))
         with voting():
             more_votes()
-            os.kill(agent_of(own, stopped), signal.SIGTERM)
-            until(lambda: not is_running(agent_of(own, stopped)))
+            stop_agent(own, stopped)
         assert refused == {(stopped, 503)} and list(machine.folder.glob("*.json"))
         until(lambda: all(counts(host) == Counter(accepted) for host in HOSTS if host != stopped))
         print(f"{len(accepted)} votes")

@@ -5,10 +5,11 @@ import os
 import signal
 
 import pytest
-from thespian.actors import Actor, ActorExitRequest, PoisonMessage
+from thespian.actors import Actor, ActorExitRequest, ActorSystemFailure, PoisonMessage
 
 from hosts import until
 from thespian_actors import WAIT, Call, Puppet, block_until, call, is_running, pid
+from thespian_systems import admin_of
 
 
 def complain(_):
@@ -70,3 +71,49 @@ def test_a_stuck_actor_is_a_problem_with_advice_that_works(start, cluster, tmp_p
     until(lambda: "stuck" not in cluster.run("status").stdout)
     os.kill(worker["pid"], signal.SIGTERM)
     until(lambda: not cluster.odeon("workers"))
+
+
+def hang(actor, began):
+    began.touch()
+    block_until(actor, began.with_name("go"))
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+def test_a_kill_ends_a_stuck_actor_with_a_name_of_the_convention(start, cluster, tmp_path, monkeypatch, is_stopping):
+    monkeypatch.setenv("ODEON_THESPIAN_NAMES", "convention")
+    system = start("h2", processes="")
+    process = call(system, actor := system.createActor(Puppet, globalName="clerk"), pid)
+    [row] = until(lambda: cluster.odeon("actors"))
+    system.tell(actor, Call(hang, tmp_path / "began"))
+    until((tmp_path / "began").exists)
+    if is_stopping:
+        until(lambda: "Add --kill" in cluster.run("stop", row["name"]).stderr)
+    cluster.odeon("stop", "--kill", row["name"])
+    until(lambda: not is_running(process), 20)
+    assert call(system, system.createActor(Puppet, globalName="clerk"), pid) != process
+
+
+def test_a_kill_fails_with_advice_if_another_actor_has_just_become_stuck(start, cluster, tmp_path):
+    system = start(processes="")
+    process = call(system, actor := system.createActor(Puppet), pid)
+    [row] = until(lambda: [row for row in cluster.odeon("actors") if row["handled"]])
+    system.tell(actor, Call(hang, tmp_path / "began"))
+    until((tmp_path / "began").exists)
+    kill = cluster.run("stop", "--kill", row["address"])
+    assert kill.returncode == 5 and f"kill -9 {process}" in kill.stderr
+    assert f"kill -9 {process}" in cluster.run("stop", row["address"]).stderr
+    (tmp_path / "go").touch()
+    until(lambda: not is_running(process))
+
+
+def test_an_ask_raises_while_the_actors_of_a_stopping_system_finish_their_work(start, cluster, tmp_path):
+    system = start()
+    busy, idle = system.createActor(Puppet), system.createActor(Puppet)
+    system.tell(busy, Call(hang, tmp_path / "began"))
+    until((tmp_path / "began").exists)
+    os.kill(admin_of(call(system, idle, pid)), signal.SIGTERM)
+    with pytest.raises(ActorSystemFailure):
+        until(lambda: system.tell(idle, "refused soon"))
+    with pytest.raises(ActorSystemFailure):
+        system.ask(idle, Call(pid), WAIT)
+    (tmp_path / "go").touch()

@@ -48,6 +48,15 @@ impl Attachment {
         Ok(self.0.get()?.lease().as_secs_f64())
     }
 
+    /// The result has the name, incarnation, state and role of each host.
+    fn hosts(&self) -> PyResult<Operation> {
+        let attachment = self.0.get()?.clone();
+        Ok(Operation::new(Some(&attachment.system()), async {
+            let hosts = attachment.hosts().await?;
+            Ok(Vec::from_iter(hosts.into_iter().map(|host| (host.name, host.boot, host.state, host.role))))
+        }))
+    }
+
     fn report(&self, json: &str) -> PyResult<()> {
         self.0.get()?.report(json).map_err(exception)
     }

@@ -16,6 +16,7 @@ from .._loop import wait
 from . import _protocol as protocol
 from ._async_link import AsyncLink
 from ._attachment import attached
+from ._backlogs import Backlogs
 from ._convention import Announcement, Phase
 from ._discovery import Discovery
 from ._holder import Services
@@ -41,7 +42,7 @@ class Admin:
     def __init__(self, link: AsyncLink, settings: Settings, shared: Shared, supervisor: socket.socket) -> None:
         self._link, self._settings = link, settings
         self.address, self._inbox = link.open_inbox()
-        self._door_address, self._door = link.open_inbox()
+        self._doors = dict(link.open_inbox() for _ in range(2))
         """See `Hello`."""
         self._is_closing = asyncio.Event()
         self._drains = False
@@ -60,7 +61,8 @@ class Admin:
         self._placement = Placement(link, self._pool, self._sources, self._discovery, self._monitor, self._roles)
         shares_names = settings.shares_names and settings.port is not None
         self._names = Names(link, self._placement, self._discovery) if shares_names else None
-        services = Services(link, self._placement, self._convention, self._names_monitor)
+        self._backlogs = Backlogs(link, self._discovery)
+        services = Services(link, self._placement, self._convention, self._names_monitor, self._backlogs)
         self._holders = Holders(services, self._discovery, settings, shared)
         self._shutdown = Shutdown(services, self._pool, self._roles, self._discovery, self._holders)
         link.on_returned[None] = functools.partial(link.report_dead, self.address)
@@ -105,10 +107,8 @@ class Admin:
         await self._is_closing.wait()
         self._pool.keeps_spares = False
         if self._has_agent:
-            if self._drains:
-                self._door.ref.kill()
-            else:
-                self._door.ref.stop()
+            shutdown_door, stop_door = self._doors.values()
+            (stop_door if self._drains else shutdown_door).ref.stop()
             await self._shutdown.run(self._drains or self._names is not None)
         else:
             log.error("the actor system has ended, because its agent has crashed or was killed")
@@ -151,7 +151,7 @@ class Admin:
             case protocol.Figures(actor):
                 (self._names_monitor if actor in self._names_monitor else self._monitor).take(message)
             case protocol.Skipped(letter):
-                self._holders.keep_skipped(letter)
+                self._backlogs.keep(letter)
             case protocol.SetRole():
                 self._set_role(message)
             case protocol.UnloadSource(digest):
@@ -175,7 +175,7 @@ class Admin:
             ):
                 raise Failure(Reason.GONE, "the actor system is shutting down")
             case protocol.Hello():
-                return self._door_address
+                return list(self._doors)
             case protocol.Create() if request.global_name and self._names and request.may_forward:
                 return await self._names.create(request)
             case protocol.Create():
@@ -190,6 +190,12 @@ class Admin:
                 return found.admin
             case protocol.FindName(name):
                 return self._placement.names.get(name)
+            case protocol.Backlog():
+                self._backlogs.note(request)
+            case protocol.TakeBacklog(name):
+                return self._backlogs.give(name)
+            case protocol.QuorumEnds():
+                await self._holders.suspend(request)
             case protocol.LoadSource(digest, original, info, timeout):
                 self._sources.load(digest, original, info)
                 with contextlib.suppress(TimeoutError):

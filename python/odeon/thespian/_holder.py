@@ -9,6 +9,7 @@ import contextlib
 import functools
 import pickle
 import types
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import ClassVar
@@ -20,15 +21,17 @@ from .._context import Context
 from .._errors import Error, Full
 from ._addresses import recipe_of
 from ._async_link import AsyncLink
+from ._backlogs import Backlogs
 from ._convention import Convention, Phase
 from ._limits import HOLDER_LETTERS, HOLDER_STOP_TIMEOUT, HURRY_AFTER
 from ._link import log
 from ._monitor import Monitor
 from ._placement import Placed, Placement
-from ._protocol import Create, Created, Failure, Interrupt, Pickled, Reason, Request, control
+from ._protocol import Backlog, Create, Created, Failure, Pickled, Reason, Request, control
 
 _EXIT_REQUEST = pickle.dumps(ActorExitRequest())
 _FULL_PAUSE = 0.005
+_WAKE = control("", None)
 
 
 @dataclass(frozen=True)
@@ -37,6 +40,7 @@ class Services:
     placement: Placement
     convention: Convention
     monitor: Monitor
+    backlogs: Backlogs
 
 
 class Relay:
@@ -44,13 +48,20 @@ class Relay:
 
     def __init__(self, services: Services, type_name: str, context: Context) -> None:
         self._services, self._link, self._admin = services, services.link, services.convention.own.admin
-        self.type_name, self._holder, self.name, self._epoch = type_name, context, context.global_name, context.epoch
+        self.type_name, self._holder, self._epoch = type_name, context, context.epoch
+        self.name = context.global_name or ""
         self.letters = asyncio.Queue[Pickled | None](HOLDER_LETTERS)
         """`None` asks the actor to exit."""
         self._actor: tuple[str, Placed] | None = None
         self._is_over = self._is_stopping = self._is_killed = False
-        self.skipped: list[Pickled] = []
-        self.actor_exit, self._holder_exit = asyncio.Event(), asyncio.Event()
+        self._backlog = deque[Pickled]()
+        """The messages that the previous instance has skipped. They come before `letters`."""
+        self._dead_letters = 0
+        self._actor_exit, self._holder_exit = asyncio.Event(), asyncio.Event()
+        self._may_run = asyncio.Event()
+        self._may_run.set()
+        self.has_saved = asyncio.Event()
+        """It is set while the relay is suspended and its actor has exited, and at its end."""
         self.task = self._link.spawn(self._run())
 
     def hurry(self) -> None:
@@ -62,6 +73,19 @@ class Relay:
         if not self._is_stopping:
             self._holder.stop()
 
+    def suspend(self) -> None:
+        """Lets the actor exit, but keeps its name. Further messages wait until `resume` starts a new instance."""
+        if self._may_run.is_set() and not self._is_stopping:
+            self._may_run.clear()
+            self.has_saved.clear()
+            if self._actor:
+                self._link.loop.call_later(HURRY_AFTER, self._services.placement.hurry, self._actor[0])
+            if self.letters.empty():
+                self.letters.put_nowait(_WAKE)
+
+    def resume(self) -> None:
+        self._may_run.set()
+
     def kill(self) -> None:
         was_stopping = self._is_stopping or self._services.convention.own.phase > Phase.RUNNING
         self._is_over = self._is_stopping = self._is_killed = True
@@ -72,42 +96,67 @@ class Relay:
             if was_stopping:
                 self._services.monitor.report_unsaved(self._actor[1].create, f"{self.name} did not exit in time")
         self._holder_exit.set()
-        if not self.actor_exit.is_set():
+        self.resume()
+        if not self._actor_exit.is_set():
             self._link.spawn(self.letters.put(None))
 
+    async def stop(self) -> None:
+        hurry = self._link.loop.call_later(HURRY_AFTER, self.hurry)
+        self.resume()
+        await self.letters.put(None)
+        await self._actor_exit.wait()
+        hurry.cancel()
+
     async def _run(self) -> None:
-        while (letter := await self.letters.get()) is not None:
+        await self._take_backlog()
+        while (letter := await self._next()) is not None:
             try:
-                if not letter.sender and isinstance(request := pickle.loads(letter.body), Request):
-                    self._link.post(control(request.reply_to, await self._resolve(request.message)))
-                else:
-                    await self._deliver(letter)
+                await self._handle(letter)
             except Exception as error:
                 log.error("%s cannot take a message: %s", self.name, error)
                 self._report_dead(letter)
         self._is_stopping = True
-        if self._actor and await self._send(Pickled(self._admin, self._actor[0], _EXIT_REQUEST)):
-            await asyncio.wait([self._actor[1].exit], timeout=HOLDER_STOP_TIMEOUT)
-        self.actor_exit.set()
+        await self._ask_to_exit(HOLDER_STOP_TIMEOUT)
+        await self._services.backlogs.offer(self.name)
+        self._actor_exit.set()
+        self.has_saved.set()
         await self._holder_exit.wait()
-        if self.skipped:
-            await self._resend()
+        if self._dead_letters and self._is_killed:
+            log.warning("%d messages for %s are dead letters", self._dead_letters, self.name)
+        self._link.spawn(self._services.backlogs.wake_successor(self.name))
 
-    async def _resend(self) -> None:
-        """Returns when the messages have arrived, because this host may be about to stop."""
-        alias = self.skipped[0].receiver
-        for letter in self.skipped:
-            self._link.post(letter)
-        while self._link.has_queued(alias):
-            await asyncio.sleep(_FULL_PAUSE)
-        with contextlib.suppress(Error):
-            await self._link.ref(alias).ask(control(alias, Interrupt()))
+    async def _next(self) -> Pickled | None:
+        if not self._may_run.is_set():
+            await self._save()
+            await self._may_run.wait()
+        return self._backlog.popleft() if self._backlog else await self.letters.get()
 
-    async def stop(self) -> None:
-        hurry = self._link.loop.call_later(HURRY_AFTER, self.hurry)
-        await self.letters.put(None)
-        await self.actor_exit.wait()
-        hurry.cancel()
+    async def _save(self) -> None:
+        if self._actor and not self._is_over:
+            address, placed = self._actor
+            placed.exit.remove_done_callback(self._end)
+            await self._ask_to_exit(None)
+            self._services.monitor.remove(address)
+            self._actor = None
+            await self._take_backlog()
+        self.has_saved.set()
+
+    async def _ask_to_exit(self, timeout: float | None) -> None:
+        if self._actor and await self._send(Pickled(self._admin, self._actor[0], _EXIT_REQUEST)):
+            await asyncio.wait([self._actor[1].exit], timeout=timeout)
+
+    async def _take_backlog(self) -> None:
+        self._backlog.extendleft(reversed(await self._services.backlogs.take(self.name)))
+
+    async def _handle(self, letter: Pickled) -> None:
+        match None if letter.sender else pickle.loads(letter.body):
+            case Request(reply_to, create):
+                self._link.post(control(reply_to, await self._resolve(create)))
+            case Backlog() as offer:
+                self._services.backlogs.note(offer)
+                await self._take_backlog()
+            case _ if letter is not _WAKE:
+                await self._deliver(letter)
 
     async def _resolve(self, create: object) -> Created | Failure:
         assert isinstance(create, Create)
@@ -125,7 +174,7 @@ class Relay:
             if letter.body == _EXIT_REQUEST:
                 return self._end()
             await self._start(replace(recipe_of(letter.receiver), alias=letter.receiver))
-            log.warning("%s has moved to this system, and starts as a new instance", self.name)
+            log.warning("%s starts as a new instance in this system", self.name)
         if not await self._send(letter):
             self._report_dead(letter)
 
@@ -138,7 +187,7 @@ class Relay:
         placed = self._services.placement.actors[created.address]
         self._actor = created.address, placed
         self._services.monitor.add(created.address, create, placed.worker.pid if placed.worker else 0, self._epoch)
-        placed.exit.add_done_callback(lambda _: self._end())
+        placed.exit.add_done_callback(self._end)
         if self._is_killed:
             self.kill()
         return created
@@ -151,7 +200,7 @@ class Relay:
                     return await self._services.placement.create(replace(create, origin=system.admin))
         return await self._services.placement.create(create)
 
-    def _end(self) -> None:
+    def _end(self, _: object = None) -> None:
         self._is_over = True
         if self._actor:
             self._services.monitor.remove(self._actor[0])
@@ -170,6 +219,7 @@ class Relay:
 
     def _report_dead(self, letter: Pickled) -> None:
         if letter.sender:
+            self._dead_letters += 1
             self._link.report_dead(self._admin, letter)
 
 

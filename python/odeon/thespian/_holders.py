@@ -9,13 +9,14 @@ from .. import _native
 from .._context import Context
 from .._errors import Error
 from .._loop import wait
-from ._addresses import target_of
 from ._attachment import attached
+from ._convention import Phase
 from ._discovery import Discovery
 from ._holder import Holder, Relay, Services, holder_class
 from ._limits import FLUSH_TIMEOUT, HURRY_AFTER, SHUTDOWN_TIMEOUT
 from ._link import log
-from ._protocol import Pickled
+from ._protocol import QuorumEnds
+from ._quorum import await_stop, hosts_of, quorum_loss
 from ._settings import Settings
 from ._shared import Shared
 
@@ -52,7 +53,7 @@ class Holders:
         self._host = services.link.system.host
         self._default_scope = default_scope(settings, self._host)
         self._relays: set[Relay] = set()
-        self._by_name: dict[str | None, Relay] = {}
+        self._suspensions = 0
         self._is_closing = self._is_paused = False
         self._task: asyncio.Task[None] | None = None
         Holder.open_relay = self._open_relay
@@ -67,15 +68,38 @@ class Holders:
             await self._task
         if self._relays:
             await asyncio.wait([relay.task for relay in self._relays], timeout=FLUSH_TIMEOUT)
-        for relay in self._relays:
-            if relay.skipped:
-                log.error("%d skipped messages for %s may not have arrived", len(relay.skipped), relay.name)
+        await self._services.backlogs.close()
 
-    def keep_skipped(self, letter: Pickled) -> None:
-        if relay := self._by_name.get(target_of(letter.receiver)):
-            relay.skipped.append(letter)
-        else:
-            self._services.link.post(letter)
+    async def suspend(self, loss: QuorumEnds) -> None:
+        """Returns when the named actors have saved. They start again when the cluster has a quorum."""
+        if (attachment := self._services.monitor.attachment) is None:
+            return
+        log.warning("named actors save and exit, because the cluster has no quorum after %s has stopped", loss.host)
+        self._suspensions += 1
+        for relay in (relays := list(self._relays)):
+            relay.suspend()
+        self._services.link.spawn(self._resume(attachment, loss))
+        for relay in relays:
+            await relay.has_saved.wait()
+
+    async def _resume(self, attachment: _native.Attachment, loss: QuorumEnds) -> None:
+        lease, stop = self._shared.lease, self._services.link.spawn(await_stop(attachment, loss))
+        expiry = lease.until
+        # If this system stops too, its remaining work may need named actors, and the other host waits for that.
+        while not (lease.is_valid() and (lease.until > expiry or self._services.convention.own.phase > Phase.RUNNING)):
+            await asyncio.sleep(_RENEW_SECONDS)
+            if not stop.done():
+                expiry = lease.until
+        stop.cancel()
+        self._suspensions -= 1
+        for relay in () if self._suspensions else self._relays:
+            relay.resume()
+
+    async def _suspend_others(self, loss: QuorumEnds | None) -> None:
+        admins = [system.admin for system in self._discovery.name_holders()] if loss else []
+        calls = (asyncio.wait_for(self._services.link.call(admin, loss), SHUTDOWN_TIMEOUT) for admin in admins)
+        if any(await asyncio.gather(*calls, return_exceptions=True)):
+            log.error("the cluster loses its quorum before all named actors of the other hosts have saved")
 
     @property
     def are_paused(self) -> bool:
@@ -83,14 +107,9 @@ class Holders:
 
     def _open_relay(self, type_name: str, context: Context) -> Relay:
         self._relays.add(relay := Relay(self._services, type_name, context))
-        self._by_name[relay.name] = relay
-
-        def forget(_: object) -> None:
-            self._relays.remove(relay)
-            if self._by_name.get(relay.name) is relay:
-                del self._by_name[relay.name]
-
-        relay.task.add_done_callback(forget)
+        relay.task.add_done_callback(lambda _: self._relays.remove(relay))
+        if self._suspensions:
+            relay.suspend()
         return relay
 
     def _scope(self) -> str:
@@ -115,6 +134,8 @@ class Holders:
             while not self._is_closing and self._scope() == scope and (not stop.done() or stop.result()):
                 await asyncio.sleep(_RENEW_SECONDS)
             self._discovery.announce(holder_types=())
+            loss = quorum_loss(await hosts_of(attachment), self._host) if stop.done() and stop.result() else None
+            others_save = link.spawn(self._suspend_others(loss))
             for relay in self._relays:
                 link.loop.call_later(HURRY_AFTER, relay.hurry)
             await self._free_names_without_successor()
@@ -122,6 +143,7 @@ class Holders:
         self._shared.lease.renew(0)
         for relay in self._relays:
             relay.kill()
+        await others_save
         if self._is_closing and not self._discovery.name_holders():
             with contextlib.suppress(Error, TimeoutError):
                 await asyncio.wait_for(self._forget_names(scope), _FORGET_SECONDS)

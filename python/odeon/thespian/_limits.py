@@ -43,6 +43,8 @@ HURRY_AFTER = 4.0
 """In a planned stop, an actor that has not reached its `ActorExitRequest` by then skips its other messages."""
 HOLDER_STOP_TIMEOUT = 45.0
 """An actor that an operator has stopped or moved is killed after this time, because it blocks its name."""
+BACKLOG_KEPT = 120.0
+"""The messages that a named actor has skipped become dead letters if no next instance has taken them by then."""
 NAME_TIMEOUT = 10.0
 """How long `createActor` retries while the name directory is unavailable. It covers a failover."""
 EFFECT_WAIT = 0.25

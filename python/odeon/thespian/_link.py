@@ -23,7 +23,7 @@ from .._reference import Ref
 from .._system import System
 from ._addresses import is_alias, odeon_address, target_of
 from ._limits import FLUSH_TIMEOUT, OUTBOX_BYTES, REQUEST_TIMEOUT, RETURNED_MAX
-from ._protocol import DeadLetter, Failure, Pickled, Reason, Request, Unhandled, control
+from ._protocol import Failure, Pickled, Reason, Request, control, dead_letter_reports
 from ._reactor import Reactor
 
 _RETRY_SECONDS = 0.005
@@ -157,9 +157,8 @@ class Link:
             self.post(control(request.reply_to, Failure(reason, str(error))))
 
     def report_dead(self, admin: str, letter: Pickled) -> None:
-        self.post(control(admin, DeadLetter(letter.receiver, letter.body)))
-        if letter.ask:
-            self.post(control(letter.sender, Unhandled(letter.ask)))
+        for report in dead_letter_reports(admin, letter):
+            self.post(report)
 
     def close(self) -> None:
         """Sends the queued letters and disconnects."""

@@ -16,7 +16,9 @@ class Presence:
         self._connected = link.open_inbox()[1]
         try:
             # The admin of an earlier release replies with `None`.
-            self._unwatch = link.watch(call(link, admin, Hello()) or admin, self._door_closed)
+            doors = call(link, admin, Hello()) or [admin]
+            closed = (functools.partial(self._door_closed, is_shutdown) for is_shutdown in (True, False))
+            self._watches = list(map(link.watch, doors, closed))
         except Failure as failure:
             if failure.reason is Reason.TIMEOUT:
                 raise
@@ -24,13 +26,15 @@ class Presence:
         else:
             link.reactor.when(self._connected._raw.next(), self._end)
 
-    def _door_closed(self, cause: str) -> None:
-        self.was_shut_down, self.is_gone = cause == "Stopped", True
+    def _door_closed(self, is_shutdown: bool, cause: str) -> None:
+        if not self.is_gone:
+            self.was_shut_down, self.is_gone = is_shutdown and cause == "Stopped", True
         self._connected.close()
 
     def _end(self, _: object) -> None:
         self.is_gone = True
-        self._unwatch()
+        for unwatch in self._watches:
+            unwatch()
 
 
 presence_of = functools.lru_cache(64)(Presence)

@@ -30,6 +30,11 @@ def control(receiver: str, message: object) -> Pickled:
     return Pickled("", receiver, pickle.dumps(message))
 
 
+def dead_letter_reports(admin: str, letter: Pickled) -> list[Pickled]:
+    reports = [control(admin, DeadLetter(letter.receiver, letter.body))]
+    return [*reports, control(letter.sender, Unhandled(letter.ask))] if letter.ask else reports
+
+
 class Reason(Enum):
     UNFIT = auto()
     IMPORT = auto()
@@ -75,8 +80,8 @@ class Source:
 class Hello:
     """Checks that the system is running and is not shutting down.
 
-    The reply is the address of an inbox that closes when the system takes no more work from programs. It is stopped
-    if a program or an actor has asked for the shutdown, and killed otherwise.
+    The reply has the addresses of two inboxes, one of which closes when the system takes no more work from programs.
+    That is the first if a program or an actor has asked for the shutdown, and the second otherwise.
     """
 
 
@@ -177,6 +182,29 @@ class Skipped:
     """A message for the next instance of a named actor. See `Hurry`."""
 
     letter: Pickled
+
+
+@dataclass(frozen=True)
+class Backlog:
+    """An admin has skipped messages for the next instance of a name. The holder of that name gets this too."""
+
+    name: str
+    admin: str
+
+
+@dataclass(frozen=True)
+class TakeBacklog:
+    """The reply is a list with the next of those messages. It is empty at the end."""
+
+    name: str
+
+
+@dataclass(frozen=True)
+class QuorumEnds:
+    """The cluster will have no quorum after this agent has stopped. The reply follows when named actors have saved."""
+
+    host: str
+    boot: str
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,17 @@ from ._classes import construct
 from ._mailbox import Closed, Mailbox
 from ._meter import Meter
 from ._participant import UNPICKLING_ADVICE, FailedChild
-from ._protocol import CapabilitiesChanged, ChildExited, Create, DeadLetter, Pickled, Skipped, Unhandled, control
+from ._protocol import (
+    CapabilitiesChanged,
+    ChildExited,
+    Create,
+    DeadLetter,
+    Pickled,
+    Skipped,
+    Unhandled,
+    control,
+    dead_letter_reports,
+)
 
 _FAILED = object()
 
@@ -121,9 +131,8 @@ class Runner:
             self._log.warning("the troupe has exited, and has dropped the %d messages in its queue", dropped)
 
     def _report_dead(self, letter: Pickled) -> None:
-        self._ref.tell_admin(DeadLetter(letter.receiver, letter.body))
-        if letter.ask:
-            self._ref.send_letter(control(letter.sender, Unhandled(letter.ask)))
+        for report in dead_letter_reports(self._home.admin, letter):
+            self._ref.send_letter(report)
 
     def _control(self, message: object) -> None:
         match message:

@@ -8,7 +8,7 @@ use crate::{
     link::{Link, LinkState, external::ExternalReport, thread::AgentDial},
     system::System,
 };
-use odeon_protocol::{activity::Activity, control::ToAgent, erase::boxed};
+use odeon_protocol::{activity::Activity, api::HostRow, control::ToAgent, erase::boxed, operator::OperatorCommand};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::{os::fd::OwnedFd, sync::Arc, task::Waker, time::Duration};
@@ -56,6 +56,12 @@ impl Attachment {
         let (until, is_lost) =
             (self.system.inner.gate.until(), matches!(*self.link.watch().borrow(), LinkState::Lost(_)));
         if is_lost || until == clock::NEVER { Duration::ZERO } else { Duration::from_nanos(until) }
+    }
+
+    /// Returns the rows of `odeon hosts`.
+    pub async fn hosts(self) -> Result<Vec<HostRow>> {
+        let json = self.system.inner.backend().operate(&OperatorCommand::Hosts).await?;
+        serde_json::from_str(&json).map_err(Error::other)
     }
 
     /// Takes the JSON of an `ExternalReport`.
