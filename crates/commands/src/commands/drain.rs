@@ -8,7 +8,7 @@ use crate::{
     signals::StopSignals,
 };
 use odeon_protocol::{
-    api::{DrainReport, Moved, request},
+    api::{DrainReport, EventKind, Moved, RecentQuery, request},
     limits::STOP_GRACE,
 };
 use std::time::{Duration, Instant};
@@ -18,6 +18,8 @@ use tokio::time::sleep;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// A move that takes less time has not waited for its actor, and so has not killed it.
+const QUICK_MOVE: Duration = Duration::from_millis(500);
 
 /// Prints the plan, then drains the host and waits until it is empty. If `timeout` is `None`, only prints the plan.
 pub(crate) async fn drain(
@@ -159,7 +161,9 @@ pub(crate) async fn move_name(
     as_json: bool,
 ) -> CommandOutcome {
     let text = format!("{target} is on {host}");
+    let began = Instant::now();
     let moved: Moved = client.call(request::Move { target, host, discard_unsaved }).await?;
+    report_losses(client, began.elapsed()).await;
     let note = if moved.anew {
         ". It restarted with empty state, because its type is neither durable nor stateless"
     } else {
@@ -167,4 +171,16 @@ pub(crate) async fn move_name(
     };
     print_done(&moved, as_json, &format!("{text}{note}"));
     Ok(())
+}
+
+/// Prints the losses that were recorded during a move, because an actor that does not stop in time is killed.
+async fn report_losses(client: &AgentClient, duration: Duration) {
+    if duration < QUICK_MOVE {
+        return;
+    }
+    let query = RecentQuery { since_ms: u64::try_from(duration.as_millis()).ok(), ..RecentQuery::default() };
+    let events = client.call(request::Events(query)).await.map(|page| page.items).unwrap_or_default();
+    for event in events.iter().filter(|event| event.kind == EventKind::ChangesLost) {
+        output::note(output::printable(&format!("during the move, {}", event.detail)));
+    }
 }
