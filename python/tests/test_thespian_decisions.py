@@ -9,7 +9,7 @@ from odeon.thespian._limits import ACTORS_PER_WORKER
 from odeon.thespian._locations import Location, parse
 from odeon.thespian._pool import Worker, choose
 from odeon.thespian._protocol import QuorumEnds, Source
-from odeon.thespian._quorum import quorum_loss
+from odeon.thespian._quorum import may_resume, quorum_loss
 
 
 def system(name, leaders="", invited=""):
@@ -65,6 +65,16 @@ def test_a_stop_ends_the_quorum_if_no_majority_of_the_voters_remains():
     assert ends() == ends("up", "down") == ends("up", "draining") == QuorumEnds("h0", "7")
     assert ends("up", "up", "suspect", "down")
     assert not any([ends("up", "up"), ends("up", "up", "up", "down"), ends("down", stopping="m"), quorum_loss([], "m")])
+
+
+def test_named_actors_resume_when_a_quorum_runs_without_the_stopping_agent():
+    def resumes(state, other, boot="7", is_stopping=False):
+        hosts = [("own", "1", "up", "voter"), ("h0", boot, state, "leader"), ("other", "1", other, "voter")]
+        return may_resume(hosts, QuorumEnds("h0", "7"), is_stopping)
+
+    assert resumes("down", "draining") and resumes("up", "down", boot="8")
+    assert resumes("draining", "down", is_stopping=True) and not resumes("down", "down", is_stopping=True)
+    assert not any([resumes("down", "down"), resumes("suspect", "down"), resumes("draining", "up")])
 
 
 def test_every_spelling_of_loopback_is_one_location():

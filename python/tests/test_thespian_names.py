@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import signal
 import threading
 import time
@@ -11,6 +12,7 @@ import urllib.error
 import urllib.request
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from thespian.actors import (
@@ -229,7 +231,8 @@ def test_an_actor_that_is_killed_in_a_move_is_reported_as_lost(own, start, tmp_p
     _, actor = named_on(system, "h2")
     system.tell(actor, Call(block_until, tmp_path / "never"))
     until(lambda: own.odeon("inspect", target_of(actor.addressDetails))["running"])
-    own.odeon("move", name := target_of(actor.addressDetails), "h1")
+    move = own.run("move", name := target_of(actor.addressDetails), "h1")
+    assert move.returncode == 0 and f"{name} did not exit in time" in move.stderr
     until(lambda: any(f"{name} did not exit in time" in one["cause"] for one in own.odeon("status")["problems"]))
     assert call(system, actor, variable, "HOST") == "h1"
 
@@ -248,6 +251,39 @@ def test_a_cluster_that_stops_host_by_host_saves_the_actors_of_the_last_host(own
         stop_agent(own, host)
     assert sorted(numbers_in(journal)) == list(range(next(numbers)))
     stop_agent(own, last)
+
+
+@pytest.mark.parametrize("second", ["leader", pytest.param("voter", marks=pytest.mark.long)])
+def test_the_last_host_handles_no_message_that_it_cannot_save_and_counts_the_rest(
+    own, start, tmp_path, monkeypatch, capfd, second
+):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    systems = {host: start(host, cluster=own) for host in HOSTS}
+    stop_agent(own, "h1")
+
+    def roles():
+        hosts = own.odeon("--agent", own.socket.replace("/h1/", "/h2/"), "hosts")[1:]
+        return len(found := {host["role"]: host["name"] for host in hosts}) == 2 and found
+
+    stopped = until(roles)[second]
+    system = systems[last := "h2" if stopped == "h3" else "h3"]
+    _, actor = named_on(system, last, Journal)
+    os.kill(agent_of(own, stopped), signal.SIGTERM)
+    log, sent = Path(own.socket.replace("/h1/", f"/{last}/")).with_name("agent.log"), 0
+    deadline = time.monotonic() + WAIT
+    while "named actors are paused" not in log.read_text() and time.monotonic() < deadline:
+        system.tell(actor, sent := sent + 1)
+        time.sleep(0.05)
+    for _ in range(10):
+        system.tell(actor, sent := sent + 1)
+    stop_agent(own, last)
+    output = capfd.readouterr().err
+    counts = re.findall(
+        r"^[A-Z]+:odeon.thespian:(?:up to )?(\d+) messages (?:for .* are dead|were waiting)", output, re.MULTILINE
+    )
+    assert "did not exit" not in log.read_text()
+    # The count of a mailbox includes up to two requests to stop.
+    assert sent <= len(numbers_in(journal)) + sum(map(int, counts)) <= sent + 2
 
 
 @pytest.mark.parametrize("quorum", ["stays", pytest.param("returns", marks=pytest.mark.long)])
@@ -342,6 +378,7 @@ def test_an_isolated_holder_pauses_before_its_name_moves_and_is_killed_afterward
         os.kill(agent_of(own, "h3"), signal.SIGCONT)
     until(lambda: not is_running(process))
     assert float(times.read_text().split()[-1]) < succeeded
+    until(lambda: f"{name} was killed, or has lost its name" in own.run("status").stdout)
     assert call(isolated, witness, variable, "HOST") == "h3"
     assert call(isolated, isolated.createActor(Ticker, globalName=name), variable, "HOST") == "h1"
 

@@ -48,6 +48,11 @@ impl Attachment {
         Ok(self.0.get()?.lease().as_secs_f64())
     }
 
+    /// Returns the number of messages in the mailboxes of the worker's own actors.
+    fn waiting(&self) -> PyResult<u64> {
+        Ok(self.0.get()?.system().0.stats().waiting)
+    }
+
     /// The result has the name, incarnation, state and role of each host.
     fn hosts(&self) -> PyResult<Operation> {
         let attachment = self.0.get()?.clone();

@@ -53,7 +53,7 @@ class Relay:
         self.letters = asyncio.Queue[Pickled | None](HOLDER_LETTERS)
         """`None` asks the actor to exit."""
         self._actor: tuple[str, Placed] | None = None
-        self._is_over = self._is_stopping = self._is_killed = False
+        self._is_over = self._is_stopping = self.is_killed = False
         self._backlog = deque[Pickled]()
         """The messages that the previous instance has skipped. They come before `letters`."""
         self._dead_letters = 0
@@ -88,13 +88,13 @@ class Relay:
 
     def kill(self) -> None:
         was_stopping = self._is_stopping or self._services.convention.own.phase > Phase.RUNNING
-        self._is_over = self._is_stopping = self._is_killed = True
+        cause = "did not exit in time" if was_stopping else "was killed, or has lost its name, before it could save"
+        self._is_over = self._is_stopping = self.is_killed = True
         if self._actor and (worker := self._actor[1].worker) and not self._actor[1].exit.done():
             text = "killing the process of %s, because the actor has not exited and no longer holds its name"
             worker.kill()
             log.error(text, self.name)
-            if was_stopping:
-                self._services.monitor.report_unsaved(self._actor[1].create, f"{self.name} did not exit in time")
+            self._services.monitor.report_unsaved(self._actor[1].create, f"{self.name} {cause}")
         self._holder_exit.set()
         self.resume()
         if not self._actor_exit.is_set():
@@ -121,7 +121,7 @@ class Relay:
         self._actor_exit.set()
         self.has_saved.set()
         await self._holder_exit.wait()
-        if self._dead_letters and self._is_killed:
+        if self._dead_letters and self.is_killed:
             log.warning("%d messages for %s are dead letters", self._dead_letters, self.name)
         self._link.spawn(self._services.backlogs.wake_successor(self.name))
 
@@ -188,7 +188,7 @@ class Relay:
         self._actor = created.address, placed
         self._services.monitor.add(created.address, create, placed.worker.pid if placed.worker else 0, self._epoch)
         placed.exit.add_done_callback(self._end)
-        if self._is_killed:
+        if self.is_killed:
             self.kill()
         return created
 

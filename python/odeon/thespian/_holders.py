@@ -16,12 +16,13 @@ from ._holder import Holder, Relay, Services, holder_class
 from ._limits import FLUSH_TIMEOUT, HURRY_AFTER, SHUTDOWN_TIMEOUT
 from ._link import log
 from ._protocol import QuorumEnds
-from ._quorum import await_stop, hosts_of, quorum_loss
+from ._quorum import hosts_of, may_resume, quorum_loss
 from ._settings import Settings
 from ._shared import Shared
 
 _RENEW_SECONDS = 0.05
 _RETRY_SECONDS = 1.0
+_QUORUM_CHECK_SECONDS = 0.2
 _FORGET_SECONDS, _FORGOTTEN_AT_ONCE = 2.0, 256
 _LEADERS = "Convention Address.IPv4"
 _INCIDENTAL = (_LEADERS, "Admin Port", "Thespian Version")
@@ -55,6 +56,8 @@ class Holders:
         self._relays: set[Relay] = set()
         self._suspensions = 0
         self._is_closing = self._is_paused = False
+        self._paused_relays: list[Relay] = []
+        self._paused_messages = 0
         self._task: asyncio.Task[None] | None = None
         Holder.open_relay = self._open_relay
 
@@ -72,25 +75,21 @@ class Holders:
 
     async def suspend(self, loss: QuorumEnds) -> None:
         """Returns when the named actors have saved. They start again when the cluster has a quorum."""
-        if (attachment := self._services.monitor.attachment) is None:
-            return
         log.warning("named actors save and exit, because the cluster has no quorum after %s has stopped", loss.host)
         self._suspensions += 1
         for relay in (relays := list(self._relays)):
             relay.suspend()
-        self._services.link.spawn(self._resume(attachment, loss))
+        self._services.link.spawn(self._resume(loss))
         for relay in relays:
             await relay.has_saved.wait()
 
-    async def _resume(self, attachment: _native.Attachment, loss: QuorumEnds) -> None:
-        lease, stop = self._shared.lease, self._services.link.spawn(await_stop(attachment, loss))
-        expiry = lease.until
-        # If this system stops too, its remaining work may need named actors, and the other host waits for that.
-        while not (lease.is_valid() and (lease.until > expiry or self._services.convention.own.phase > Phase.RUNNING)):
-            await asyncio.sleep(_RENEW_SECONDS)
-            if not stop.done():
-                expiry = lease.until
-        stop.cancel()
+    async def _resume(self, loss: QuorumEnds) -> None:
+        while True:
+            await asyncio.sleep(_QUORUM_CHECK_SECONDS)
+            if self._shared.lease.is_valid() and (attachment := self._services.monitor.attachment):
+                hosts = await hosts_of(attachment)
+                if may_resume(hosts, loss, self._services.convention.own.phase > Phase.RUNNING):
+                    break
         self._suspensions -= 1
         for relay in () if self._suspensions else self._relays:
             relay.resume()
@@ -143,6 +142,7 @@ class Holders:
         self._shared.lease.renew(0)
         for relay in self._relays:
             relay.kill()
+        self._end_pause()
         await others_save
         if self._is_closing and not self._discovery.name_holders():
             with contextlib.suppress(Error, TimeoutError):
@@ -171,4 +171,19 @@ class Holders:
                 self._services.monitor.set_paused(is_paused)
                 if is_paused:
                     log.warning("named actors are paused, because this host cannot reach a quorum. See `odeon status`")
+                    self._paused_relays = list(self._relays)
+                else:
+                    self._end_pause()
+            if is_paused:
+                self._paused_messages = max(self._paused_messages, attachment.waiting())
             await asyncio.sleep(_RENEW_SECONDS)
+
+    def _end_pause(self) -> None:
+        """The runtime passes on the messages of a killed holder, but their senders may exit before they return."""
+        if self._paused_messages and any(relay.is_killed for relay in self._paused_relays):
+            log.error(
+                "up to %d messages were waiting for named actors that have ended during the pause. They go to the "
+                "next holders of the names, and are lost if this system stops first",
+                self._paused_messages,
+            )
+        self._paused_relays, self._paused_messages = [], 0

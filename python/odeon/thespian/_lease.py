@@ -15,10 +15,6 @@ class Lease:
     def renew(self, until: float) -> None:
         self._until[0] = until
 
-    @property
-    def until(self) -> float:
-        return self._until[0]
-
     def is_valid(self) -> bool:
         # This clock keeps running while the machine sleeps.
         return time.clock_gettime(time.CLOCK_BOOTTIME) < self._until[0]

@@ -14,18 +14,29 @@ from .._loop import wait
 from ._limits import FLUSH_TIMEOUT
 from ._protocol import QuorumEnds
 
-_CHECK_SECONDS = 0.1
-
 Host = tuple[str, str, str, str]
 """The name, incarnation, state and role of a host, as in `odeon hosts`."""
 
 
+def _voters(hosts: Sequence[Host]) -> list[tuple[str, str, str]]:
+    return [(name, boot, state) for name, boot, state, role in hosts if role != "member" and state != "left"]
+
+
 def quorum_loss(hosts: Sequence[Host], stopping: str) -> QuorumEnds | None:
     """A draining voter does not count for the quorum, because a stopping agent has the same state."""
-    voters = [(name, boot, state) for name, boot, state, role in hosts if role != "member" and state != "left"]
+    voters = _voters(hosts)
     remaining = sum(name != stopping and state == "up" for name, _, state in voters)
     losses = (QuorumEnds(name, boot) for name, boot, _ in voters if name == stopping)
     return next(losses, None) if 2 * remaining <= len(voters) else None
+
+
+def may_resume(hosts: Sequence[Host], loss: QuorumEnds, is_stopping: bool) -> bool:
+    """A valid lease does not show that the quorum stays, because a leader renews leases until it has exited.
+
+    A system that is stopping may need named actors for its remaining work, and the other host waits for that.
+    """
+    running = [(name, boot) for name, boot, state in _voters(hosts) if state in ("up", "draining")]
+    return 2 * len(running) > len(_voters(hosts)) and (is_stopping or (loss.host, loss.boot) not in running)
 
 
 async def hosts_of(attachment: _native.Attachment) -> list[Host]:
@@ -33,11 +44,3 @@ async def hosts_of(attachment: _native.Attachment) -> list[Host]:
     with contextlib.suppress(Error, TimeoutError):
         return await asyncio.wait_for(wait(attachment.hosts()), FLUSH_TIMEOUT)
     return []
-
-
-async def await_stop(attachment: _native.Attachment, loss: QuorumEnds) -> None:
-    """Returns when that agent has exited, and the renewals of the lease that it has granted have arrived."""
-    running = {(loss.host, loss.boot, state) for state in ("up", "draining")}
-    while any(host[:3] in running for host in await hosts_of(attachment)):
-        await asyncio.sleep(_CHECK_SECONDS)
-    await asyncio.sleep(_CHECK_SECONDS)
