@@ -121,7 +121,7 @@ class Relay:
         self._actor_exit.set()
         self.has_saved.set()
         await self._holder_exit.wait()
-        if self._dead_letters and self.is_killed:
+        if self._dead_letters:
             log.warning("%d messages for %s are dead letters", self._dead_letters, self.name)
         self._link.spawn(self._services.backlogs.wake_successor(self.name))
 

@@ -141,7 +141,8 @@ class Holders:
         renewing.cancel()
         self._shared.lease.renew(0)
         for relay in self._relays:
-            relay.kill()
+            if not relay.is_killed:
+                relay.kill()
         self._end_pause()
         await others_save
         if self._is_closing and not self._discovery.name_holders():
