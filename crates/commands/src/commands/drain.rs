@@ -20,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// A move that takes less time has not waited for its actor, and so has not killed it.
 const QUICK_MOVE: Duration = Duration::from_millis(500);
+/// The time allowed for a query to reach the hosts, which measure its period from their own present.
+const QUERY_DELAY: Duration = Duration::from_millis(200);
 
 /// Prints the plan, then drains the host and waits until it is empty. If `timeout` is `None`, only prints the plan.
 pub(crate) async fn drain(
@@ -47,7 +49,7 @@ pub(crate) async fn drain(
     if !as_json {
         output::line(describe_plan(host, &plan));
     }
-    let mut stops = StopSignals::new()?;
+    let (mut stops, began) = (StopSignals::new()?, Instant::now());
     let mut ask = async |dry_run| {
         tokio::select! {
             biased;
@@ -81,6 +83,7 @@ pub(crate) async fn drain(
             progressed = Instant::now();
         }
     }
+    report_losses(client, "drain", began.elapsed(), plan.anew > 0).await;
     print_outcome(host, plan, report, as_json)
 }
 
@@ -161,9 +164,20 @@ pub(crate) async fn move_name(
     as_json: bool,
 ) -> CommandOutcome {
     let text = format!("{target} is on {host}");
-    let began = Instant::now();
-    let moved: Moved = client.call(request::Move { target, host, discard_unsaved }).await?;
-    report_losses(client, began.elapsed()).await;
+    let (mut stops, began) = (StopSignals::new()?, Instant::now());
+    let mut moving = std::pin::pin!(client.call(request::Move { target, host, discard_unsaved }));
+    let moved: Moved = loop {
+        tokio::select! {
+            biased;
+            moved = &mut moving => break moved?,
+            () = stops.next() => {
+                output::note("interrupted. A move that has begun continues. See `odeon names`");
+                std::process::exit(INTERRUPTED)
+            }
+            () = sleep(PROGRESS_INTERVAL) => output::note("waiting for the actor to move"),
+        }
+    };
+    report_losses(client, "move", began.elapsed(), moved.anew).await;
     let note = if moved.anew {
         ". It restarted with empty state, because its type is neither durable nor stateless"
     } else {
@@ -173,14 +187,17 @@ pub(crate) async fn move_name(
     Ok(())
 }
 
-/// Prints the losses that were recorded during a move, because an actor that does not stop in time is killed.
-async fn report_losses(client: &AgentClient, duration: Duration) {
-    if duration < QUICK_MOVE {
+/// Prints the losses that were recorded during a command.
+///
+/// An actor that does not stop in time is killed. One that restarts with empty state may have failed to save by its own means.
+async fn report_losses(client: &AgentClient, command: &str, duration: Duration, restarts_empty: bool) {
+    if duration < QUICK_MOVE && !restarts_empty {
         return;
     }
-    let query = RecentQuery { since_ms: u64::try_from(duration.as_millis()).ok(), ..RecentQuery::default() };
+    let since_ms = u64::try_from((duration + QUERY_DELAY).as_millis()).ok();
+    let query = RecentQuery { since_ms, ..RecentQuery::default() };
     let events = client.call(request::Events(query)).await.map(|page| page.items).unwrap_or_default();
     for event in events.iter().filter(|event| event.kind == EventKind::ChangesLost) {
-        output::note(output::printable(&format!("during the move, {}", event.detail)));
+        output::note(output::printable(&format!("during the {command}, {}", event.detail)));
     }
 }

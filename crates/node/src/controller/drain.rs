@@ -145,11 +145,15 @@ impl Controller {
         }
     }
 
+    /// If `to` is this host, it only waits for a move that is in progress.
     fn move_held(&mut self, name: Arc<str>, to: NodeId, since: Instant, reply: AdminReply) {
         if self.names.is_busy(&name) && since.elapsed() < CALL_WAIT {
             return self.later(POLL_INTERVAL, move |controller| controller.move_held(name, to, since, reply));
         }
         let Some(serial) = self.names.held(&name) else { return reply(Ok(json!(MoveReport::default()))) };
+        if to == self.here.node {
+            return self.answer_when_moved(serial, json!(MoveReport::default()), reply);
+        }
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(Refusal::new(why.reason, format!("{name} was not moved: {why}"))));
         }

@@ -28,7 +28,7 @@ impl OperatorService {
         let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
         let mut anew = false;
         // The actor may stop or start by itself in the meantime.
-        for _ in 0..4 {
+        for attempt in 0..6 {
             let unknown = || {
                 Refusal::new(Reason::NoSuchActor, format!("{name}: there is no such global name. See `odeon names`"))
             };
@@ -41,6 +41,13 @@ impl OperatorService {
                 }
             };
             match (record.holder, &record.declaration.on) {
+                // An earlier move may be taking the actor away, so wait for that one. An older agent refuses the order.
+                (Some(holder), _) if holder.node == to && attempt == 0 => {
+                    match convention.order(to, HostOrder::Move { name: name.clone(), to }).await {
+                        Err(why) if !matches!(why.reason, Reason::NoHost | Reason::Unsupported) => return Err(why),
+                        _ => {}
+                    }
+                }
                 (Some(holder), _) if holder.node == to => {
                     return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
                 }
