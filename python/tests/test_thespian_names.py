@@ -13,6 +13,7 @@ import urllib.request
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 from thespian.actors import (
@@ -26,9 +27,8 @@ from thespian.actors import (
 )
 from thespian.troupe import troupe
 
-import odeon
-from hosts import dev_cluster, free_port, is_listening, until
-from odeon.thespian._addresses import odeon_address, target_of
+from hosts import BIN, dev_cluster, free_port, is_listening, running, until
+from odeon.thespian._addresses import target_of
 from thespian_actors import WAIT, Call, Puppet, block_until, call, is_running, pid, received, variable
 from thespian_systems import PORTS, admin_of, create_when_possible, exited_children
 
@@ -211,29 +211,112 @@ def test_an_actor_with_a_long_queue_saves_and_its_successor_gets_the_rest_in_ord
     assert 0 < len(saved := numbers_in(journal)) < 3000 and saved + rest == list(range(count))
 
 
-def test_the_queue_of_an_actor_without_a_successor_becomes_dead_letters(start, tmp_path, monkeypatch):
+def await_loss(cluster, text):
+    until(lambda: any(text in one["cause"] for one in cluster.odeon("status")["problems"]))
+
+
+def test_an_actor_that_an_operator_stops_handles_its_whole_queue(start, cluster, tmp_path, monkeypatch):
     monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
-    monkeypatch.setattr("odeon.thespian._holder.HURRY_AFTER", 0.3)
+    for limit in ("HURRY_AFTER", "MOVE_TIMEOUT"):
+        monkeypatch.setattr(f"odeon.thespian._holder.{limit}", 0.3, raising=False)
     system = start("h2")
-    call(system, handler := system.createActor(Puppet), Actor.handleDeadLetters)
+    actor = system.createActor(SlowJournal, globalName="one")
+    for number in range(count := 80):
+        system.tell(actor, number)
+    until(lambda: cluster.odeon("inspect", target_of(actor.addressDetails))["handled"])
+    cluster.odeon("stop", target_of(actor.addressDetails))
+    assert until(lambda: numbers_in(journal)) == list(range(count))
+
+
+class Undertaker(Puppet):
+    def receiveMessage(self, message, sender):
+        super().receiveMessage(message, sender)
+        if isinstance(message, DeadEnvelope) and isinstance(message.deadMessage, int):
+            with open(os.environ["JOURNAL"] + ".dead", "a") as file:
+                print(message.deadMessage, file=file)
+
+
+def test_the_queue_of_an_actor_without_a_successor_becomes_dead_letters(own, start, tmp_path, monkeypatch):
+    monkeypatch.setenv("JOURNAL", str(journal := tmp_path / "journal"))
+    for limit in ("_holders.HURRY_AFTER", "_shutdown.DRAIN_TIMEOUT"):
+        monkeypatch.setattr(f"odeon.thespian.{limit}", 0.3)
+    system = start("h2", cluster=own)
+    call(system, system.createActor(Undertaker), Actor.handleDeadLetters)
     actor = system.createActor(SlowJournal, globalName="one")
     for number in range(count := 300):
         system.tell(actor, number)
-    odeon.connect().reference(odeon_address(actor.addressDetails)).stop()
-    saved = until(lambda: numbers_in(journal))
-    until(lambda: saved + [one.deadMessage for one in call(system, handler, received, DeadEnvelope)] == [*range(count)])
-    assert len(saved) < count
+    system.shutdown()
+    dead = numbers_in(tmp_path / "journal.dead")
+    assert numbers_in(journal) + dead == list(range(count))
+    await_loss(own, f"{len(dead)} skipped messages for {target_of(actor.addressDetails)}")
+
+
+def test_a_failed_save_and_a_crash_are_reported_as_lost_changes(own, start, monkeypatch):
+    monkeypatch.setenv("JOURNAL", "/dev/full")
+    system, _ = (start(host, processes="", cluster=own) for host in HOSTS[:2])
+    for how in ("stop", "move", "drain", "crash", "agent"):
+        actor = system.createActor(Journal, globalName=how)
+        until(lambda actor=actor: own.run("move", target_of(actor.addressDetails), "h2").returncode == 0)
+        system.tell(actor, 1)
+        name, process = target_of(actor.addressDetails), call(system, actor, pid)
+        loss = f"{name} failed to handle its ActorExitRequest: OSError: [Errno 28]"
+        match how:
+            case "stop":
+                own.odeon("stop", name)
+            case "move":
+                assert loss in own.run("move", name, "h1").stderr
+            case "drain":
+                assert loss in own.run("drain", "h2").stderr
+                own.odeon("undrain", "h2")
+            case "crash":
+                os.kill(process, signal.SIGKILL)
+                loss = f"{name} has crashed"
+            case "agent":
+                stop_agent(own, "h2")
+        await_loss(own, loss)
+
+
+def test_a_move_back_waits_for_an_interrupted_move(start, cluster, tmp_path):
+    system, _ = (start(host) for host in HOSTS[:2])
+    _, actor = named_on(system, "h2")
+    epoch = cluster.odeon("inspect", name := target_of(actor.addressDetails))["epoch"]
+    system.tell(actor, Call(block_until, tmp_path / "go"))
+    move = (BIN / "odeon", "--agent", cluster.socket, "--json", "move", name)
+    with running(*move, "h1", stderr=PIPE) as away:
+        assert "waiting for the actor" in away.stderr.readline()
+        away.send_signal(signal.SIGINT)
+        assert "continues" in away.stderr.read() and away.wait() == 130
+    with running(*move, "h2", stderr=PIPE) as back:
+        assert "waiting for the actor" in back.stderr.readline()
+        (tmp_path / "go").touch()
+        assert json.load(back.stdout)["epoch"] > epoch
+    assert system.listen(WAIT) == [None] and call(system, actor, variable, "HOST") == "h2"
+
+
+def test_a_member_without_its_leader_explains_what_to_change(machine, cluster):
+    program = """
+        import odeon.thespian._names
+        odeon.thespian._names.NAME_TIMEOUT = 0.1
+        system = ActorSystem("multiprocTCPBase", {"Convention Address.IPv4": "127.0.0.1:18999"})
+        try:
+            system.createActor(Counter, globalName="one")
+        finally:
+            system.shutdown()
+    """
+    output = machine.run(machine.write(program), code=1, ODEON_AGENT=cluster.socket, ODEON_THESPIAN_NAMES="convention")
+    assert "found at localhost:18999. Start the actor system that `Convention Address.IPv4` refers to" in output
 
 
 def test_an_actor_that_is_killed_in_a_move_is_reported_as_lost(own, start, tmp_path, monkeypatch):
-    monkeypatch.setattr("odeon.thespian._holder.HOLDER_STOP_TIMEOUT", 0.5)
+    monkeypatch.setattr("odeon.thespian._holder.MOVE_TIMEOUT", 0.5)
     system, _ = (start(host, cluster=own) for host in HOSTS[:2])
     _, actor = named_on(system, "h2")
     system.tell(actor, Call(block_until, tmp_path / "never"))
     until(lambda: own.odeon("inspect", target_of(actor.addressDetails))["running"])
     move = own.run("move", name := target_of(actor.addressDetails), "h1")
     assert move.returncode == 0 and f"{name} did not exit in time" in move.stderr
-    until(lambda: any(f"{name} did not exit in time" in one["cause"] for one in own.odeon("status")["problems"]))
+    await_loss(own, f"{name} did not exit in time")
+    until(lambda: "killing the process" in own.run("logs", "--actor", name).stdout)
     assert call(system, actor, variable, "HOST") == "h1"
 
 

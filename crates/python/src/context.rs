@@ -50,6 +50,10 @@ impl Context {
         Ok(self.actor.get()?.epoch())
     }
 
+    fn is_moving(&self) -> PyResult<bool> {
+        Ok(self.actor.get()?.is_moving())
+    }
+
     fn parent(&self) -> PyResult<Option<Ref>> {
         Ok(self.actor.get()?.parent().map(|parent| Ref::new(&self.connection, parent)))
     }

@@ -61,7 +61,7 @@ class Admin:
         self._placement = Placement(link, self._pool, self._sources, self._discovery, self._monitor, self._roles)
         shares_names = settings.shares_names and settings.port is not None
         self._names = Names(link, self._placement, self._discovery) if shares_names else None
-        self._backlogs = Backlogs(link, self._discovery)
+        self._backlogs = Backlogs(link, self._discovery, self._monitor)
         services = Services(link, self._placement, self._convention, self._names_monitor, self._backlogs)
         self._holders = Holders(services, self._discovery, settings, shared)
         self._shutdown = Shutdown(services, self._pool, self._roles, self._discovery, self._holders)
@@ -150,6 +150,8 @@ class Admin:
                 self._pool.connected(number, address, pid)
             case protocol.Figures(actor):
                 (self._names_monitor if actor in self._names_monitor else self._monitor).take(message)
+            case protocol.ExitFailed(create, why):
+                (self._names_monitor if create.alias else self._monitor).report_unsaved(create, why)
             case protocol.Skipped(letter):
                 self._backlogs.keep(letter)
             case protocol.SetRole():
@@ -190,6 +192,8 @@ class Admin:
                 return found.admin
             case protocol.FindName(name):
                 return self._placement.names.get(name)
+            case protocol.Barrier():
+                pass
             case protocol.Backlog():
                 self._backlogs.note(request)
             case protocol.TakeBacklog(name):

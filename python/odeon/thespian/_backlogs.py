@@ -5,13 +5,14 @@ import contextlib
 from collections import deque
 
 from .._errors import Deadline, Error
-from ._addresses import target_of
+from ._addresses import recipe_of, target_of
 from ._async_link import AsyncLink
 from ._convention import Phase
 from ._discovery import Discovery
 from ._limits import BACKLOG_KEPT, FLUSH_TIMEOUT
 from ._link import log
-from ._protocol import Backlog, Failure, Pickled, TakeBacklog, control
+from ._monitor import Monitor
+from ._protocol import Backlog, Barrier, Failure, Pickled, TakeBacklog, control
 
 _OFFER_SECONDS = 1.0
 _CHECK_SECONDS = 0.005
@@ -19,8 +20,10 @@ _PART_BYTES = 1 << 20
 
 
 class Backlogs:
-    def __init__(self, link: AsyncLink, discovery: Discovery) -> None:
+    def __init__(self, link: AsyncLink, discovery: Discovery, monitor: Monitor) -> None:
         self._link, self._discovery, self._admin = link, discovery, discovery.convention.own.admin
+        self._monitor = monitor
+        self._has_dropped = False
         self._kept: dict[str, deque[Pickled]] = {}
         self._offers: dict[str, Backlog] = {}
 
@@ -82,13 +85,18 @@ class Backlogs:
             await asyncio.sleep(_CHECK_SECONDS)
         for name, letters in list(self._kept.items()):
             self._drop(name, letters)
+        if self._has_dropped:
+            # Dead letters pass through the admin's inbox, and have to reach their handler before it is asked to exit.
+            with contextlib.suppress(Failure, Error, TimeoutError):
+                await asyncio.wait_for(self._link.call(self._admin, Barrier()), FLUSH_TIMEOUT)
 
     def _drop(self, name: str, letters: deque[Pickled]) -> None:
         if self._kept.get(name) is letters:
             del self._kept[name]
         if letters:
-            log.error(
-                "%d skipped messages for %s are dead letters, because it has no next instance", len(letters), name
-            )
+            self._has_dropped = True
+            text = f"{len(letters)} skipped messages for {name} are dead letters, because it has no next instance"
+            log.error("%s", text, extra={"actor": name})
+            self._monitor.report_unsaved(recipe_of(letters[0].receiver), text)
         while letters:
             self._link.report_dead(self._admin, letters.popleft())

@@ -18,6 +18,11 @@ from ._locations import Location, is_this_machine
 from ._protocol import Pickled, control
 
 _TOPIC = "odeon.thespian/systems"
+_SETUP_ADVICE = (
+    "The leader has to run on Odeon too, and `odeon hosts` has to list the agents of both machines. A system that was "
+    "started before its host's agent has a private agent, and has to be restarted"
+)
+_REMOVAL_ADVICE = "If it will not return, change `Convention Address.IPv4` before you restart the whole convention"
 
 
 class Discovery:
@@ -126,15 +131,12 @@ class Discovery:
 
     async def _repeat(self) -> None:
         """Repairs missed announcements, and shows the others that this host is reachable."""
-        lacked_leader = False
+        lacked_leader, advice = False, _SETUP_ADVICE
         while True:
             await asyncio.sleep(ANNOUNCE_INTERVAL)
             self.announce()
             if self.convention.lacks_leader and not lacked_leader:
-                log.warning(
-                    "no convention leader is running at %s. This system joins it when it appears. The leader has to "
-                    "run on Odeon too, and `odeon hosts` has to list the agents of both machines. A system that "
-                    "was started before its host's agent has a private agent, and has to be restarted",
-                    " or ".join(map(str, self.convention.own.leaders)),
-                )
-            lacked_leader = self.convention.lacks_leader
+                text = "no convention leader is running at %s. This system joins it when it appears. %s"
+                log.warning(text, " or ".join(map(str, self.convention.own.leaders)), advice)
+            if not (lacked_leader := self.convention.lacks_leader):
+                advice = _REMOVAL_ADVICE

@@ -23,7 +23,7 @@ from ._addresses import recipe_of
 from ._async_link import AsyncLink
 from ._backlogs import Backlogs
 from ._convention import Convention, Phase
-from ._limits import HOLDER_LETTERS, HOLDER_STOP_TIMEOUT, HURRY_AFTER
+from ._limits import HOLDER_LETTERS, HURRY_AFTER, MOVE_TIMEOUT
 from ._link import log
 from ._monitor import Monitor
 from ._placement import Placed, Placement
@@ -57,6 +57,7 @@ class Relay:
         self._backlog = deque[Pickled]()
         """The messages that the previous instance has skipped. They come before `letters`."""
         self._dead_letters = 0
+        self._exit_timeout: float | None = None
         self._actor_exit, self._holder_exit = asyncio.Event(), asyncio.Event()
         self._may_run = asyncio.Event()
         self._may_run.set()
@@ -75,11 +76,11 @@ class Relay:
 
     def suspend(self) -> None:
         """Lets the actor exit, but keeps its name. Further messages wait until `resume` starts a new instance."""
+        if self._actor:
+            self._link.loop.call_later(HURRY_AFTER, self._services.placement.hurry, self._actor[0])
         if self._may_run.is_set() and not self._is_stopping:
             self._may_run.clear()
             self.has_saved.clear()
-            if self._actor:
-                self._link.loop.call_later(HURRY_AFTER, self._services.placement.hurry, self._actor[0])
             if self.letters.empty():
                 self.letters.put_nowait(_WAKE)
 
@@ -93,7 +94,7 @@ class Relay:
         if self._actor and (worker := self._actor[1].worker) and not self._actor[1].exit.done():
             text = "killing the process of %s, because the actor has not exited and no longer holds its name"
             worker.kill()
-            log.error(text, self.name)
+            log.error(text, self.name, extra={"actor": self.name})
             self._services.monitor.report_unsaved(self._actor[1].create, f"{self.name} {cause}")
         self._holder_exit.set()
         self.resume()
@@ -101,11 +102,13 @@ class Relay:
             self._link.spawn(self.letters.put(None))
 
     async def stop(self) -> None:
-        hurry = self._link.loop.call_later(HURRY_AFTER, self.hurry)
+        """Only a move has deadlines, because after a stop there is no next instance for skipped messages."""
+        if self._holder._raw.is_moving():
+            self._exit_timeout = MOVE_TIMEOUT
+            self._link.loop.call_later(HURRY_AFTER, self.hurry)
         self.resume()
         await self.letters.put(None)
         await self._actor_exit.wait()
-        hurry.cancel()
 
     async def _run(self) -> None:
         await self._take_backlog()
@@ -116,7 +119,7 @@ class Relay:
                 log.error("%s cannot take a message: %s", self.name, error)
                 self._report_dead(letter)
         self._is_stopping = True
-        await self._ask_to_exit(HOLDER_STOP_TIMEOUT)
+        await self._ask_to_exit(self._exit_timeout)
         await self._services.backlogs.offer(self.name)
         self._actor_exit.set()
         self.has_saved.set()
@@ -174,7 +177,7 @@ class Relay:
             if letter.body == _EXIT_REQUEST:
                 return self._end()
             await self._start(replace(recipe_of(letter.receiver), alias=letter.receiver))
-            log.warning("%s starts as a new instance in this system", self.name)
+            log.warning("%s starts as a new instance in this system", self.name, extra={"actor": self.name})
         if not await self._send(letter):
             self._report_dead(letter)
 
@@ -187,6 +190,7 @@ class Relay:
         placed = self._services.placement.actors[created.address]
         self._actor = created.address, placed
         self._services.monitor.add(created.address, create, placed.worker.pid if placed.worker else 0, self._epoch)
+        placed.exit.add_done_callback(lambda _: self._report_crash(placed))
         placed.exit.add_done_callback(self._end)
         if self.is_killed:
             self.kill()
@@ -199,6 +203,10 @@ class Relay:
                 with contextlib.suppress(Failure):
                     return await self._services.placement.create(replace(create, origin=system.admin))
         return await self._services.placement.create(create)
+
+    def _report_crash(self, placed: Placed) -> None:
+        if placed.worker and placed.worker.exit and not self.is_killed:
+            self._services.monitor.report_unsaved(placed.create, f"{self.name} has crashed: {placed.worker.exit}")
 
     def _end(self, _: object = None) -> None:
         self._is_over = True

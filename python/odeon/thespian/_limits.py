@@ -41,8 +41,8 @@ DRAIN_TIMEOUT = 8.0
 """How long the actors have to finish their work in a planned stop, before they are asked to exit."""
 HURRY_AFTER = 4.0
 """In a planned stop, an actor that has not reached its `ActorExitRequest` by then skips its other messages."""
-HOLDER_STOP_TIMEOUT = 45.0
-"""An actor that an operator has stopped or moved is killed after this time, because it blocks its name."""
+MOVE_TIMEOUT = 45.0
+"""An actor that has not exited for its move is killed after this time, because it blocks its name."""
 BACKLOG_KEPT = 120.0
 """The messages that a named actor has skipped become dead letters if no next instance has taken them by then."""
 NAME_TIMEOUT = 10.0

@@ -84,7 +84,7 @@ class Monitor:
             return
         text = "\n".join(filter(None, (record.getMessage(), record.exc_text)))
         text = "\n".join(line[:REPORTED_TEXT] for line in text.splitlines()[:REPORTED_LOG_LINES])
-        actor = target_of(getattr(record, "actorAddress", ""))
+        actor = target_of(getattr(record, "actorAddress", "")) or getattr(record, "actor", "")
         shown = logging.makeLogRecord(vars(record) | {"msg": text, "args": (), "exc_text": None, "actor": actor})
         self._lines += _FORMATTER.format(shown).split("\n")
         if not self._is_report_due:

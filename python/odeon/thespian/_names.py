@@ -23,6 +23,10 @@ _ATTEMPT_SECONDS = 0.3
 _RETRY_SECONDS = 0.02
 _SLOW_SECONDS = 2.0
 _TRIALS_KEPT = 256
+_LEADER_ADVICE = (
+    "Start the actor system that `Convention Address.IPv4` refers to. If its host was removed, set that capability to "
+    "a remaining system on all hosts"
+)
 
 
 class Names:
@@ -50,7 +54,8 @@ class Names:
                     is_ending = self._discovery.convention.own.phase == Phase.ENDING
                     timeout = HURRY_AFTER / 2 if is_ending else NAME_TIMEOUT
                     if clock() - progressed > timeout and (is_ending or not await self._forget(create)):
-                        text = f"the global name {create.global_name!r} is unavailable: {error}. See `odeon status`"
+                        advice = "See `odeon status`" if self._discovery.convention.own.scope else _LEADER_ADVICE
+                        text = f"the global name {create.global_name!r} is unavailable: {error}. {advice}"
                         raise Failure(Reason.SYSTEM, text) from None
                     await asyncio.sleep(_RETRY_SECONDS)
                     if not isinstance(error, Deadline | Full):
@@ -72,7 +77,8 @@ class Names:
         """Returns when the name has a holder, and that holder has the request."""
         own = self._discovery.convention.own
         if not own.scope:
-            raise Failure(Reason.GONE, "no leader with ODEON_THESPIAN_NAMES=convention has been found")
+            where = " or ".join(map(str, own.leaders)) or "the convention's address"
+            raise Failure(Reason.GONE, f"no leader with ODEON_THESPIAN_NAMES=convention has been found at {where}")
         alias = alias_of(own.scope, create)
         request = control(alias, Request(reply_to, replace(create, alias=alias, origin=own.admin)))
         try:

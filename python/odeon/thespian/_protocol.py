@@ -137,6 +137,11 @@ class Invite:
 
 
 @dataclass(frozen=True)
+class Barrier:
+    """The reply shows that the admin has handled the sender's earlier notifications."""
+
+
+@dataclass(frozen=True)
 class FindAdmin:
     location: Location
 
@@ -182,6 +187,14 @@ class Skipped:
     """A message for the next instance of a named actor. See `Hurry`."""
 
     letter: Pickled
+
+
+@dataclass(frozen=True)
+class ExitFailed:
+    """An actor with a `globalName` has raised an exception at its `ActorExitRequest`, so it may not have saved."""
+
+    create: Create
+    why: str
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,9 @@ from thespian.system.timing import ExpirationTimer
 from thespian.system.utilis import checkActorCapabilities
 
 from ._actor_ref import ActorRef, Home
+from ._addresses import target_of
 from ._classes import construct
+from ._limits import REPORTED_TEXT
 from ._mailbox import Closed, Mailbox
 from ._meter import Meter
 from ._participant import UNPICKLING_ADVICE, FailedChild
@@ -25,6 +27,7 @@ from ._protocol import (
     ChildExited,
     Create,
     DeadLetter,
+    ExitFailed,
     Pickled,
     Skipped,
     Unhandled,
@@ -43,6 +46,7 @@ class Runner:
         self._received = self._skipped = 0
         self.is_hurried = False
         self._log = logging.getLogger(str(create.cls))
+        self._label = target_of(create.alias) if create.alias else str(self._ref.address)
         self._actor: Any = None
         self._watched: dict[int, Any] = {}
         """The files of the last `ThespianWatch`, by descriptor."""
@@ -57,7 +61,7 @@ class Runner:
             self._begin_exit(is_recursive=True)
         except BaseException:
             failure = "could not be constructed" if self._actor is None else "has crashed"
-            self._log.exception("%s at %s %s", self._create.cls, self._ref.address, failure)
+            self._log.exception("%s at %s %s", self._create.cls, self._label, failure)
             self._begin_exit(is_recursive=True)
         self._finish()
 
@@ -174,7 +178,7 @@ class Runner:
         try:
             result = self._handle(message, sender)
         except Exception:
-            self._log.warning("%s failed to handle a %s", self._ref.address, type(message).__name__, exc_info=True)
+            self._log.warning("%s failed to handle a %s", self._label, type(message).__name__, exc_info=True)
             result = _FAILED
         if isinstance(message, ActorExitRequest):
             self._begin_exit(message.isRecursive)
@@ -190,7 +194,11 @@ class Runner:
         try:
             return self._actor.receiveMessage(message, sender)
         except Exception as error:
-            self._meter.fail(handler, traceback.format_exception_only(error)[-1].strip())
+            self._meter.fail(handler, cause := traceback.format_exception_only(error)[-1].strip())
+            if isinstance(message, ActorExitRequest) and self._create.global_name:
+                name = self._label if self._create.alias else repr(self._create.global_name)
+                why = f"{name} failed to handle its ActorExitRequest: {cause}"
+                self._ref.tell_admin(ExitFailed(self._create, why[:REPORTED_TEXT]))
             raise
         finally:
             self._meter.end(handler)
@@ -199,7 +207,7 @@ class Runner:
         try:
             return self._handle(copy.deepcopy(message), sender)
         except Exception:
-            self._log.exception("%s failed again, so the %s is poison", self._ref.address, type(message).__name__)
+            self._log.exception("%s failed again, so the %s is poison", self._label, type(message).__name__)
             if not isinstance(message, PoisonMessage):
                 self._ref.actor_send(sender, PoisonMessage(message, traceback.format_exc()))
         return None

@@ -68,6 +68,10 @@ async fn inspect(client: &AgentClient, target: &str) -> Option<ActorDetail> {
 async fn report_stuck(client: &AgentClient, target: &str) -> CommandOutcome {
     let Some(actor) = inspect(client, target).await else { return Ok(()) };
     let Some(handler) = actor.running.as_ref().filter(|handler| handler.for_ms > 0) else { return Ok(()) };
+    // The report of a Thespian actor is up to a second old, so a short handler has probably returned.
+    if actor.pid.is_some() && handler.for_ms < 1000 {
+        return Ok(());
+    }
     let advice = match (actor.pid, &actor.name) {
         (Some(_), None) => format!("To end it now, run {}", command_to_end(&actor)),
         _ => "Add --kill to end it now".to_owned(),

@@ -154,6 +154,11 @@ impl ActorContext {
         self.0.epoch
     }
 
+    /// Returns whether the actor was ordered to hand its name over to a next instance.
+    pub fn is_moving(&self) -> bool {
+        self.head().departs()
+    }
+
     pub fn parent(&self) -> Option<Address> {
         untyped::parent(self.head())
     }

@@ -144,7 +144,8 @@ function senderTable({ senders, mailbox, pid }) {
     : empty('No messages are waiting', 'Send one with the form, or with `odeon tell NAME MESSAGE`.'));
 }
 
-function timerTable({ timers }) {
+function timerTable({ timers, pid }) {
+  if (pid) return empty('The wakeups are unknown', 'A Thespian actor lists them in its reply to a `Thespian_StatusReq`.');
   return table(timers, (timer) => timer.message, [
     ['Message', (timer) => code(timer.message)],
     ['Due in', (timer) => duration(timer.due_in_ms), 'number'],
