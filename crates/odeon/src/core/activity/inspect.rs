@@ -18,15 +18,16 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// How many messages of a mailbox are examined, because senders wait for its lock meanwhile.
 const MESSAGES_EXAMINED: usize = 8192;
 const SENDERS_SHOWN: usize = 20;
 const TIMERS_SHOWN: usize = 100;
-/// How long a probed actor gets to poll its handler again.
-const PROBE_WAIT: Duration = Duration::from_millis(20);
+/// How long an inspected actor gets to poll its handler again. The agent waits twice as long for the result.
+const PROBE_WAIT: Duration = Duration::from_millis(300);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// An actor's condition at one moment.
 #[derive(Clone, Copy)]
@@ -77,16 +78,22 @@ pub(crate) fn unfinished_messages(head: &Head) -> usize {
     mailbox as usize + usize::from(running.is_some() && !is_on_thread)
 }
 
-/// Returns the ask that each of these actors awaits. It blocks the thread for a moment.
+/// Returns the ask that each of these actors awaits. It blocks the thread until they have all run, but at most for `patience`.
 ///
 /// Each actor is woken without a cause. An ask that is then polled without having its reply describes itself.
 #[expect(clippy::disallowed_methods, reason = "it runs on a thread for blocking calls")]
-pub(super) fn awaited(system: &SystemInner, cells: &[Arc<dyn AnyCell>]) -> Vec<Option<String>> {
+pub(super) fn awaited(system: &SystemInner, cells: &[Arc<dyn AnyCell>], patience: Duration) -> Vec<Option<String>> {
     let (log, serials) = (&system.activity, cells.iter().map(|cell| cell.head().serial));
     log.probes.lock().extend(serials.clone().map(|serial| (serial, None)));
     log.probing.fetch_add(1, Ordering::SeqCst);
     cells.iter().for_each(scheduler::wake_any);
-    thread::sleep(if cells.is_empty() { Duration::ZERO } else { PROBE_WAIT });
+    let has_turn = |cell: &Arc<dyn AnyCell>| {
+        matches!(cell.head().inbox.lock().state, CellState::Queued | CellState::Running | CellState::Notified)
+    };
+    let began = Instant::now();
+    while cells.iter().any(has_turn) && began.elapsed() < patience {
+        thread::sleep(PROBE_POLL_INTERVAL);
+    }
     let is_last = log.probing.fetch_sub(1, Ordering::SeqCst) == 1;
     let mut probes = log.probes.lock();
     let answers = serials.map(|serial| probes.get(&serial).cloned().flatten()).collect();
@@ -103,7 +110,11 @@ pub(crate) fn detail(cell: &Arc<dyn AnyCell>, busy_for: Duration) -> ActorDetail
     let running = now.running.map(|message| RunningHandler {
         message: message.to_owned(),
         for_ms: busy_for.as_millis() as u64,
-        waiting_for: if now.is_on_thread { None } else { awaited(&head.system, std::slice::from_ref(cell)).remove(0) },
+        waiting_for: if now.is_on_thread {
+            None
+        } else {
+            awaited(&head.system, std::slice::from_ref(cell), PROBE_WAIT).remove(0)
+        },
         blocks_thread: now.is_on_thread && !busy_for.is_zero(),
     });
     let ActorRow { address, name, type_name, epoch, handled, .. } = row(head, now.mailbox);

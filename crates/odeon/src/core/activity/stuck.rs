@@ -15,6 +15,8 @@ use std::{
 
 /// The longest-running ones are reported.
 const STUCK_REPORTED: usize = 20;
+/// An actor that does not run within this time is probed again in the next scan.
+const PROBE_WAIT: Duration = Duration::from_millis(20);
 
 /// The actors that were in a handler or hook during the last scan.
 #[derive(Clone, Default)]
@@ -25,7 +27,15 @@ struct Busy {
     /// The handler, and the number of messages before it. If either changes, the actor has made progress.
     work: (Option<&'static str>, u64),
     since: Instant,
-    was_logged: bool,
+    logged: Logged,
+}
+
+/// How much the log has about a stuck handler.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Logged {
+    Nothing,
+    Handler,
+    HandlerAndAsk,
 }
 
 impl BusyActors {
@@ -40,7 +50,9 @@ impl BusyActors {
         busy.map_or(Duration::ZERO, |busy| now - busy.since)
     }
 
-    /// Scans all actors, and returns the stuck ones. Each is logged once. It blocks the thread for a moment.
+    /// Scans all actors, and returns the stuck ones. It blocks the thread for a moment.
+    ///
+    /// Each is logged once, and again if only a later scan finds the ask that it awaits.
     pub(crate) fn scan(&mut self, system: &SystemInner, now: Instant) -> Vec<StuckHandler> {
         let (before, mut stuck) = (std::mem::take(&mut self.0), Vec::new());
         for cell in system.registry.all() {
@@ -51,7 +63,7 @@ impl BusyActors {
             }
             let work = (seen.running, head.handled.load(Ordering::Relaxed));
             let same = before.get(&head.serial).filter(|busy| busy.work == work).copied();
-            let busy = same.unwrap_or(Busy { work, since: now, was_logged: false });
+            let busy = same.unwrap_or(Busy { work, since: now, logged: Logged::Nothing });
             self.0.insert(head.serial, busy);
             if now - busy.since >= HANDLER_STUCK {
                 stuck.push((busy.since, seen, cell));
@@ -60,7 +72,7 @@ impl BusyActors {
         stuck.sort_by_key(|(since, _, cell)| (*since, cell.head().serial));
         stuck.truncate(STUCK_REPORTED);
         let cells: Vec<_> = stuck.iter().map(|(.., cell)| cell.clone()).collect();
-        let answers = inspect::awaited(system, &cells);
+        let answers = inspect::awaited(system, &cells, PROBE_WAIT);
         let describe = |((since, seen, cell), waiting_for): ((Instant, Snapshot, Arc<dyn AnyCell>), _)| {
             let running = RunningHandler {
                 message: seen.running.unwrap_or_default().to_owned(),
@@ -70,7 +82,9 @@ impl BusyActors {
             };
             let (actor, type_name) = (cell.head().target(), cell.head().kind.name.to_owned());
             let stuck = StuckHandler { actor, type_name, mailbox: seen.mailbox, running, ..StuckHandler::default() };
-            if self.0.get_mut(&cell.head().serial).is_some_and(|busy| !std::mem::replace(&mut busy.was_logged, true)) {
+            let known = if stuck.running.waiting_for.is_some() { Logged::HandlerAndAsk } else { Logged::Handler };
+            if let Some(busy) = self.0.get_mut(&cell.head().serial).filter(|busy| busy.logged < known) {
+                busy.logged = known;
                 tracing::warn!(actor = %stuck.actor, "a handler has not finished: {}. See `odeon inspect`", stuck.running);
             }
             stuck

@@ -1,7 +1,7 @@
 //! Tests the figures and the inspections with real actors.
 
 use super::{inspect, stuck::BusyActors};
-use crate::{core::ActorType, json, prelude::*, testing::TestSystem};
+use crate::{core::ActorType, dynamic::HostedRunner, json, prelude::*, testing::TestSystem};
 use odeon_protocol::{
     activity::HandlerActivity,
     api::ListQuery,
@@ -10,6 +10,7 @@ use odeon_protocol::{
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -148,6 +149,27 @@ async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
     until(|| (inner.registry.len() == 1).then_some(())).await;
     assert!(busy.scan(inner, began + 2 * HANDLER_STUCK).is_empty() && busy.is_empty());
     assert!(inner.activity.unfinished.lock().is_empty() && inner.activity.probes.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_probe_waits_for_a_runner_that_is_late() {
+    let system = System::local_on(Some(Waker::noop().clone()));
+    let (inner, runner) = (system.inner.clone(), HostedRunner::new(&system.inner.scheduler).unwrap());
+    system.named::<Clerk>("front").tell(AskToHang(system.named("back"))).await.unwrap();
+    let cells = until(|| {
+        runner.run();
+        let cells = inner.registry.all();
+        cells.iter().any(|cell| inspect::snapshot(cell.head()).running == Some("odeon.Hang")).then_some(cells)
+    })
+    .await;
+    let probe = std::thread::spawn(move || inspect::awaited(&inner, &cells, Duration::from_secs(20)));
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    until(|| {
+        runner.run();
+        probe.is_finished().then_some(())
+    })
+    .await;
+    assert_eq!(Vec::from_iter(probe.join().unwrap().into_iter().flatten()), ["odeon.Hang to test.clerk/back"]);
 }
 
 #[tokio::test]
