@@ -6,6 +6,7 @@ Declare messages with `Message` and actors with `Actor`. Run them with `run`, an
 
 from ._actor import Actor, Restart, Troupe, reads, upgrades
 from ._asgi import asgi
+from ._attempts import Task
 from ._client import connect, connect_remote
 from ._context import Context, Deferred, Forwarded, ReplyTo, Timer
 from ._durations import Duration
@@ -24,6 +25,7 @@ from ._errors import (
     NoSuchActor,
     NoSuchType,
     NotFound,
+    Permanent,
     Protocol,
     StartFailed,
     TooBig,
@@ -32,7 +34,16 @@ from ._errors import (
     Unsupported,
     WorkerLost,
 )
-from ._events import BecameReachable, BecameUnreachable, ChildExited, ExitCause, Missed, Returned, Terminated
+from ._events import (
+    BecameReachable,
+    BecameUnreachable,
+    ChildExited,
+    ExitCause,
+    Missed,
+    Returned,
+    TaskFailed,
+    Terminated,
+)
 from ._hints import Json, Was, f32, i8, i16, i32, i128, u8, u16, u32, u64, u128
 from ._hosting import local
 from ._json import from_json, to_json
@@ -41,6 +52,7 @@ from ._loop import block
 from ._message import Message
 from ._reference import Ref
 from ._system import System
+from ._task_functions import task
 from ._tasks import detach
 from ._worker import run
 
@@ -73,6 +85,7 @@ __all__ = [
     "NoSuchActor",
     "NoSuchType",
     "NotFound",
+    "Permanent",
     "Protocol",
     "Receiver",
     "Ref",
@@ -81,6 +94,8 @@ __all__ = [
     "Returned",
     "StartFailed",
     "System",
+    "Task",
+    "TaskFailed",
     "Terminated",
     "Timer",
     "TooBig",
@@ -105,6 +120,7 @@ __all__ = [
     "local",
     "reads",
     "run",
+    "task",
     "to_json",
     "u8",
     "u16",

@@ -4,12 +4,16 @@ import asyncio
 import contextlib
 import importlib
 import socket
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from contextvars import ContextVar
 from typing import Any
 
-# A retired worker waits 5 seconds for its service.
+# A retired worker waits 5 seconds for its service, after the grace period of the deployment.
 _HANDOVER_SECONDS = 1
 _REQUEST_GRACE_SECONDS = 3
+
+GRACE_LEFT = ContextVar[Callable[[], float]]("grace_left", default=lambda: 0)
+"""Returns the seconds that are left of that period."""
 
 
 def preload() -> None:
@@ -42,6 +46,8 @@ async def asgi(app: Any, listener: socket.socket, until: Awaitable[None], **conf
                 await asyncio.sleep(0.05)
                 if not self.server_state.connections:
                     break
+            if "timeout_graceful_shutdown" not in config:
+                self.config.timeout_graceful_shutdown = max(_REQUEST_GRACE_SECONDS, round(GRACE_LEFT.get()()))
             await super().shutdown(sockets)
 
     defaults = {"log_config": None, "log_level": "warning", "timeout_graceful_shutdown": _REQUEST_GRACE_SECONDS}

@@ -9,6 +9,7 @@ from typing import Any, Generic, NewType, TypeVar
 from . import _native, _tasks
 from ._description import since_epoch
 from ._durations import Duration, period, seconds
+from ._errors import ActorStopped, Error
 from ._live import Topic
 from ._loop import wait
 from ._message import TYPES, Message
@@ -113,6 +114,26 @@ class Context(Access):
         task.add_done_callback(self._log_failure)
         return task
 
+    def pipe(self, coroutine: Coroutine[Any, Any, Message[Any]]) -> None:
+        """Runs a coroutine like `spawn`, and sends the message that it returns to this actor."""
+        task, pipe = self.spawn(coroutine), self._raw.pipe()
+
+        def finished(_: object) -> None:
+            try:
+                if not task.cancelled() and task.exception() is None:
+                    pipe.send(TYPES[type(task.result())], task.result())
+            except ActorStopped:
+                pass
+            except (Error, TypeError, ValueError) as error:
+                actor = self._raw.label()
+                logging.getLogger("odeon").error(
+                    "%s: a pipe's output was not sent: %s", actor, error, extra={"actor": actor}
+                )
+            finally:
+                pipe.close()
+
+        task.add_done_callback(finished)
+
     def _log_failure(self, task: asyncio.Task[Any]) -> None:
         if not task.cancelled() and (error := task.exception()):
             actor = self._raw.label()
@@ -126,6 +147,10 @@ class Context(Access):
     def defer(self) -> tuple[ReplyTo[Any], Deferred]:
         """Lets the actor reply later. Keep the `ReplyTo`, and return the `Deferred` from the handler."""
         return ReplyTo(self._raw.defer()), Deferred()
+
+    def reply_later(self, message: Message[T]) -> tuple[ReplyTo[T], Deferred]:
+        """Does the same as `defer`. Pass the current message, so that a type checker knows the type of its reply."""
+        return self.defer()
 
     def watch(self, actor: Ref[Any]) -> None:
         """Sends `Terminated` to this actor when the other one exits."""
@@ -159,6 +184,10 @@ class Context(Access):
         """Sets a reminder that repeats. The periods that are missed during an outage fire once."""
         self._raw.remind(key, self._system.now() + period(interval), period(interval), TYPES[type(message)], message)
 
+    def remind_cron(self, key: str, expression: str, zone: str, message: Message[Any]) -> None:
+        """Sets a reminder such as `"0 9 * * MON-FRI"` in `"Europe/Berlin"`. Raises `ValueError` for an invalid one."""
+        self._raw.remind_cron(key, expression, zone, TYPES[type(message)], message)
+
     def cancel_reminder(self, key: str) -> None:
         """Cancels the reminder with this key, if there is one."""
         self._raw.cancel_reminder(key)
@@ -166,6 +195,14 @@ class Context(Access):
     def deliver(self, to: Ref[Any], message: Message[Any]) -> None:
         """Saves a message with this handler's changes. It takes effect exactly once in a durable receiver."""
         self._raw.deliver(to._raw, TYPES[type(message)], message)
+
+    def run_task(self, key: str, message: Message[Any]) -> None:
+        """Runs the `@odeon.task` for this message at least once, after the commit, unless the key has a task."""
+        self._raw.run_task(key, TYPES[type(message)], message)
+
+    def cancel_task(self, key: str) -> None:
+        """Cancels the task with this key, if there is one. The actor gets no message about it."""
+        self._raw.cancel_task(key)
 
     def delete(self) -> None:
         """Deletes this actor with its state after the current handler."""

@@ -12,8 +12,9 @@ from ._checks import checked
 from ._description import Description
 from ._hints import hint_of
 from ._message import TYPES, Message, is_message
-from ._methods import Method, methods, parameters
+from ._methods import Method, is_async, methods, parameters
 from ._state import State, defaults
+from ._task_functions import tasks_of
 
 if TYPE_CHECKING:
     from ._instance import Instance
@@ -38,9 +39,10 @@ class Definition:
     def __init__(self, cls: type[Actor]) -> None:
         self.cls, self.options, self.defaults = cls, options_of(cls), defaults(cls)
         found = methods(cls)
-        self.async_methods = {method for method in found.values() if _is_async(method)}
+        self.async_methods = {method for method in found.values() if is_async(method)}
         self.hooks = {name: _checked_hook(found[name], count) for name, count in _HOOKS.items() if name in found}
         self.handlers = self._find_handlers(found)
+        self.tasks = tasks_of(cls, self.options.durable)
         self._arguments = _constructor_parameters(cls, found.get("__init__"))
         self.args = self._arguments_codec()
         self.state = State(cls, self.options.state) if self.options.durable else None
@@ -69,9 +71,9 @@ class Definition:
         return handlers
 
     def _checked(self, handler: Handler, state: State) -> Handler:
-        is_async = handler.function in self.async_methods
-        function = checked(handler.function, state, is_async, self.options.transactional)
-        if is_async:
+        awaits = handler.function in self.async_methods
+        function = checked(handler.function, state, awaits, self.options.transactional)
+        if awaits:
             self.async_methods.add(function)
         return dataclasses.replace(handler, function=function)
 
@@ -105,10 +107,6 @@ class Definition:
         return Instance(self, system, context)
 
 
-def _is_async(method: Method) -> bool:
-    return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(inspect.unwrap(method))
-
-
 def _checked_hook(hook: Method, count: int) -> Method:
     if len(parameters(hook)) != count:
         raise TypeError(f"{hook.__qualname__} is a hook, which takes {'one' if count else 'no'} parameter after `self`")
@@ -137,7 +135,7 @@ def _messages_of(method: Method) -> list[type[Message[Any]]]:
 def _constructor_parameters(cls: type, constructor: Method | None) -> list[inspect.Parameter]:
     if constructor is None:
         return []
-    if _is_async(constructor):
+    if is_async(constructor):
         raise TypeError(f"{cls.__name__}.__init__ cannot be async. Await in `async def started(self)` instead")
     found = parameters(constructor)
     if dataclasses.is_dataclass(cls):

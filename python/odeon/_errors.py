@@ -94,6 +94,10 @@ class Protocol(Error):
     """Another process sent something unexpected."""
 
 
+class Permanent(Error):
+    """Raise it in a task that another attempt cannot help. The attempt counts as having had no effect."""
+
+
 _BY_KIND = {cls.__name__.lower(): cls for cls in Error.__subclasses__()}
 
 

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 from . import _native
 from ._description import SIMPLE, Description, converted
-from ._hints import u64
+from ._hints import u32, u64
 from ._message import TYPES, Message
 from ._reference import Ref
 
@@ -90,3 +90,13 @@ class Missed(Message[None], internal=True):
 
     topic: str
     count: u64
+
+
+class TaskFailed(Message[None], internal=True):
+    """A task has used its attempts, has raised `odeon.Permanent`, or was cancelled by an operator."""
+
+    key: str
+    id: str
+    error: str
+    attempts: u32
+    may_have_run: bool

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 
 from . import _native, _tasks
 from ._actor import Actor
+from ._attempts import RUNNERS, AttemptRunner
 from ._definition import definition_of
 from ._loop import wakeups_of
 from ._system import System
@@ -26,12 +27,14 @@ class Hosting:
     def running(self, system: System) -> Iterator[None]:
         _tasks.install(self._loop)
         self._wakeups.runners[self.token] = run = _native.Runner(system._system, system).run
+        RUNNERS[system] = AttemptRunner(system)
         # Actors may have become ready before the runner existed.
         self._loop.call_soon(run)
         try:
             yield
         finally:
             del self._wakeups.runners[self.token]
+            RUNNERS.pop(system).stop()
 
 
 def native_types(actors: Iterable[type[Actor]]) -> list[_native.ActorType]:

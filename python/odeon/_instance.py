@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from . import _native, _tasks, _undo
+from ._attempts import RUNNERS
 from ._context import Context
 from ._definition import Definition
 from ._errors import NotFound
@@ -53,6 +54,8 @@ class Instance:
         self.actor = definition.cls.__new__(definition.cls)
         self.actor.ctx = Context(system, context)
         self._thread = _OwnThread(context.label()) if definition.options.blocking else None
+        if definition.tasks:
+            RUNNERS[system].start()
 
     def handle(self, handler: Method, message: object, completion: _native.Completion) -> None:
         self._begin(handler, (message,), completion)

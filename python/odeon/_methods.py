@@ -15,6 +15,10 @@ def methods(cls: type) -> dict[str, Method]:
     return {name: member for name, member in members.items() if inspect.isfunction(member)}
 
 
+def is_async(method: Method) -> bool:
+    return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(inspect.unwrap(method))
+
+
 def parameters(method: Method) -> list[inspect.Parameter]:
     """Returns the parameters after `self`."""
     return list(inspect.signature(method).parameters.values())[1:]

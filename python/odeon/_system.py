@@ -111,6 +111,10 @@ class Access:
 class System(Access):
     """A program's access to actors. It comes from `odeon.run`, `odeon.local` or `odeon.connect`."""
 
+    async def wake(self, actor: Ref[Any]) -> None:
+        """Starts a named actor without a message, and waits until it has started."""
+        await wait(self._system.wake(actor._raw))
+
     async def delete(self, actor: Ref[Any]) -> bool:
         """Deletes a named actor with its state and its reminders. Returns whether it existed."""
         return await wait(self._system.delete(actor._raw))

@@ -8,16 +8,16 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from . import _asgi, _native
-from ._actor import Actor
+from ._actor import Actor, options_of
 from ._errors import Error
 from ._hosting import Capabilities, Hosting, native_types
 from ._loop import wait
 from ._message import package_of
-from ._system import System
+from ._system import Key, System
 
 Serve = Callable[[System], Awaitable[None]]
 
@@ -33,6 +33,7 @@ class Program:
     listen: list[tuple[str, str]]
     capabilities: list[tuple[str, bool | float | str]]
     processes: int | None
+    start: list[str]
 
 
 def run(
@@ -41,17 +42,23 @@ def run(
     serve: Serve | None = None,
     processes: int | None = None,
     capabilities: Capabilities | None = None,
+    start: Iterable[tuple[type[Actor], Key]] = (),
 ) -> None:
     """Runs actors of these classes until the agent or a signal stops the program, or `serve` returns.
 
     The program is a worker if an agent has started it, and otherwise runs standalone in one process. An agent starts
     one process for each core, unless `processes` gives their number. `serve` runs in every process beside the actors,
-    and takes the sockets that `listen` declares with `system.listener(name)`.
+    and takes the sockets that `listen` declares with `system.listener(name)`. With `start=[(Report, "daily")]`, that
+    named actor starts with the worker and after each deployment.
     """
     if asyncio._get_running_loop() is not None:
         raise RuntimeError("`odeon.run` starts its own event loop. In async code, use `async with odeon.local()`")
     if processes is not None and processes < 1:
         raise ValueError(f"`processes` must be at least 1, not {processes}")
+    start = list(start)
+    if not all(isinstance(pair, tuple) and len(pair) == 2 and isinstance(pair[1], Key) for pair in start):
+        raise TypeError('`start` takes pairs of a class and a key, as in `start=[(Report, "daily")]`')
+    actors = (*actors, *(actor for actor, _ in start))
     types = native_types(actors)
     if listen:
         _asgi.preload()
@@ -62,6 +69,7 @@ def run(
         listen=list((listen or {}).items()),
         capabilities=list((capabilities or {}).items()),
         processes=processes,
+        start=[f"{options_of(actor).stored_name}/{key}" for actor, key in start],
     )
     is_under_agent = _native.Worker.is_under_agent()
     _configure_output(is_under_agent)
@@ -97,6 +105,7 @@ async def _run(program: Program, serve: Serve | None, is_under_agent: bool) -> E
 
 async def _serve(worker: _native.Worker, serve: Serve, system: System) -> BaseException | None:
     if await wait(worker.may_serve):
+        _asgi.GRACE_LEFT.set(system._system.grace_left)
         try:
             await serve(system)
         except (Exception, SystemExit) as error:

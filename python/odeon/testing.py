@@ -4,10 +4,12 @@ import contextlib
 import itertools
 import warnings
 from collections import deque
+from collections.abc import Callable
 from typing import Any, Generic, Self, TypeVar
 
 from . import _native
 from ._actor import Actor
+from ._attempts import RUNNERS
 from ._definition import definition_of
 from ._durations import Duration, seconds
 from ._hosting import Capabilities, Hosting, native_types
@@ -68,7 +70,10 @@ class TestSystem(System):
             warnings.warn(loss, StateWarning, stacklevel=3)
 
     async def settle(self) -> None:
-        """Waits until every mailbox is empty and no handler runs. Raises `RuntimeError` after 10 seconds."""
+        """Waits until every mailbox is empty and no handler, pipe or durable task runs.
+
+        A task that is in `task.sleep` does not count. Raises `RuntimeError` after 10 seconds.
+        """
         await self.advance(0)
 
     async def advance(self, duration: Duration) -> None:
@@ -84,6 +89,10 @@ class TestSystem(System):
     def fake(self, real: type[Actor], fake: type[Actor]) -> None:
         """Makes the global names of one class start actors of another."""
         self._system.fake(definition_of(real).native, definition_of(fake).native)
+
+    def fake_task(self, message: type[Message[Any]], fake: Callable[..., object]) -> None:
+        """Replaces every `@odeon.task` that takes this message. The task's options still apply."""
+        RUNNERS[self].fakes[message] = fake
 
     async def probe(self, message: type[M], named: tuple[type[Actor] | str, Key] | None = None) -> "Probe[M]":
         """Creates an actor that records messages. With `named=(Cart, "7")` it takes the place of that actor."""

@@ -13,7 +13,7 @@ from hosts import ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, runni
 
 @pytest.fixture
 def folder(tmp_path):
-    for page in ("README.md", "docs/python.md"):
+    for page in ("README.md", "docs/python.md", "docs/tasks.md"):
         for code in re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL):
             (tmp_path / re.match(r"# (\w+\.py)\n", code)[1]).write_text(code)
     return tmp_path

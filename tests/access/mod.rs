@@ -14,7 +14,7 @@ use std::{
 use tempfile::TempDir;
 
 /// The weakest token that opens each route: none, `read` or `full`.
-const ROUTES: [(&str, &str); 32] = [
+const ROUTES: [(&str, &str); 35] = [
     ("", "GET /"),
     ("", "GET /ui/"),
     ("", "GET /healthz"),
@@ -32,6 +32,7 @@ const ROUTES: [(&str, &str); 32] = [
     ("read", "GET /v1/types"),
     ("read", "GET /v1/types/{name}"),
     ("read", "GET /v1/reminders"),
+    ("read", "GET /v1/tasks"),
     ("read", "GET /v1/deliveries"),
     ("read", "GET /v1/events"),
     ("read", "GET /v1/deployments"),
@@ -45,6 +46,8 @@ const ROUTES: [(&str, &str); 32] = [
     ("full", "POST /v1/tell/{target}/{message}"),
     ("full", "POST /v1/reminders/retry"),
     ("full", "POST /v1/reminders/cancel"),
+    ("full", "POST /v1/tasks/retry"),
+    ("full", "POST /v1/tasks/cancel"),
     ("full", "POST /v1/deliveries/retry"),
     ("full", "POST /v1/deliveries/return"),
 ];

@@ -137,6 +137,26 @@ fn an_operator_finds_a_stuck_delivery_in_the_overview_and_returns_it() {
 
 #[test]
 #[ignore = "needs chromium and chromium-driver"]
+fn an_operator_finds_a_failing_task_in_the_overview_and_gives_it_up() {
+    use crate::workflows::tasks::{Payments, start_orders};
+    let (address, payments) = (free_address("127.0.0.1"), Payments::start(0, 100));
+    let convention = start_orders(1, &payments, &["--http", &address]);
+    convention.agents[0].ask("probe.order/<b>", "Pay", "{}");
+    let dashboard = Dashboard { browser: Browser::start(), address };
+    let browser = &dashboard.browser;
+    dashboard.show("");
+    browser.wait_for_text("#health", "probe.order/<b>");
+    browser.click("#health a[href^='#/actors/']");
+    browser.wait_for_text("#tasks", "the payment service is unavailable");
+    browser.click("#tasks button:last-of-type");
+    browser.click("dialog .danger");
+    browser.wait_for_text("#outcome", "The task was cancelled.");
+    browser.wait_for_text("#tasks", "No unfinished tasks");
+    dashboard.assert_no_console_errors();
+}
+
+#[test]
+#[ignore = "needs chromium and chromium-driver"]
 fn the_overview_names_every_staged_incident() {
     for stage in [crate::progress::incidents::stage_stuck_work, crate::progress::incidents::stage_losses] {
         let browser = Browser::start();

@@ -5,6 +5,7 @@ mod incidents;
 mod scan;
 mod schemas;
 mod settings;
+mod slow_work;
 mod unsaved;
 mod workers;
 

@@ -32,6 +32,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("client", "inspect a"),
     ("client", "reminders"),
     ("client", "reminders cancel none/1 key"),
+    ("client", "tasks"),
+    ("client", "tasks cancel none/1 key"),
     ("client", "deliveries"),
     ("client", "deliveries return none/1 1-1"),
     ("client", "subscribe news --count 0"),

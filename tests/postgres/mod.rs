@@ -44,6 +44,13 @@ fn reminders_and_deliveries_survive_kills() {
 
 #[test]
 #[ignore = "needs Postgres"]
+fn tasks_survive_kills() {
+    let server = Postgres::new();
+    workflows::tasks::orders_pay_once(600, 2, &["--state", &server.url()]);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
 fn tombstones_are_purged_after_a_day() {
     let server = Postgres::new();
     let convention = workflows::start(1, &["--state", &server.url()]);

@@ -1,13 +1,15 @@
-//! Deliveries, reminders, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
+//! Deliveries, reminders, tasks, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
 #![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 pub(crate) mod clients;
 mod operations;
+mod payments;
 mod scale;
+pub(crate) mod tasks;
 pub(crate) mod transfers;
 
 use crate::{
-    harness::{Agent, Convention, executable, wait_for},
+    harness::{Agent, Convention, executable, kill, wait_for},
     store::text,
 };
 use serde_json::{Value, json};
@@ -23,6 +25,18 @@ pub(crate) fn start(hosts: u8, agent_args: &[&str]) -> Convention {
 #[track_caller]
 fn deploy(agent: &Agent, name: &str, version: &str) {
     agent.json(&["deploy", name, text(&executable("probe")), "--", "workflows", version]);
+}
+
+/// Kills a host's workers or its agent, depending on the round.
+fn crash(agent: &mut Agent, round: usize, agent_args: &[&str]) {
+    if round % 4 < 2 {
+        let workers = wait_for("a worker", || Some(agent.children()).filter(|workers| !workers.is_empty()));
+        workers.into_iter().for_each(kill);
+    } else {
+        agent.kill();
+        agent.again(agent_args);
+        agent.ready();
+    }
 }
 
 pub(crate) fn unix_millis() -> u64 {

@@ -2,6 +2,7 @@
 
 use super::{
     clients::{Asks, Repeat, Request, read_all},
+    tasks::{ORDER, Payments, orders_pay_once, pay, start_orders, until_no_task_is_left},
     transfers::{request, transfer, until_received},
     *,
 };
@@ -117,23 +118,29 @@ fn an_account_with_200_000_senders_has_a_small_state() {
     println!("after deliveries from {SENDERS} senders, the state has {size} bytes");
 }
 
-#[test]
-#[ignore = "a measurement: .ci/long workflows"]
-fn transfers_beside_a_plain_durable_counter() {
-    const ACTORS: usize = 1000;
-    const COUNT: usize = 100_000;
-    let (convention, mut deposits) = (start(3, &[]), 0);
+/// The size of one round of a measurement.
+const ACTORS: usize = 1000;
+const COUNT: usize = 100_000;
+
+fn counter_rate(convention: &Convention) -> f64 {
     let raise = |index| Request {
         name: format!("probe.careful/{}", transfer(index, ACTORS).0),
         message: "Raise",
         fields: json!({ "by": 1 }),
         repeat: Repeat::IfNotRun,
     };
-    read_all(&convention, "probe.careful", ACTORS, "Look");
+    read_all(convention, "probe.careful", ACTORS, "Look");
+    let began = Instant::now();
+    Asks::begin(convention, COUNT, raise).replies();
+    COUNT as f64 / began.elapsed().as_secs_f64()
+}
+
+#[test]
+#[ignore = "a measurement: .ci/long workflows"]
+fn transfers_beside_a_plain_durable_counter() {
+    let (convention, mut deposits) = (start(3, &[]), 0);
     for round in 1..=3 {
-        let began = Instant::now();
-        Asks::begin(&convention, COUNT, raise).replies();
-        let counter = COUNT as f64 / began.elapsed().as_secs_f64();
+        let counter = counter_rate(&convention);
         read_all(&convention, "probe.payer", ACTORS, "Totals");
         let began = Instant::now();
         Asks::begin(&convention, COUNT, |index| request(transfer(index, ACTORS), Repeat::IfNotRun)).replies();
@@ -142,4 +149,54 @@ fn transfers_beside_a_plain_durable_counter() {
         let transfers = COUNT as f64 / began.elapsed().as_secs_f64();
         println!("round {round}: counter {counter:.0}/s, transfers {transfers:.0}/s, ratio {:.2}", transfers / counter);
     }
+}
+
+#[test]
+#[ignore = "long: .ci/long workflows"]
+fn ten_thousand_orders_pay_once_with_tasks() {
+    orders_pay_once(10_000, 20, &[]);
+}
+
+#[test]
+#[ignore = "a measurement: .ci/long workflows"]
+fn tasks_beside_a_plain_durable_counter() {
+    let payments = Payments::start(0, 0);
+    let convention = start_orders(3, &payments, &[]);
+    for round in 1..=3 {
+        let counter = counter_rate(&convention);
+        read_all(&convention, ORDER, ACTORS, "Outcomes");
+        let began = Instant::now();
+        Asks::begin(&convention, COUNT, move |index| pay(transfer(index, ACTORS).0, round * COUNT + index)).replies();
+        until_no_task_is_left(&convention.agents[0]);
+        let tasks = COUNT as f64 / began.elapsed().as_secs_f64();
+        assert_eq!(payments.state().calls, (round * COUNT) as u64);
+        println!("round {round}: counter {counter:.0}/s, tasks {tasks:.0}/s, ratio {:.2}", tasks / counter);
+    }
+}
+
+#[test]
+#[ignore = "a measurement: .ci/long workflows"]
+fn status_requests_beside_ten_thousand_waiting_tasks() {
+    const ORDERS: usize = 10_000;
+    let payments = Payments::start(1_000_000, 0);
+    let convention = start_orders(3, &payments, &[]);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let admin = runtime.block_on(odeon::client::Admin::connect(&convention.agents[0].data.join("agent.sock"))).unwrap();
+    let latency = |index: usize| {
+        let (order, began) = (odeon::Address::named(format!("{ORDER}/{}", index % ORDERS), true), Instant::now());
+        runtime.block_on(admin.ask_json(&order, "Outcomes", "", Duration::from_secs(10))).unwrap();
+        began.elapsed()
+    };
+    let p99 = || {
+        read_all(&convention, ORDER, ORDERS, "Outcomes");
+        // The first pass fills the caches of names.
+        let mut latencies = Vec::from_iter((0..7 * ORDERS).map(latency)).split_off(ORDERS);
+        latencies.sort_unstable();
+        latencies[latencies.len() * 99 / 100]
+    };
+    let usual = p99();
+    Asks::begin(&convention, ORDERS, |index| pay(index, 0)).replies();
+    wait_for("all tasks to wait", || (payments.state().ids.len() == ORDERS).then_some(()));
+    println!("p99 of status requests: {usual:.0?} usually, and {:.0?} with {ORDERS} waiting tasks", p99());
+    assert_eq!(convention.agents[0].json(&["status"])["problems"], json!([]));
 }

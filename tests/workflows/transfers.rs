@@ -4,7 +4,7 @@ use super::{
     clients::{Asks, Repeat, Request, read_all},
     *,
 };
-use crate::harness::{kill, wait_within};
+use crate::harness::wait_within;
 use odeon_testkit::Random;
 use std::time::{Duration, Instant};
 
@@ -63,13 +63,8 @@ pub(crate) fn under_faults(Size { accounts, transfers, kills }: Size, agent_args
         let agent = &mut convention.agents[round % 3];
         if round == kills / 2 {
             deploy(agent, "flows", "v2");
-        } else if round % 4 < 2 {
-            let workers = wait_for("a worker", || Some(agent.children()).filter(|workers| !workers.is_empty()));
-            workers.into_iter().for_each(kill);
         } else {
-            agent.kill();
-            agent.again(agent_args);
-            agent.ready();
+            crash(agent, round, agent_args);
         }
         asks.replies();
     }

@@ -9,7 +9,8 @@ pub(crate) mod observe;
 mod state;
 
 pub(crate) use actors::{
-    AskArgs, DeleteArgs, DeliveriesArgs, DeliveryCommand, ReminderCommand, RemindersArgs, TellArgs,
+    AskArgs, DeleteArgs, DeliveriesArgs, DeliveryCommand, ReminderCommand, RemindersArgs, TaskCommand, TasksArgs,
+    TellArgs,
 };
 pub(crate) use agent::AgentArgs;
 use observe::{Level, ListArgs, RecentArgs};
@@ -241,6 +242,8 @@ pub(crate) enum Command {
     Delete(DeleteArgs),
     /// List the reminders of durable actors, the next one first.
     Reminders(RemindersArgs),
+    /// List the unfinished tasks of durable actors, the oldest first.
+    Tasks(TasksArgs),
     /// List the unfinished deliveries of durable actors, the oldest first.
     Deliveries(DeliveriesArgs),
     /// Move a host's actors to other hosts.

@@ -175,6 +175,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Delete(args) => commands::delete::run(client, args, json).await,
         Command::Deliveries(args) => commands::deliveries::run(client, args, json).await,
         Command::Reminders(args) => commands::reminders::run(client, args, json).await,
+        Command::Tasks(args) => commands::tasks::run(client, args, json).await,
         Command::Tell(args) => messages::tell(client, args, json).await,
         Command::Subscribe { topic, count } => commands::subscribe::run(client, &topic, count).await,
         Command::LogLevel { level } => membership::log_level(client, level, json).await,

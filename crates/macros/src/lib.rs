@@ -76,8 +76,13 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// # Handlers
 ///
 /// Every other function in the block has the form `fn(&mut self, Message[, ctx])` and handles that message type. A read-only handler
-/// can take `&self`. A handler may return the message's reply, `()`, `Forwarded`, `Deferred`, or a `Result` of any of these. Put helper
+/// can take `&self`. A handler may return the message's reply, `()`, `Reply`, `Forwarded`, `Deferred`, or a `Result` of any of these. Put helper
 /// functions in a separate, plain `impl` block.
+///
+/// # Tasks
+///
+/// In a durable actor, `#[task]` marks an `async fn(Message[, odeon::Task])` that `ctx.run_task` starts. Its options are
+/// `timeout = "30s"`, `attempts = 10` and `concurrency = 64`.
 ///
 /// # Generated code
 ///

@@ -36,6 +36,8 @@ pub(crate) enum HostQuery {
     WakeErrors,
     /// The actors that would lose changes by this stop.
     Stop(PlannedStop),
+    /// Gives a member's place in a troupe of the asked host to its successor. Answered by whether the troupe had that member.
+    ReplaceMember(MemberSwap),
 }
 
 /// One host's part of the status.
@@ -70,6 +72,17 @@ pub(crate) struct PlannedStop {
     /// Whether the actors stop right after the check, and cannot wait until they can be saved.
     #[serde(default)]
     pub(crate) is_final: bool,
+    /// The `--grace` of a rollout.
+    #[serde(default)]
+    pub(crate) grace_ms: Option<u32>,
+}
+
+/// A troupe member, and the successor that has started for it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberSwap {
+    pub(crate) troupe: Direct,
+    pub(crate) member: Direct,
+    pub(crate) successor: Direct,
 }
 
 /// The report of a host that has moved an actor away, or no longer has it.

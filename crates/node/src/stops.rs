@@ -56,7 +56,7 @@ impl PlannedStop {
             _ => return None,
         };
         let is_final = !matches!(scope, StopScope::Host(_)) && !matches!(command, Command::Move { .. });
-        Some(Self { scope, discards_unsaved, is_final })
+        Some(Self { scope, discards_unsaved, is_final, grace_ms: None })
     }
 
     /// Refuses if an actor would lose changes, unless the operator has accepted that. Returns the accepted losses.

@@ -10,6 +10,7 @@ use crate::{
     schema::Schema,
     state::Durable,
     supervision::{ChildExited, Options, Returned},
+    task::{TaskHandler, TaskKind},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt::Display, future::Future, future::ready, marker::PhantomData};
@@ -154,13 +155,39 @@ pub struct Forwarded(pub(crate) ());
 #[must_use = "return this value from the handler that defers its reply"]
 pub struct Deferred(pub(crate) ());
 
-/// A valid return type for a handler: the reply, [`Forwarded`], [`Deferred`], or a `Result` of one of these.
+/// The return type of a handler that replies later, or that decides each time how to reply.
+///
+/// Get one from [`Context::reply_later`] or [`Reply::now`], or convert a [`Forwarded`] with `into`.
+#[derive(Debug)]
+#[must_use = "return this value from the handler"]
+pub struct Reply<R>(pub(crate) Outcome<R>);
+
+impl<R> Reply<R> {
+    /// Replies when the handler returns.
+    pub const fn now(reply: R) -> Self {
+        Self(Outcome::Reply(reply))
+    }
+}
+
+impl<R> From<Forwarded> for Reply<R> {
+    fn from(_: Forwarded) -> Self {
+        Self(Outcome::Forwarded)
+    }
+}
+
+impl<R> IntoOutcome<R, marker::Elsewhere> for Reply<R> {
+    fn into_outcome(self) -> Outcome<R> {
+        self.0
+    }
+}
+
+/// A valid return type for a handler: the reply, [`Reply`], [`Forwarded`], [`Deferred`], or a `Result` of one of these.
 ///
 /// The `Marker` parameter only distinguishes the implementations, and the compiler always infers it.
 #[diagnostic::on_unimplemented(
     message = "a handler of a message with reply `{R}` cannot return `{Self}`",
     note = "declare the type of the reply on the message: `#[message(reply = Type)]`",
-    note = "or return `{R}`, `Forwarded`, `Deferred`, or a `Result` of one of them whose error is `Display`"
+    note = "or return `{R}`, `odeon::Reply<{R}>` (to reply at once or later), `Forwarded`, `Deferred`, or a `Result` of one of them whose error is `Display`"
 )]
 pub trait IntoOutcome<R, Marker> {
     /// Converts the handler's return value into an outcome.
@@ -209,14 +236,24 @@ impl<R, K, T: IntoOutcome<R, K>, E: Display> IntoOutcome<R, marker::Tried<K>> fo
 #[derive(Debug)]
 pub struct HandlerTable<A> {
     pub(crate) entries: Vec<HandlerEntry>,
+    pub(crate) tasks: Vec<TaskKind>,
     actor: PhantomData<fn(A)>,
 }
 
 impl<A: Actor> HandlerTable<A> {
     pub(crate) fn of_actor() -> Self {
-        let mut table = Self { entries: Vec::new(), actor: PhantomData };
+        let mut table = Self { entries: Vec::new(), tasks: Vec::new(), actor: PhantomData };
         A::handlers(&mut table);
         table
+    }
+
+    /// Registers the actor's task with the input `M`. `#[actor]` calls this.
+    #[doc(hidden)]
+    pub fn add_task<M: Message>(&mut self)
+    where
+        A: TaskHandler<M>,
+    {
+        self.tasks.push(TaskKind::of::<A, M>());
     }
 
     /// Registers the actor's handler for messages of type `M`.

@@ -8,7 +8,9 @@ pub use crate::{
     reference::RawRef,
     schema::Fingerprint,
     shape::{FieldDefault, ShapeParts, ShapeWriter},
+    task::{TaskOptions, TaskOutput, TaskValue},
 };
+pub use odeon_cluster::workflow::tasks::AttemptResult;
 pub use odeon_protocol::hash::fnv1a;
 pub use serde;
 
@@ -44,6 +46,10 @@ pub const fn assert_distinct(type_ids: &[u64]) {
         one += 1;
     }
 }
+
+/// Its use causes a warning, which a macro cannot emit in any other way.
+#[deprecated(note = "this call panics, because the actor is not durable. Add `durable` to its `#[actor]` attribute")]
+pub const NEEDS_DURABLE: () = ();
 
 /// Constructs an actor that has no `start` hook. The function's name appears in the compiler error if `Default` is also missing.
 #[must_use]

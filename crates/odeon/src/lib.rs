@@ -43,6 +43,7 @@
 //! | Create an actor | [`Context::create`] and [`System::create`]. [`Creation`] lists the options. |
 //! | Run actors | [`worker!`] runs them standalone or under an agent on each host. |
 //! | Make changes reliable | [`Context::remind`], [`Context::deliver`] and [`Ask::idempotency_key`] |
+//! | Call other services | [`Context::run_task`] and [`Context::pipe`] |
 //! | Test actors | [`testing`] |
 //! | Call actors from another program | [`System::connect`] |
 //! | Handle failures | [`Error`], [`Returned`] and [`ChildExited`] |
@@ -88,6 +89,7 @@ pub mod simulation;
 mod state;
 mod supervision;
 mod system;
+mod task;
 pub mod testing;
 #[cfg(feature = "axum")]
 pub mod web;
@@ -95,7 +97,7 @@ mod worker;
 
 pub mod prelude;
 
-pub use actor::{Actor, Calls, Deferred, Forwarded, Handler, HandlerTable, IntoOutcome, Outcome};
+pub use actor::{Actor, Calls, Deferred, Forwarded, Handler, HandlerTable, IntoOutcome, Outcome, Reply};
 pub use context::{Context, Timer};
 pub use core::ReplyTo;
 pub use error::{AskError, Error, Result, TellError, chain};
@@ -118,6 +120,7 @@ pub use system::{
     Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
     Rollout, Stats, System,
 };
+pub use task::{Task, TaskFailed, TaskHandler};
 pub use worker::Worker;
 
 /// Compiles the examples in the README, the book and the macro documentation as doctests.
@@ -145,6 +148,11 @@ mod book {
     struct Reminders;
     #[doc = include_str!("../../../docs/deliveries.md")]
     struct Deliveries;
+    #[doc = include_str!("../../../docs/tasks.md")]
+    struct Tasks;
+    #[cfg(feature = "cron")]
+    #[doc = include_str!("../../../docs/schedules.md")]
+    struct Schedules;
     #[doc = include_str!("../../../docs/idempotency.md")]
     struct Idempotency;
     #[doc = include_str!("../../../docs/life-cycle.md")]

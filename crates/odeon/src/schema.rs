@@ -161,7 +161,7 @@ macro_rules! transparent {
         }
     )*};
 }
-transparent!(Box<T>, Arc<T>);
+transparent!(Box<T>, Arc<T>, std::cmp::Reverse<T>);
 
 macro_rules! sequences {
     ($($type:ty),* $(,)?) => {$(
@@ -175,6 +175,14 @@ macro_rules! sequences {
     )*};
 }
 sequences!(Vec<T>, VecDeque<T>, Box<[T]>, Arc<[T]>);
+
+impl<T: Schema + Ord> Schema for std::collections::BinaryHeap<T> {
+    const FINGERPRINT: u64 = of("seq", T::FINGERPRINT);
+    const OWES: bool = T::OWES;
+    fn shape(shape: &mut ShapeWriter) {
+        shape.list(T::shape);
+    }
+}
 
 impl<T: Schema + Ord> Schema for BTreeSet<T> {
     const FINGERPRINT: u64 = of("seq", T::FINGERPRINT);

@@ -29,7 +29,10 @@ impl Access {
             }
             Command::Hosts | Command::Names | Command::Actors | Command::Troupes | Command::List { .. } => Self::Client,
             Command::Types | Command::DescribeTypes { .. } | Command::StoredName { .. } => Self::Client,
-            Command::Keys { .. } | Command::Reminders { .. } | Command::TroupeMembers { .. } => Self::Client,
+            Command::Keys { .. }
+            | Command::Reminders { .. }
+            | Command::Tasks { .. }
+            | Command::TroupeMembers { .. } => Self::Client,
             Command::Inspect { .. } | Command::DeadLetters | Command::Deliveries { .. } => Self::Client,
             Command::Stop { .. } | Command::Kill { .. } | Command::Delete { .. } | Command::Intervene { .. } => {
                 Self::Client

@@ -108,6 +108,15 @@ pub enum WorkerQuery {
         #[serde(default)]
         holds_replies: Option<bool>,
     },
+    /// Sets the grace period of a worker that a deployment has replaced.
+    Finish {
+        /// The time that is left.
+        within_ms: u64,
+        /// Whether to answer if the worker still has open requests. That needs a pass over its actors.
+        checks: bool,
+    },
+    /// The version that this worker has replaced on its host is stopping.
+    PredecessorStopped,
 }
 
 /// The actors of a worker that may move although their changes cannot be saved.

@@ -142,6 +142,8 @@ pub struct DeployRequest {
     /// The host that switches first.
     pub canary: Option<String>,
     pub trial_ms: Option<u32>,
+    /// How long the replaced workers may finish their slow work.
+    pub grace_ms: Option<u32>,
     pub dry_run: bool,
     pub no_way_back: bool,
     pub allow_data_loss: bool,

@@ -36,7 +36,7 @@ pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
 pub const STATE_BYTES_MAX: usize = 1 << 20;
 /// Fields of this size are reported as a problem.
 pub const STATE_BYTES_LARGE: usize = STATE_BYTES_MAX / 4 * 3;
-/// The size of an actor's reminders and outbox above which a transaction is undone, and of an outbox above which no delivery is taken.
+/// The size of an actor's reminders, tasks and outbox above which a transaction is undone, and of an outbox above which no delivery is taken.
 pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a saved state, including its reminders, outbox, receipts and idempotency keys.
 pub const SAVE_BYTES_MAX: usize = 4 << 20;
@@ -251,6 +251,8 @@ pub const HANDLER_BLOCKS: Duration = Duration::from_millis(50);
 pub const HELLO_WAIT: Duration = Duration::from_secs(5);
 /// How long an actor that is about to move keeps running while it has pending replies or tasks.
 pub const MOVE_OWED_WAIT: Duration = Duration::from_secs(5);
+/// How long a replaced worker may finish its requests, streams and tasks, unless the operator gives `--grace`.
+pub const DEPLOY_GRACE: Duration = Duration::from_secs(30);
 /// The default timeout of a move. After it, the actor is terminated and resumes from its last save. The operator can override it.
 pub const MOVE_WAIT: Duration = Duration::from_secs(60);
 /// The maximum number of names that move off one host concurrently. Each actor is unavailable during its move.
@@ -309,7 +311,7 @@ pub const LANE_BYTES_MAX: usize = 2 * (LANE_KEPT_BYTES + LANE_QUEUE_BYTES);
 
 /// A handler that has run for this long is logged and reported as stuck.
 pub const HANDLER_STUCK: Duration = Duration::from_secs(10);
-/// A delivery, a due reminder or a deletion that has not finished after this long is reported as stuck.
+/// A delivery, a due reminder, a failing task or a deletion that has not finished after this long is reported as stuck.
 pub const WORK_STUCK: Duration = Duration::from_secs(15);
 /// The list of problems has at most this many of each kind.
 pub const PROBLEMS_PER_KIND_MAX: usize = 20;
@@ -336,6 +338,16 @@ pub const RECEIPTS_BYTES_MAX: usize = 1 << 20;
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.
 pub const DELIVERY_LINGERS: Duration = Duration::from_secs(120);
+/// An actor with this many tasks, or with [`TASK_INPUTS_BYTES`] of their inputs, takes no messages that could add more.
+pub const TASKS_PER_ACTOR: usize = 1024;
+/// See [`TASKS_PER_ACTOR`].
+pub const TASK_INPUTS_BYTES: usize = WORKFLOW_BYTES_MAX / 2;
+/// The maximum size of a task's result, and of all results that are stored with one actor.
+pub const TASK_RESULT_BYTES_MAX: usize = WORKFLOW_BYTES_MAX / 2;
+/// How many attempts of one task function run at once in a process, unless it sets `concurrency`.
+pub const TASK_CONCURRENCY: u32 = 256;
+/// The timeout of one attempt, unless the task sets `timeout`.
+pub const TASK_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum length of an idempotency key.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// Every idempotency key is kept for at least this long.

@@ -123,7 +123,16 @@ pub enum OperatorCommand {
         #[serde(default)]
         after: Option<String>,
     },
-    /// Retry, return or cancel a delivery or a reminder.
+    /// A [`Page`](crate::api::Page) of [`TaskRow`](crate::api::TaskRow)s.
+    Tasks {
+        /// Only those of this actor type.
+        #[serde(default, rename = "type")]
+        type_name: Option<String>,
+        /// The `next` of the previous page.
+        #[serde(default)]
+        after: Option<String>,
+    },
+    /// Retry, return or cancel a delivery, a reminder or a task.
     Intervene {
         /// The global name of its actor.
         name: String,

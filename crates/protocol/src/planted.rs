@@ -65,6 +65,8 @@ pub enum Fault {
     DeliverBeforeSave,
     /// A receipt is released before the sender has committed the receiver's answer.
     ReleaseBeforeSave,
+    /// A task starts before the state that contains it is committed.
+    TaskBeforeSave,
     /// An actor with an overfull outbox refuses the deliveries of all senders.
     FullOutboxRefusesAll,
     /// An actor that is being deleted refuses deliveries even if it waits for their sender.
@@ -102,8 +104,8 @@ pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLas
 /// The faults in deactivated actors.
 pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySave];
 
-/// The faults in deliveries.
-pub const OF_WORKFLOWS: [Fault; 2] = [Fault::DeliverBeforeSave, Fault::ReleaseBeforeSave];
+/// The faults in deliveries and tasks.
+pub const OF_WORKFLOWS: [Fault; 3] = [Fault::DeliverBeforeSave, Fault::ReleaseBeforeSave, Fault::TaskBeforeSave];
 
 /// The faults that stall deliveries.
 pub const OF_PROGRESS: [Fault; 3] =

@@ -1,4 +1,4 @@
-//! The context of an actor, and deferred replies.
+//! The context of an actor, its pipes and its deferred replies.
 
 use crate::{
     actor::Class,
@@ -11,8 +11,9 @@ use crate::{
     reference::Ref,
     scope::Scope,
 };
-use odeon::dynamic::{ActorContext, DeferredReply};
-use pyo3::prelude::*;
+use odeon::dynamic::{ActorContext, DeferredReply, DynamicPipe};
+use parking_lot::Mutex;
+use pyo3::{exceptions::PyValueError, prelude::*};
 use std::sync::Arc;
 
 #[pyclass(frozen)]
@@ -131,6 +132,32 @@ impl Context {
         self.actor.get()?.remind(key, due.0, period.0, kind.encode(message)?).map_err(exception)
     }
 
+    fn remind_cron(
+        &self,
+        key: &str,
+        expression: &str,
+        zone: &str,
+        kind: &MessageType,
+        message: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        self.actor.get()?.remind_cron(key, (expression, zone), kind.encode(message)?).map_err(|error| match error {
+            odeon::Error::Other(invalid) => PyValueError::new_err(invalid.to_string()),
+            other => exception(other),
+        })
+    }
+
+    fn run_task(&self, key: &str, kind: &MessageType, message: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.actor.get()?.run_task(key, kind.encode(message)?).map_err(exception)
+    }
+
+    fn cancel_task(&self, key: &str) -> PyResult<()> {
+        self.with(|actor| actor.cancel_task(key))
+    }
+
+    fn pipe(&self) -> PyResult<Pipe> {
+        Ok(Pipe(ProcessLocal::new(Mutex::new(Some(self.with(ActorContext::pipe)?)))))
+    }
+
     fn cancel_reminder(&self, key: &str) -> PyResult<()> {
         self.with(|actor| actor.cancel_reminder(key))
     }
@@ -151,5 +178,20 @@ impl ReplyTo {
 
     fn fail(&self, text: String) -> PyResult<()> {
         self.1.get()?.complete(Err(text)).map_err(exception)
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Pipe(ProcessLocal<Mutex<Option<DynamicPipe>>>);
+
+#[pymethods]
+impl Pipe {
+    fn send(&self, kind: &MessageType, output: &Bound<'_, PyAny>) -> PyResult<()> {
+        let output = kind.encode(output)?;
+        self.0.get()?.lock().as_ref().map_or(Ok(()), |pipe| pipe.send(output)).map_err(exception)
+    }
+
+    fn close(&self) -> PyResult<()> {
+        self.0.get().map(|pipe| drop(pipe.lock().take()))
     }
 }

@@ -9,8 +9,8 @@ use crate::{
 use odeon::{
     OnStop, Options,
     dynamic::{
-        self, ActorDefinition, AsyncHooks, DynamicHandler, DynamicMessage, DynamicType, MessageDefinition,
-        StateDefinition,
+        self, ActorDefinition, AsyncHooks, DynamicHandler, DynamicMessage, DynamicTask, DynamicType, MessageDefinition,
+        StateDefinition, TaskOptions,
     },
 };
 use pyo3::{exceptions::PyValueError, prelude::*};
@@ -92,8 +92,30 @@ struct Definition {
     options: ActorOptions,
     args: Codec,
     handlers: Vec<Handler>,
+    tasks: Vec<TaskFunction>,
     state: Option<State>,
     instantiate: Py<PyAny>,
+}
+
+/// `odeon._task_functions.TaskFunction`.
+#[derive(FromPyObject)]
+struct TaskFunction {
+    number: usize,
+    message: MessageType,
+    timeout: Option<Seconds>,
+    attempts: Option<u32>,
+    concurrency: Option<u32>,
+}
+
+impl TaskFunction {
+    fn for_runtime(self) -> DynamicTask {
+        let options = TaskOptions {
+            timeout: self.timeout.map_or(TaskOptions::DEFAULT.timeout, Into::into),
+            attempts: self.attempts.unwrap_or(TaskOptions::DEFAULT.attempts),
+            concurrency: self.concurrency.unwrap_or(TaskOptions::DEFAULT.concurrency),
+        };
+        DynamicTask { input: self.message.kind, options, function: self.number }
+    }
 }
 
 /// `odeon._state.State`.
@@ -128,7 +150,7 @@ pub(crate) struct ActorType {
 impl ActorType {
     #[new]
     fn new(definition: Definition) -> PyResult<Self> {
-        let Definition { options, args, handlers, state, instantiate } = definition;
+        let Definition { options, args, handlers, tasks, state, instantiate } = definition;
         let class: &'static Class = Box::leak(Box::new(Class { args, handlers, state, instantiate }));
         let handler =
             |of: &Handler| DynamicHandler { message: of.message.kind, reads: of.reads, awaits: !of.is_inline };
@@ -139,6 +161,7 @@ impl ActorType {
             former_names: leak_all(options.was),
             args: args.ty,
             handlers: class.handlers.iter().map(handler).collect(),
+            tasks: tasks.into_iter().map(TaskFunction::for_runtime).collect(),
             async_hooks: AsyncHooks { stopping: true, returned: true, child_exited: true },
             factory: Box::new(move |context| PythonInstance::create(class, context)),
         });

@@ -132,6 +132,7 @@ struct Program {
     listen: Vec<(String, String)>,
     capabilities: Vec<(String, CapabilityValue)>,
     processes: Option<usize>,
+    start: Vec<String>,
 }
 
 /// Controls an `odeon::Worker` that runs on its own thread, so that it notices a lost agent even while Python is stuck.
@@ -197,6 +198,7 @@ impl Program {
         let worker =
             odeon::Worker::hosted(&types, interpreter).program(self.name, SystemTime::UNIX_EPOCH + self.built.0);
         let worker = self.processes.into_iter().fold(worker.process_per_core(), odeon::Worker::processes);
+        let worker = self.start.into_iter().fold(worker, odeon::Worker::start_name);
         let worker = self.listen.into_iter().fold(worker, |worker, (name, address)| worker.listen(name, address));
         self.capabilities.into_iter().fold(worker, |worker, (key, value)| worker.capability(key, value))
     }

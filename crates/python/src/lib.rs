@@ -7,6 +7,7 @@
 
 mod actor;
 mod attachment;
+mod attempt;
 mod codec;
 mod connection;
 mod context;
@@ -26,8 +27,9 @@ mod _native {
     use crate::{
         actor::{Completion, Returned},
         attachment::Attachment,
+        attempt::Attempt,
         codec::Codec,
-        context::{Context, ReplyTo},
+        context::{Context, Pipe, ReplyTo},
         definition::{ActorType, MessageType},
         fork::after_fork,
         hosting::{Runner, TestSystem, Worker},

@@ -1,6 +1,7 @@
 //! The operations of a system.
 
 use crate::{
+    attempt::Attempt,
     codec::exit_cause,
     connection::{Agent, Connection},
     context::Context,
@@ -102,6 +103,22 @@ impl System {
         };
         let created = system.clone().create(actor.kind, actor.args.encode(args)?, options);
         Ok(Operation::new(Some(&system), async move { Ok(Ref::new(&connection, created.await?)) }))
+    }
+
+    fn wake(&self, py: Python<'_>, actor: &Ref) -> PyResult<Operation> {
+        let system = self.0.get(py)?;
+        Ok(Operation::new(Some(&system), system.clone().wake(actor.get(py)?)))
+    }
+
+    fn next_attempt(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (next, connection) = (self.0.get(py)?.next_attempt(), self.0.clone());
+        Ok(Operation::new(None, async {
+            Ok(next.await.map(|attempt| Attempt(ProcessLocal::new(attempt), connection)))
+        }))
+    }
+
+    fn grace_left(&self, py: Python<'_>) -> PyResult<f64> {
+        Ok(self.0.get(py)?.grace_left().as_secs_f64())
     }
 
     fn delete(&self, py: Python<'_>, actor: &Ref) -> PyResult<Operation> {

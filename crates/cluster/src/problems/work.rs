@@ -1,18 +1,21 @@
 //! Finds the accepted work in a saved state that does not finish.
 
 use super::{many, quoted};
-use crate::workflow::{Delivery, UnixMillis, WorkflowRecord, after, size_of_fields};
+use crate::workflow::{Delivery, StoredTask, UnixMillis, WorkflowRecord, after, size_of_fields};
 use odeon_protocol::{
     api::{Problem, ProblemKind},
     limits::{STATE_BYTES_LARGE, STATE_BYTES_MAX, WORK_STUCK},
 };
+
+/// A task that has been delayed or interrupted less often is not a problem, because calls to other services fail now and then.
+const STUCK_TASK_DELAYS: u32 = 3;
 
 /// Returns the problems of an actor, at most one of each kind. `wake_error` tells why the actor does not run, if it does not.
 #[must_use]
 pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMillis) -> Vec<Problem> {
     let record = WorkflowRecord::of_state(state).ok().flatten().unwrap_or_default();
     let wake_error = wake_error.map(|error| format!("the actor cannot run: {error}"));
-    let work = [delivery, reminder, deletion].map(|find| find(name, &record, wake_error.as_deref()));
+    let work = [delivery, reminder, task, deletion].map(|find| find(name, &record, wake_error.as_deref()));
     let stuck = work.into_iter().flatten().filter(|problem| after(problem.since, WORK_STUCK) <= now);
     stuck.chain(large(name, size_of_fields(state))).collect()
 }
@@ -46,6 +49,17 @@ fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
     Some(Problem::new(ProblemKind::StuckReminder, name, cause, remedy).since(reminder.due))
 }
 
+fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
+    let is_stuck = |task: &StoredTask| wake_error.is_some() || task.delays.max(task.crashes) >= STUCK_TASK_DELAYS;
+    let stuck = record.tasks.iter().filter(|(_, task)| is_stuck(task));
+    let (key, task) = stuck.clone().min_by_key(|(_, task)| task.made_at)?;
+    let (attempts, others) = (many(task.attempts as usize, "attempt"), and_more(stuck.count() - 1));
+    let why = wake_error.or(task.error.as_deref())?;
+    let cause = format!("the task {key:?} of {name} is stuck after {attempts}{others}: {why}");
+    let remedy = next_step(name, "tasks cancel", key, wake_error.is_none());
+    Some(Problem::new(ProblemKind::StuckTask, name, cause, remedy).since(task.made_at))
+}
+
 fn deletion(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
     let since = if record.is_deleting { record.since(record.deleting_since) } else { record.expires_at()? };
     let unreleased = record.receipts.iter().find(|(_, receipt)| receipt.expires_at.is_none());
@@ -53,10 +67,12 @@ fn deletion(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         (Some(error), ..) => error.to_owned(),
         (_, Some(delivery), _) => format!("it waits for its delivery to {}", delivery.receiver()),
         _ if !record.is_deleting => "it has expired, but has not run since".to_owned(),
+        _ if !record.tasks.is_empty() => format!("it waits for {}", many(record.tasks.len(), "task")),
         (.., Some(((sender, _), _))) => format!("it waits for {sender} to finish a delivery"),
         _ => "a restart has interrupted a delivery to it, so it waits for two minutes".to_owned(),
     };
-    let remedy = format!("See `odeon inspect {0}`. `odeon delete --force {0}` discards its deliveries", quoted(name));
+    let remedy =
+        format!("See `odeon inspect {0}`. `odeon delete --force {0}` discards its deliveries and tasks", quoted(name));
     let cause = format!("the deletion of {name} has not finished: {why}");
     Some(Problem::new(ProblemKind::StuckDeletion, name, cause, remedy).since(since))
 }
@@ -71,15 +87,18 @@ fn large(name: &str, bytes: usize) -> Option<Problem> {
     (bytes >= STATE_BYTES_LARGE).then(|| Problem::new(ProblemKind::LargeState, name, cause, remedy))
 }
 
-/// Returns the remedy for stuck work. The command that gives it up needs an actor that can run.
 fn remedy(name: &str, command: &str, item: &str, can_run: bool) -> String {
+    format!("It is retried without a time limit. {}", next_step(name, command, item, can_run))
+}
+
+/// Returns what an operator can do about stuck work. The command that gives it up needs an actor that can run.
+fn next_step(name: &str, command: &str, item: &str, can_run: bool) -> String {
     let (actor, item) = (quoted(name), quoted(item));
     let separator = if item.trim_start_matches('\'').starts_with('-') { " --" } else { "" };
-    let next = match can_run {
+    match can_run {
         true => format!("See `odeon inspect {actor}`, or give up with `odeon {command} {actor}{separator} {item}`"),
         false => format!("Check that a host can run it, and read `odeon logs --actor {actor}` if it fails to start"),
-    };
-    format!("It is retried without a time limit. {next}")
+    }
 }
 
 fn and_more(count: usize) -> String {

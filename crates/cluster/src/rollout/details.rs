@@ -160,11 +160,11 @@ impl<'a> DetailScan<'a> {
     fn check_messages(&self, name: &str, type_name: &str, state: &[u8]) -> Option<Vec<Found>> {
         self.changed.iter().find(|(_, role)| matches!(role, ValueRole::Message(_)))?;
         let record = WorkflowRecord::of_state(state).ok()??;
-        let reminders = record.reminders.values().map(|of| (&of.message, Some(type_name)));
+        let own = record.own_messages().map(|message| (message, Some(type_name)));
         // An outbox does not record the types of its receivers.
         let deliveries = record.outbox.values().filter_map(|of| Some((of.message.as_ref()?, None)));
-        let found = reminders.chain(deliveries).filter_map(|(message, receiver)| {
-            let (role, shape) = (ValueRole::Message(message.type_id), record.shapes.get(&message.value.fingerprint)?);
+        let found = own.chain(deliveries).filter_map(|(message, receiver)| {
+            let (role, shape) = (ValueRole::Message(message.type_id), record.shape_of(message)?);
             let (receiver, _) =
                 self.changed.iter().find(|of| of.1 == role && receiver.is_none_or(|name| name == of.0))?;
             let check =

@@ -29,7 +29,14 @@ impl<'a> Downgrade<'a> {
                  deliveries together. Rebuild it with the current release, or shrink the state",
             );
         }
-        (WorkflowRecord::of_state(state).ok()??.merged_until > self.now).then_some(
+        let record = WorkflowRecord::of_state(state).ok()??;
+        if !record.tasks.is_empty() || record.reminders.values().any(|reminder| reminder.cron.is_some()) {
+            return Some(
+                "the new version was built with Odeon 0.1.2 or earlier, which keeps tasks and cron reminders but cannot run them. \
+                 Rebuild it with the current release, or cancel them",
+            );
+        }
+        (record.merged_until > self.now).then_some(
             "the new version was built with Odeon 0.1.2 or earlier, which could run a delivery twice that a recent crash has \
              interrupted. Rebuild it with the current release, or wait for two minutes",
         )

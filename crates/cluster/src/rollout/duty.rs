@@ -12,6 +12,7 @@ use std::{sync::Arc, time::Duration};
 const TRIAL_MIN: Duration = Duration::from_millis(500);
 /// The time for an actor to start, unless the rollout has a trial.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);
+const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// What one host has to run.
@@ -27,6 +28,8 @@ pub struct DeployDuty {
     pub rollout: Option<RolloutDuty>,
     /// Whether the deployment exists, but has neither a version nor a rollout.
     pub has_failed: bool,
+    /// The `--grace` of the last rollout. The directory does not have it, so the host adds it.
+    pub grace: Option<Duration>,
 }
 
 /// One host's part in a rollout.
@@ -57,6 +60,12 @@ pub(crate) fn has_switched(rollout: &RolloutRecord, terms: &RolloutTerms, at: us
 }
 
 impl DeployDuty {
+    /// Returns how long a troupe member may take to start. That is longer than for other actors, because its predecessor serves meanwhile.
+    pub(super) fn member_start_timeout(&self) -> Duration {
+        let of_rollout = self.rollout.as_ref().map(|rollout| rollout.start_timeout);
+        of_rollout.into_iter().chain(self.grace).fold(MEMBER_START_TIMEOUT, Duration::max)
+    }
+
     /// Returns the duty of a host with these capabilities.
     #[must_use]
     pub fn of(directory: &Directory, name: &str, node: NodeId, capabilities: &Map) -> Self {

@@ -46,6 +46,7 @@ enum Usage<'a> {
     State(&'a StateSchema),
     Args,
     Message,
+    Task,
     Reply,
 }
 
@@ -196,23 +197,25 @@ impl TypeComparison<'_> {
             sent.type_ids.first().is_some_and(|id| handler.type_ids.contains(id))
         };
         for message in &before.messages {
-            let subject = format!("the message {} of {name}", message.name);
+            let subject = message.subject(name);
             let Some(handler) = after.messages.iter().find(|handler| accepts(handler, message)) else {
-                self.plan.add(
-                    Severity::Note,
-                    subject,
-                    format!(
-                        "it is no longer accepted, and is returned to every program that still sends it. If it or its \
-                         crate was renamed, add `#[message(was = {:?})]`",
-                        message.name
-                    ),
+                let effect = if message.is_task() {
+                    "removed"
+                } else {
+                    "no longer accepted, and is returned to every program that still sends it"
+                };
+                let text = format!(
+                    "it is {effect}. If it or its crate was renamed, add `#[message(was = {:?})]`",
+                    message.name
                 );
+                self.plan.add(Severity::Note, subject, text);
                 continue;
             };
             if handler.name != message.name {
                 self.plan.add(Severity::Note, &subject, format!("it is renamed to {}", handler.name));
             }
-            self.value(&subject, Usage::Message, &message.shape, &handler.shape);
+            let usage = if message.is_task() { Usage::Task } else { Usage::Message };
+            self.value(&subject, usage, &message.shape, &handler.shape);
             self.value(
                 &format!("the reply to {} of {name}", message.name),
                 Usage::Reply,
@@ -223,11 +226,14 @@ impl TypeComparison<'_> {
         for message in
             after.messages.iter().filter(|sent| !before.messages.iter().any(|handler| accepts(&handler, sent)))
         {
-            self.plan.add(
-                Severity::Note,
-                format!("the message {} of {name}", message.name),
-                "it is added. Hosts that have not switched yet return it",
-            );
+            let (severity, text) = match message.is_task() {
+                true => (
+                    Severity::RollbackCondition,
+                    "it is added. A rollback is possible while no such task is unfinished",
+                ),
+                false => (Severity::Note, "it is added. Hosts that have not switched yet return it"),
+            };
+            self.plan.add(severity, message.subject(name), text);
         }
     }
 
@@ -243,7 +249,7 @@ impl TypeComparison<'_> {
             Ok(found) => self.forward(subject, usage, &[], found.changes),
             Err(why) => return self.plan.unreadable(Direction::Forward, subject, &why),
         };
-        if matches!(usage, Usage::Message | Usage::Reply) && !is_renamed {
+        if matches!(usage, Usage::Message | Usage::Task | Usage::Reply) && !is_renamed {
             self.check_fingerprints(subject, before, after);
         }
         match Comparison::of_whole(&self.old.view(after.clone()), before) {
@@ -384,9 +390,12 @@ fn place(path: &str) -> String {
 }
 
 fn describe(ShapeChange { path, source, kind, .. }: &ShapeChange, usage: Usage<'_>, saved: &[ShapeField]) -> String {
-    let (field, is_stored) = (place(path), matches!(usage, Usage::State(_) | Usage::Args));
-    let unfit =
-        if is_stored { "Every stored value has to fit" } else { "A value that does not fit is returned to its sender" };
+    let field = place(path);
+    let unfit = match usage {
+        Usage::State(_) | Usage::Args => "Every stored value has to fit",
+        Usage::Task => "A task whose value does not fit waits for a version that reads it",
+        Usage::Message | Usage::Reply => "A value that does not fit is returned to its sender",
+    };
     match (kind, usage) {
         (ChangeKind::Added { .. }, Usage::State(schema)) if is_top_level(&schema.own, path) => {
             format!("{field} is added, with its initial value from `start` or `Default`")

@@ -9,7 +9,9 @@ use odeon_protocol::{
         WorkerDetails,
     },
     erase::CollectTree,
+    hash::fnv1a,
     shape::{CONVERTED, SavedField, Shape, ShapeField, StateSchema, read_fields},
+    workflow::task_type_id,
 };
 use std::collections::BTreeMap;
 
@@ -43,6 +45,18 @@ pub(super) struct MessageSchema {
     pub(super) type_ids: Vec<u64>,
     pub(super) shape: Shape,
     pub(super) reply: Shape,
+}
+
+impl MessageSchema {
+    /// Returns whether this is the input of a task, and not the message of a handler.
+    pub(super) fn is_task(&self) -> bool {
+        self.type_ids.contains(&task_type_id(fnv1a(&self.name)))
+    }
+
+    /// Returns its subject in a plan.
+    pub(super) fn subject(&self, type_name: &str) -> String {
+        format!("the {} {} of {type_name}", if self.is_task() { "task" } else { "message" }, self.name)
+    }
 }
 
 impl WorkerSchema {

@@ -1,4 +1,4 @@
-//! Compares the messages in stored reminders and deliveries with the handlers of a new build.
+//! Compares the messages in stored reminders, tasks and deliveries with the handlers of a new build.
 //!
 //! A deploy over a running version compares the handlers of both instead. This check is for every other way in which code arrives.
 
@@ -49,21 +49,21 @@ impl<'a> MessageScan<'a> {
 
     /// Checks the messages for this type in the record of an actor whose type is `owner`.
     pub(super) fn check(&mut self, owner: &str, record: &WorkflowRecord) -> BTreeSet<MessageLoss> {
-        let reminders = record.reminders.values().map(|of| &of.message).filter(|_| owner == self.type_name);
+        let own = record.own_messages().filter(|_| owner == self.type_name);
         let deliveries = record.outbox.values().filter_map(|delivery| {
             delivery.message.as_ref().filter(|message| self.may_receive(&delivery.receiver(), message))
         });
         let mut losses = BTreeSet::new();
-        for message in Vec::from_iter(reminders.chain(deliveries)) {
+        for message in Vec::from_iter(own.chain(deliveries)) {
             let key = (message.type_id, message.value.fingerprint);
             if !self.known.contains_key(&key) {
                 if self.known.len() >= LAYOUTS_MAX {
                     self.known.clear();
                 }
-                let written = record.shapes.get(&key.1).and_then(|shape| Shape::read(&shape.0));
+                let written = record.shape_of(message).and_then(|shape| Shape::read(&shape.0));
                 let loss = written.and_then(|written| match self.handler(message.type_id) {
                     Some(handler) => self.compare(message.type_id, written, handler),
-                    None => self.removed(message, written),
+                    None => self.removed(message, written, record.tasks.values().any(|task| task.input == *message)),
                 });
                 self.known.insert(key, loss);
             }
@@ -101,10 +101,11 @@ impl<'a> MessageScan<'a> {
         if self.before.and_then(|before| before.get(&id)) == Some(&hex(&handler.shape.to_bytes())) {
             return None;
         }
+        let waiting = if handler.is_task() { "tasks" } else { "reminders and deliveries" };
         let changes = match Comparison::of_whole(&self.build.view(written), &handler.shape) {
             Ok(found) => found.changes,
             Err(why) => {
-                let text = format!("the reminders and deliveries that wait cannot be read: {why}");
+                let text = format!("the {waiting} that wait cannot be read: {why}");
                 return Some(self.loss(&handler.name, false, text));
             }
         };
@@ -113,11 +114,16 @@ impl<'a> MessageScan<'a> {
         }
         let lost = changes.iter().filter(|change| matches!(change.kind, ChangeKind::Dropped | ChangeKind::Replaced));
         let fields = Vec::from_iter(lost.map(|change| &*change.source)).join("`, `");
-        let text = format!("field `{fields}` is removed, so the reminders and deliveries that wait lose its value");
+        let text = format!("field `{fields}` is removed, so the {waiting} that wait lose its value");
         (!fields.is_empty()).then(|| self.loss(&handler.name, false, text))
     }
 
-    fn removed(&self, StoredMessage { name, type_id, .. }: &StoredMessage, written: Shape) -> Option<MessageLoss> {
+    fn removed(
+        &self,
+        StoredMessage { name, type_id, .. }: &StoredMessage,
+        written: Shape,
+        is_of_task: bool,
+    ) -> Option<MessageLoss> {
         if self.before.is_some_and(|before| !before.contains_key(type_id)) {
             return None;
         }
@@ -127,9 +133,14 @@ impl<'a> MessageScan<'a> {
             let keeps_all = |found: Comparison| found.changes.iter().all(|change| change.kind != ChangeKind::Dropped);
             is_new && Comparison::of_whole(&written, &handler.shape).is_ok_and(keeps_all)
         };
+        let effect = match is_of_task {
+            true => "the tasks that wait would never finish",
+            false => {
+                "the reminders that wait would fail, and the deliveries would be returned to senders that may not recognize them"
+            }
+        };
         let text = format!(
-            "it is no longer accepted, so the reminders that wait would fail, and the deliveries would be returned to senders \
-             that may not recognize them. If it or its crate was renamed, add `#[message(was = {name:?})]`"
+            "it is no longer accepted, so {effect}. If it or its crate was renamed, add `#[message(was = {name:?})]`"
         );
         Some(self.loss(name, self.handlers().iter().any(is_successor), text))
     }

@@ -1,4 +1,4 @@
-//! Finds the reminders and deliveries whose message the new version no longer accepts.
+//! Finds the reminders, tasks and deliveries whose message the new version no longer accepts.
 
 use super::schema::{TypeSchema, WorkerSchema};
 use odeon_protocol::{erase::CollectTree, workflow::WorkflowRecord};
@@ -39,7 +39,7 @@ impl<'a> RemovedMessages<'a> {
     /// Returns the name of each removed message that waits in a state, and what would happen to it.
     pub(super) fn check(&self, type_name: &str, state: &[u8]) -> BTreeSet<(&'a str, String)> {
         let record = if self.is_empty() { None } else { WorkflowRecord::of_state(state).ok().flatten() };
-        let Some(WorkflowRecord { reminders, outbox, .. }) = record else { return BTreeSet::new() };
+        let Some(WorkflowRecord { reminders, outbox, tasks, .. }) = record else { return BTreeSet::new() };
         let finding = |message: &'a str, effect| {
             (
                 message,
@@ -52,6 +52,9 @@ impl<'a> RemovedMessages<'a> {
         let deliveries = outbox.values().filter_map(|of| self.everywhere.get(&of.message.as_ref()?.type_id).copied());
         let returned = "the deliveries that wait would be returned, and their senders may not recognize them";
         let reminders = reminders.map(|message| finding(message, "the reminders that wait would fail"));
-        reminders.chain(deliveries.map(|message| finding(message, returned))).collect_tree()
+        let of_tasks = tasks.values().map(|task| task.result().map_or(&task.input, |result| &result.message));
+        let tasks = of_tasks.filter_map(|of| self.of_type.get(&(type_name, of.type_id)).copied());
+        let tasks = tasks.map(|message| finding(message, "the tasks that wait would never finish"));
+        reminders.chain(tasks).chain(deliveries.map(|message| finding(message, returned))).collect_tree()
     }
 }

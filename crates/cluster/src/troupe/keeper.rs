@@ -228,6 +228,11 @@ impl KeptTroupe {
         at.map(|at| self.members.remove(at)).is_some()
     }
 
+    /// Gives a member's place to its successor. Returns whether the member was known.
+    pub fn replace(&mut self, member: Direct, successor: Direct) -> bool {
+        self.members.iter_mut().find(|known| known.place == member).map(|known| known.place = successor).is_some()
+    }
+
     /// Records that these members have had work.
     pub fn note_used(&mut self, used: &[Direct], now: Time) {
         self.members.iter_mut().filter(|member| used.contains(&member.place)).for_each(|member| member.used = now);

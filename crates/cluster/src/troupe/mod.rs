@@ -4,11 +4,15 @@
 mod keeper;
 #[cfg(feature = "agent")]
 mod lookups;
+#[cfg(feature = "agent")]
+mod replacements;
 
 #[cfg(feature = "agent")]
 pub use keeper::{Growth, Keeper, KeptTroupe, START_BACKOFF};
 #[cfg(feature = "agent")]
 pub use lookups::{IDLE_MEMBERS_WAIT, Lookup, LookupOutcome, Lookups};
+#[cfg(feature = "agent")]
+pub use replacements::{ReplaceAction, Replacements};
 
 use crate::placement::mix;
 use odeon_protocol::{Direct, NodeId, Time, control::Troupe};

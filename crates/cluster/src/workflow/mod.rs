@@ -5,6 +5,7 @@
 //! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
 //! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
 //! | [`reminders`] | schedules, retries and expiry |
+//! | [`tasks`] | the attempts and outcomes of durable tasks |
 //! | [`crashes`] | backoff for work that crashes its process |
 //! | [`replies`] | idempotency keys and their retention |
 //! | [`wakes`] | how often a dormant actor with overdue work is woken |
@@ -29,11 +30,13 @@
 //!   earlier attempt may still arrive, the receipt stays for [`DELIVERY_LINGERS`](odeon_protocol::limits::DELIVERY_LINGERS).
 //! - **WF-4.** The deliveries from one sender to one receiver take effect in order.
 //! - **WF-5.** A reminder is removed or advanced in the same commit as the effect of its handler.
-//! - **WF-6.** An actor is deleted only when its outbox and its receipts are empty. A returned delivery cancels the deletion. So does
+//! - **WF-6.** An actor is deleted only when it has no outbox, receipts or tasks. A returned delivery cancels the deletion. So does
 //!   the delivery of a blocked sender while the actor is blocked too, because the two may be waiting for each other.
 //! - **WF-7.** An actor with an overfull outbox still takes the deliveries of senders that are at least as full. Every cycle has such a
 //!   pair, so it cannot deadlock. Senders outside the cycle are less full, and have to wait.
 //! - **WF-8.** Late work that may have crashed its process commits a note before each attempt, so that the next instance backs off.
+//! - **WF-9.** Each attempt of a task begins only after the record that announces it is committed.
+//! - **WF-10.** A task is removed in the same commit as the effect of the handler for its outcome.
 
 pub mod clock;
 pub mod crashes;
@@ -41,6 +44,7 @@ pub mod outbox;
 pub mod receipts;
 pub mod reminders;
 pub mod replies;
+pub mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod wakes;

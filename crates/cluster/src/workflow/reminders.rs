@@ -1,6 +1,6 @@
 //! Decides when reminders fire and are retried (WF-5), and when an unused actor expires.
 
-use super::{Expiry, LATEST, Reminder, StoredMessage, UnixMillis, WorkflowRecord, after, backoff};
+use super::{CronSchedule, Expiry, LATEST, Reminder, StoredMessage, UnixMillis, WorkflowRecord, after, backoff};
 use std::{sync::Arc, time::Duration};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -20,11 +20,24 @@ pub fn set(
     is_starting: bool,
 ) {
     match record.reminders.get_mut(&key) {
-        Some(existing) if existing.period == period && (is_starting || period > 0) => existing.message = message,
-        _ => {
-            let reminder = Reminder { message, due: due.min(LATEST), period, failures: 0, retry_at: 0, error: None };
-            record.reminders.insert(key, reminder);
+        Some(existing) if existing.period == period && existing.cron.is_none() && (is_starting || period > 0) => {
+            existing.message = message
         }
+        _ => drop(record.reminders.insert(key, Reminder::new(message, due.min(LATEST), period))),
+    }
+}
+
+/// Sets a cron reminder. An existing one keeps its due time if it has the same schedule, so that an overdue one still fires.
+pub fn set_cron(
+    record: &mut WorkflowRecord,
+    key: Arc<str>,
+    message: StoredMessage,
+    due: UnixMillis,
+    cron: Arc<CronSchedule>,
+) {
+    match record.reminders.get_mut(&key) {
+        Some(existing) if existing.cron.as_ref() == Some(&cron) => existing.message = message,
+        _ => drop(record.reminders.insert(key, Reminder { cron: Some(cron), ..Reminder::new(message, due, 0) })),
     }
 }
 
@@ -34,7 +47,8 @@ pub fn next(record: &WorkflowRecord) -> Option<UnixMillis> {
     record.reminders.values().map(Reminder::next_attempt).min()
 }
 
-/// Takes the earliest reminder that is due. A repeating one stays, with the first due time of its schedule that is in the future.
+/// Takes the earliest reminder that is due. One with a period stays, with the first due time of its schedule that is in the future.
+/// The caller sets a cron reminder again, because that needs the time zone database.
 pub fn take_due(record: &mut WorkflowRecord, now: UnixMillis) -> Option<(Arc<str>, Reminder)> {
     let (key, _) = record.reminders.iter().min_by_key(|(_, reminder)| reminder.next_attempt())?;
     let key = Some(key.clone()).filter(|key| record.reminders[key].next_attempt() <= now)?;

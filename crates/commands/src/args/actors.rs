@@ -1,4 +1,4 @@
-//! The arguments of `odeon ask`, `odeon tell`, `odeon delete`, `odeon deliveries` and `odeon reminders`.
+//! The arguments of `odeon ask`, `odeon tell`, `odeon delete`, `odeon deliveries`, `odeon reminders` and `odeon tasks`.
 
 use clap::{Args, Subcommand};
 use odeon_protocol::{
@@ -62,7 +62,7 @@ pub(crate) struct DeleteArgs {
     /// Do not ask. Without a terminal, `--type` requires this flag.
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Discard the actor's unfinished deliveries instead of waiting for them. They may be lost.
+    /// Discard the actor's unfinished deliveries and tasks instead of waiting for them. They may be lost.
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -129,5 +129,35 @@ pub(crate) enum DeliveryCommand {
         /// Do not ask the receiver. The delivery may then both take effect and be returned.
         #[arg(long)]
         force: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TasksArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<TaskCommand>,
+    /// Only those of this actor type.
+    #[arg(long = "type", value_name = "TYPE")]
+    pub(crate) type_name: Option<String>,
+    /// At most this many.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<NonZeroUsize>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TaskCommand {
+    /// Continue a task now, without waiting for its backoff. A task that has failed gets another attempt.
+    Retry {
+        /// The actor's global name.
+        name: String,
+        /// The task's key.
+        key: String,
+    },
+    /// End a task, and send `TaskFailed` to its actor. A task that has already failed is removed.
+    Cancel {
+        /// The actor's global name.
+        name: String,
+        /// The task's key.
+        key: String,
     },
 }

@@ -56,6 +56,11 @@ pub(crate) struct RolloutArgs {
     /// How long the first host has to run it without a failure, and how long an actor may take to start [default with --canary: 10s].
     #[arg(long, value_parser = duration::parse)]
     pub(crate) trial: Option<Duration>,
+    /// How long old workers may finish their requests, streams and tasks [default: 30s, and none for a rollback].
+    ///
+    /// The rollout waits only while there is such work. With `0s`, old troupe members stop before the new ones start.
+    #[arg(long, value_parser = duration::parse)]
+    pub(crate) grace: Option<Duration>,
     /// Start and check the version on every host, and print the plan, but change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,

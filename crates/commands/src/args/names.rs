@@ -10,6 +10,7 @@ impl Command {
             Self::Ask(args) => vec![&mut args.target],
             Self::Delete(args) => args.name.iter_mut().chain(&mut args.type_name).collect(),
             Self::Reminders(args) => args.type_name.iter_mut().collect(),
+            Self::Tasks(args) => args.type_name.iter_mut().collect(),
             Self::Tell(args) => vec![&mut args.target],
             Self::Stop { target, .. }
             | Self::Inspect { target }

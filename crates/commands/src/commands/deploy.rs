@@ -64,6 +64,7 @@ async fn one(deploy: Deploy, build: Option<&Deployable>, how: &RolloutArgs, as_j
 
 fn with_options(mut deploy: Deploy, how: &RolloutArgs) -> Deploy {
     deploy = how.trial.into_iter().fold(deploy, Deploy::trial);
+    deploy = how.grace.into_iter().fold(deploy, Deploy::grace);
     if let Some(canary) = &how.canary {
         deploy = deploy.canary(canary, how.trial.unwrap_or(CANARY_TRIAL));
     }

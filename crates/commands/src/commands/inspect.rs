@@ -5,7 +5,7 @@ use crate::{
     failure::CommandOutcome,
     output,
 };
-use odeon_protocol::api::{ActorDetail, DeliveryRow, WorkflowDetail, request};
+use odeon_protocol::api::{ActorDetail, DeliveryRow, TaskRow, WorkflowDetail, request};
 use serde_json::Value;
 
 /// A longer value of a field is cut.
@@ -65,6 +65,7 @@ fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
         ("timers", timers.collect()),
         ("reminders", actor.workflow.iter().flat_map(reminders).collect()),
         ("outbox", actor.workflow.iter().flat_map(deliveries).collect()),
+        ("tasks", actor.workflow.iter().flat_map(tasks).collect()),
         ("workflow", actor.workflow.iter().flat_map(other_workflow_facts).collect()),
         ("failures", failures.collect()),
         ("state", actor.state.iter().flat_map(fields).collect()),
@@ -74,8 +75,12 @@ fn sections(actor: &ActorDetail) -> Vec<(&'static str, Vec<String>)> {
 
 fn reminders(workflow: &WorkflowDetail) -> Vec<String> {
     let lines = workflow.reminders.iter().map(|row| {
-        let every =
-            row.every_ms.map(|every| format!(", then every {}", output::millis(every as f64))).unwrap_or_default();
+        let cron = row.cron.as_ref().zip(row.zone.as_ref()).map(|(cron, zone)| format!(", then at {cron:?} in {zone}"));
+        let every = row
+            .every_ms
+            .map(|every| format!(", then every {}", output::millis(every as f64)))
+            .or(cron)
+            .unwrap_or_default();
         let retry = row.retry_at.map(|at| format!(", next attempt at {}", output::utc(at))).unwrap_or_default();
         let failed = failed(row.failures, row.error.as_deref());
         format!("{}: {} at {}{every}{retry}{failed}", row.key, row.message, output::utc(row.due))
@@ -97,6 +102,16 @@ fn deliveries(workflow: &WorkflowDetail) -> Vec<String> {
     workflow.deliveries.iter().map(line).chain(more(workflow.deliveries.len(), workflow.delivery_count)).collect()
 }
 
+fn tasks(workflow: &WorkflowDetail) -> Vec<String> {
+    let line = |TaskRow { key, message, id, status, attempts, age_ms, retry_at, error, .. }: &TaskRow| {
+        let retry = retry_at.map(|at| format!(", continues at {}", output::utc(at))).unwrap_or_default();
+        let error = error.as_ref().map(|error| format!(". Last error: {error}")).unwrap_or_default();
+        let (status, age) = (status.describe(), output::span(age_ms / 1000));
+        format!("{key}: {message} ({id}, made {age} ago), attempt {attempts}, {status}{retry}{error}")
+    };
+    workflow.tasks.iter().map(line).chain(more(workflow.tasks.len(), workflow.task_count)).collect()
+}
+
 fn failed(failures: u32, error: Option<&str>) -> String {
     let times = if failures == 1 { "once".to_owned() } else { format!("{failures} times") };
     error.map(|error| format!(". It has failed {times}: {error}")).unwrap_or_default()
@@ -108,7 +123,7 @@ fn more(shown: usize, total: usize) -> Option<String> {
 
 fn other_workflow_facts(workflow: &WorkflowDetail) -> Vec<String> {
     let facts = [
-        workflow.deleting.then(|| "it is deleted as soon as its deliveries have finished".to_owned()),
+        workflow.deleting.then(|| "it is deleted as soon as its deliveries and tasks have finished".to_owned()),
         workflow.expires.map(|at| format!("it expires at {} unless it receives a message", output::utc(at))),
         (workflow.receipts > 0).then(|| format!("receipts of deliveries: {}", workflow.receipts)),
         (workflow.idempotency_keys > 0).then(|| format!("idempotency keys: {}", workflow.idempotency_keys)),

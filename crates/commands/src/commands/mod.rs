@@ -33,6 +33,7 @@ mod state_file;
 pub(crate) mod status;
 pub(crate) mod stop;
 pub(crate) mod subscribe;
+pub(crate) mod tasks;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod types;

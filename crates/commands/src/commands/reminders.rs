@@ -62,7 +62,8 @@ async fn list(
 }
 
 fn cells(row: ReminderRow) -> Vec<String> {
-    let every = row.every_ms.map(|every| output::millis(every as f64));
+    let cron = row.cron.zip(row.zone).map(|(cron, zone)| format!("{cron} in {zone}"));
+    let every = row.every_ms.map(|every| output::millis(every as f64)).or(cron);
     let [every, error] = [every, row.error].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
     vec![row.name, row.key, row.message, output::utc(row.due), every, row.failures.to_string(), error]
 }

@@ -11,6 +11,8 @@ fn main() -> odeon::Result {
         Some("account") => probe::account::run(&std::env::args().nth(2).unwrap_or_default(), std::env::args().nth(3)),
         Some("incidents") => probe::incident::worker().run(),
         Some("live") => probe::live::worker().run(),
+        Some("orders") => probe::orders::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
+        Some("slow") => probe::slow::worker().run(),
         Some("pressure") => probe::pressure::worker().run(),
         Some("remote") => probe::live::ask_remotely(&std::env::args().nth(2).unwrap_or_default()),
         Some("siblings") => probe::siblings::run(),

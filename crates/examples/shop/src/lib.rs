@@ -2,4 +2,5 @@
 
 pub mod account;
 pub mod order;
+pub mod payments;
 pub mod stock;

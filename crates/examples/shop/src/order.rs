@@ -2,9 +2,10 @@
 
 use crate::{
     account::{Account, Charge, Deposit},
+    payments::Payments,
     stock::{Reserve, Restock, Stock},
 };
-use odeon::prelude::*;
+use odeon::{Task, TaskFailed, prelude::*};
 
 /// An order expires if it is not paid within this time.
 pub const TIME_TO_PAY: Duration = Duration::from_secs(30 * 60);
@@ -29,6 +30,25 @@ pub struct Place {
 #[message]
 #[derive(Debug)]
 pub struct Pay;
+
+/// Pays for the order through the payment service.
+#[message]
+#[derive(Debug)]
+pub struct PayByCard {
+    /// The service's token for the card.
+    pub card: String,
+}
+
+#[message(internal)]
+struct ChargeCard {
+    card: String,
+    cents: u64,
+}
+
+#[message(internal)]
+struct CardCharged {
+    receipt: String,
+}
 
 /// Asks for the order's status.
 #[message(reply = Status)]
@@ -73,6 +93,10 @@ pub enum Status {
     OutOfStock,
     /// It was not paid in time.
     Expired,
+    /// It waits for the payment service.
+    ChargingCard,
+    /// The card may or may not have been charged, so a person has to check.
+    Review,
 }
 
 /// One order. It is deleted 90 days after its last message.
@@ -81,6 +105,7 @@ pub enum Status {
 pub struct Order {
     details: Place,
     status: Status,
+    receipt: Option<String>,
 }
 
 #[actor("shop.order", durable = "always", transactional, idle = "1m", expire = "90d")]
@@ -113,7 +138,38 @@ impl Order {
         Ok(())
     }
 
+    fn pay_by_card(&mut self, PayByCard { card }: PayByCard, ctx: &mut Context<Self>) -> Result<(), String> {
+        self.advance(Status::Unpaid, Status::ChargingCard)?;
+        ctx.run_task("charge", ChargeCard { card, cents: self.details.cents });
+        Ok(())
+    }
+
+    #[task(timeout = "30s", attempts = 10)]
+    async fn charge_card(ChargeCard { card, cents }: ChargeCard, task: Task) -> odeon::Result<CardCharged> {
+        let payments = task.shared(async { Ok(Payments::default()) }).await?;
+        Ok(CardCharged { receipt: payments.charge(&card, cents, &task).await? })
+    }
+
+    fn card_charged(&mut self, CardCharged { receipt }: CardCharged, ctx: &mut Context<Self>) {
+        (self.status, self.receipt) = (Status::Paid, Some(receipt));
+        ctx.cancel_reminder("expire");
+        ctx.deliver(&ctx.named::<Account>(SHOP), Deposit { cents: self.details.cents });
+    }
+
+    fn charge_failed(&mut self, failed: TaskFailed, ctx: &mut Context<Self>) {
+        if failed.may_have_run {
+            self.status = Status::Review;
+            ctx.cancel_reminder("expire");
+        } else {
+            self.status = Status::Unpaid;
+        }
+    }
+
     fn expire(&mut self, _: Expire, ctx: &mut Context<Self>) {
+        if self.status == Status::ChargingCard {
+            // Unlike a delivery, a charge cannot be rejected afterwards.
+            return ctx.remind("expire", Duration::from_secs(60), Expire);
+        }
         if matches!(self.status, Status::Unpaid | Status::Charging) {
             ctx.deliver(&ctx.named::<Stock>(&self.details.item), Restock { count: self.details.count });
         }

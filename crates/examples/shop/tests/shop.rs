@@ -4,7 +4,7 @@
 use odeon::{prelude::*, testing::TestSystem};
 use shop::{
     account::{Account, Balance, Charge, Deposit, Transfer},
-    order::{GetStatus, Order, Paid, Pay, Place, SHOP, Status, TIME_TO_PAY},
+    order::{GetStatus, Order, Paid, Pay, PayByCard, Place, SHOP, Status, TIME_TO_PAY},
     stock::{Available, Restock, Stock},
 };
 
@@ -115,4 +115,27 @@ async fn an_old_order_is_deleted() {
     assert_eq!(system.keys::<Order>().all().await.unwrap(), ["1"]);
     system.advance(Duration::from_secs(92 * 24 * 3600)).await;
     assert!(system.keys::<Order>().all().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_card_payment_outlasts_a_crash_and_the_time_to_pay() {
+    for (card, expected, cents) in [("flaky", (Status::Paid, 3), 700), ("down", (Status::Review, 3), 0)] {
+        let system = open_shop().await;
+        let order = place(&system, "ann", 2, 700).await;
+        system.advance(TIME_TO_PAY - Duration::from_secs(1)).await;
+        order.ask(PayByCard { card: card.into() }).await.unwrap();
+        system.crash(&order).await;
+        system.advance(TIME_TO_PAY).await;
+        assert_eq!((outcome(&system, &order).await, balance(&system, SHOP).await), (expected, cents));
+    }
+}
+
+#[tokio::test]
+async fn an_order_is_unpaid_again_if_the_card_is_declined() {
+    let system = open_shop().await;
+    let order = place(&system, "ann", 2, 700).await;
+    order.ask(PayByCard { card: "declined".into() }).await.unwrap();
+    assert_eq!(outcome(&system, &order).await, (Status::ChargingCard, 3));
+    system.advance(Duration::from_secs(1)).await;
+    assert_eq!(outcome(&system, &order).await, (Status::Unpaid, 3));
 }

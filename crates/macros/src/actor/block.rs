@@ -1,5 +1,9 @@
-//! Parses the `impl` block and classifies its functions as hooks, handlers or errors.
+//! Parses the `impl` block and classifies its functions as hooks, handlers, tasks or errors.
 
+use super::{
+    mistakes::is_never_a_message,
+    tasks::{self, TaskFunction},
+};
 use crate::errors::Errors;
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
@@ -45,6 +49,7 @@ pub(crate) struct Block {
     pub(crate) start_is_wrong: bool,
     pub(crate) hooks: Vec<Hook>,
     pub(crate) handlers: Vec<HandlerFunction>,
+    pub(crate) tasks: Vec<TaskFunction>,
 }
 
 /// Returns the span at which errors in a function's return type are reported.
@@ -99,11 +104,21 @@ impl HandlerFunction {
 
 impl Block {
     pub(crate) fn read(item: ItemImpl, errors: &mut Errors) -> Self {
-        let mut block = Self { item, start: None, start_is_wrong: false, hooks: Vec::new(), handlers: Vec::new() };
-        let items = std::mem::take(&mut block.item.items);
-        for item in &items {
+        let mut block = Self {
+            item,
+            start: None,
+            start_is_wrong: false,
+            hooks: Vec::new(),
+            handlers: Vec::new(),
+            tasks: Vec::new(),
+        };
+        let mut items = std::mem::take(&mut block.item.items);
+        for item in &mut items {
             match item {
-                ImplItem::Fn(function) => block.function(function, errors),
+                ImplItem::Fn(function) => match tasks::take_attribute(function) {
+                    Some(attribute) => block.tasks.extend(TaskFunction::read(function, &attribute, errors)),
+                    None => block.function(function, errors),
+                },
                 other => errors.start_of(
                     other,
                     "an `#[actor]` block can contain only hooks and handlers. Move this to a plain `impl` block",
@@ -332,6 +347,10 @@ fn read_handler(function: &ImplItemFn, errors: &mut Errors) -> Option<HandlerFun
     }
     if let Some(ctx) = ctx.filter(|ctx| !is_context(&ctx.ty)) {
         errors.at(&ctx.ty, format!("only `ctx` can follow the message. {form}"));
+        return None;
+    }
+    if is_never_a_message(&message.ty) {
+        errors.at(&message.ty, format!("this type is not a `#[message]`. {form}"));
         return None;
     }
     let passed_on = ["doc", "cfg", "deprecated"];

@@ -40,6 +40,10 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
         let add = quote_spanned!(located(message.span())=> table.add::<#message>(););
         quote! { #(#conditions)* #add }
     });
+    let tasks = block.tasks.iter().map(|task| {
+        let (conditions, input) = (&task.conditions, &task.input);
+        quote! { #(#conditions)* table.add_task::<#input>(); }
+    });
     let type_ids = block.handlers.iter().map(|handler| {
         let (conditions, message) = (handler.conditions(), &handler.message);
         quote! { #(#conditions)* <#message as ::odeon::Message>::TYPE_ID, }
@@ -78,6 +82,7 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
             #[allow(unused_variables, reason = "an actor may have no handlers")]
             fn handlers(table: &mut ::odeon::HandlerTable<Self>) {
                 #(#handlers)*
+                #(#tasks)*
             }
         }
     }

@@ -4,13 +4,17 @@
 //! |---|---|
 //! | [`options`] | Parses the attribute. |
 //! | [`block`] | Parses the hooks and handlers in the block. |
+//! | [`tasks`] | Parses the tasks, and generates `impl TaskHandler`. |
+//! | [`mistakes`] | Recognizes common mistakes. |
 //! | [`life`] | Generates `impl Actor`. |
 //! | [`calls`] | Generates `impl Handler`, the methods of references and the table in the documentation. |
 
 mod block;
 mod calls;
 mod life;
+mod mistakes;
 mod options;
+mod tasks;
 
 use crate::errors::Errors;
 use proc_macro2::TokenStream;
@@ -26,9 +30,19 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     let options = options::ActorOptions::parse(attribute, &mut errors);
     let block = block::Block::read(block, &mut errors);
     let (life, calls) = (life::write(&options, &block), calls::write(&options, &block));
+    let tasks = block.tasks.iter().map(|task| task.implementation(block.actor()));
+    if let (Some(task), None) = (block.tasks.first(), options.durable.at) {
+        let text =
+            "a task is saved with the actor's state. Add `durable` to the `#[actor]` attribute, or use `ctx.pipe`";
+        errors.at(&task.signature.ident, text);
+    }
+    let mut warnings = TokenStream::new();
+    if options.durable.at.is_none() {
+        mistakes::warn_of_durable_calls(item, &mut warnings);
+    }
     let item = block.item();
     let errors = errors.into_tokens();
-    quote! { #item #life #calls #errors }
+    quote! { #item #life #calls #(#tasks)* #warnings #errors }
 }
 
 /// Parses the `impl` block of a non-generic struct or enum.

@@ -112,6 +112,7 @@ impl Controller {
         let service = self.operator.clone();
         let deployer =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };
+        let workflows = || self.parts.workflows.clone();
         match command {
             OperatorCommand::Status => self.status(true, Box::new(|status| reply(Ok(json!(status))))),
             OperatorCommand::Hosts => {
@@ -132,21 +133,16 @@ impl Controller {
             OperatorCommand::Events(query) => self.answer(reply, self.reporter.observer().events(query)),
             OperatorCommand::DeadLetters => reply(Ok(json!(self.dead_letters.recent()))),
             OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
-            OperatorCommand::Delete { name, force } => {
-                self.answer(reply, self.parts.workflows.clone().delete(name, force))
-            }
-            OperatorCommand::Keys { type_name, after } => {
-                self.answer(reply, self.parts.workflows.clone().keys(type_name, after))
-            }
+            OperatorCommand::Delete { name, force } => self.answer(reply, workflows().delete(name, force)),
+            OperatorCommand::Keys { type_name, after } => self.answer(reply, workflows().keys(type_name, after)),
             OperatorCommand::Reminders { type_name, after } => {
-                self.answer(reply, self.parts.workflows.clone().reminders(type_name, after))
+                self.answer(reply, workflows().reminders(type_name, after))
             }
-            OperatorCommand::Deliveries { stuck, after } => {
-                self.answer(reply, self.parts.workflows.clone().deliveries(stuck, after))
-            }
+            OperatorCommand::Tasks { type_name, after } => self.answer(reply, workflows().tasks(type_name, after)),
+            OperatorCommand::Deliveries { stuck, after } => self.answer(reply, workflows().deliveries(stuck, after)),
             OperatorCommand::Intervene { name, intervention } => {
                 let name = convention.directory(|directory| directory.stored_name(&name)).unwrap_or(name);
-                self.answer(reply, self.parts.workflows.clone().intervene(name, intervention));
+                self.answer(reply, workflows().intervene(name, intervention));
             }
             OperatorCommand::Troupes => reply(Ok(json!(self.troupes.rows()))),
             OperatorCommand::TroupeMembers { troupe } => self.troupe_members(troupe, reply),

@@ -101,8 +101,17 @@ impl Controller {
 
     /// Places an anonymous actor or a troupe member on this host.
     pub(super) fn place_here(&mut self, spec: Spec, reply: CreationReply) {
+        self.place_here_then(spec, |_, placed| reply(placed));
+    }
+
+    /// Does the same as [`Self::place_here`], and calls `then` before any other event is handled.
+    pub(super) fn place_here_then(
+        &mut self,
+        spec: Spec,
+        then: impl FnOnce(&mut Self, Result<Placement, Refusal>) + Send + 'static,
+    ) {
         if let Err(why) = self.capabilities.check(&spec, &self.processes.types, &self.parts.config) {
-            return reply(Err(why));
+            return then(self, Err(why));
         }
         let policy = self.processes.types.policy_of(&spec);
         let type_name = spec.type_name.clone();
@@ -111,13 +120,14 @@ impl Controller {
             spec.parent.some().filter(|parent| parent.serial.is_troupe()),
             policy.own_process,
             Box::new(move |controller, worker| {
-                reply(worker.and_then(|worker| {
+                let placed = worker.and_then(|worker| {
                     let started = controller.start_unnamed(&spec, policy, worker);
                     if started.is_err() {
                         controller.release_dedicated(worker);
                     }
                     started
-                }));
+                });
+                then(controller, placed);
             }),
         );
     }
@@ -164,6 +174,7 @@ impl Controller {
             serial,
             version,
             label: record.label(serial),
+            is_member: record.troupe().is_some(),
             type_name: record.type_name.clone(),
         });
         if let Some(name) = &record.name {

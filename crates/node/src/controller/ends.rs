@@ -28,6 +28,8 @@ impl Controller {
         if let Some(name) = record.name.clone() {
             let epoch = record.epoch;
             self.on_name(NameEvent::Started { name, serial, epoch });
+        } else {
+            self.member_started(serial);
         }
     }
 
@@ -105,6 +107,7 @@ impl Controller {
             }
             None => {
                 if let Some(troupe) = record.troupe() {
+                    self.member_ended(serial);
                     self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
                 self.release_dedicated(record.worker);
@@ -177,7 +180,10 @@ impl Controller {
                     self.on_name(record.stopped(name));
                 }
                 (Some(_), _) => self.name_again(&record, RestartCause::Loss),
-                (None, Some(troupe)) => self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place }),
+                (None, Some(troupe)) => {
+                    self.member_ended(serial);
+                    self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
+                }
                 (None, None) => {}
             }
         }

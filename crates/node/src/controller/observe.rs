@@ -52,6 +52,7 @@ impl Controller {
             HostQuery::Events(query) => reply(Ok(json!(self.parts.event_log.select(&query)))),
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
+            HostQuery::ReplaceMember(swap) => reply(Ok(json!(self.swap_member(swap)))),
             HostQuery::Problems => reply(Ok(json!(self.reporter.own_problems(&self.processes)))),
             HostQuery::WakeErrors => reply(Ok(json!(self.parts.workflows.wake_errors()))),
             HostQuery::Troupes => reply(Ok(json!(self.troupes.rows()))),

@@ -10,7 +10,7 @@ use odeon_protocol::{Serial, WorkerId, activity::Discard};
 impl Controller {
     /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
     pub(super) fn check_stop(&mut self, stop: PlannedStop, reply: AdminReply) {
-        let PlannedStop { scope, discards_unsaved, is_final } = stop;
+        let PlannedStop { scope, discards_unsaved, is_final, grace_ms } = stop;
         let only = match &scope {
             StopScope::Actor(name) => self.names.held(name),
             StopScope::Instance(place) => self.here.contains(*place).then_some(place.serial),
@@ -21,6 +21,7 @@ impl Controller {
         let discard = match scope {
             // The rollout may still be refused, so its workers are told only when they retire.
             StopScope::Deployment(name, attempt) => {
+                self.deployments.set_grace(&name, attempt, grace_ms);
                 self.deployments.set_discarding(name, attempt, discards_unsaved);
                 Discard::Nothing
             }

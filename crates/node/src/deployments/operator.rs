@@ -179,14 +179,21 @@ impl Operator {
             _ => return Ok(()),
         };
         let scope = StopScope::Deployment(options.name.clone(), attempt);
-        PlannedStop { scope, discards_unsaved, is_final: false }.check(self.convention.clone()).await.map(drop)
+        PlannedStop { scope, discards_unsaved, is_final: false, grace_ms: options.grace_ms }
+            .check(self.convention.clone())
+            .await
+            .map(drop)
     }
 
     /// An abort proceeds although actors cannot be saved, so it names them.
     async fn abort_warnings(&self, options: &DeployRequest, attempt: u64) -> Vec<String> {
         let scope = StopScope::Deployment(options.name.clone(), Some(attempt));
-        let stop =
-            PlannedStop { scope, discards_unsaved: options.discard_unsaved && !options.dry_run, is_final: false };
+        let stop = PlannedStop {
+            scope,
+            discards_unsaved: options.discard_unsaved && !options.dry_run,
+            is_final: false,
+            grace_ms: options.grace_ms,
+        };
         let warn =
             |cause| format!("DATA LOSS: {cause}. If the actor runs in the aborted version, it loses those changes");
         stop.causes(self.convention.clone()).await.into_iter().map(warn).collect()

@@ -38,7 +38,7 @@ fn is_readable(path: &str) -> bool {
     let Some(list) = path.strip_prefix("/v1/") else { return matches!(path, "/metrics" | "/openapi.json") };
     matches!(list.split('/').next(), Some("actors" | "types"))
         || matches!(list, "status" | "stats" | "hosts" | "names" | "troupes" | "workers")
-        || matches!(list, "reminders" | "deliveries" | "events" | "deployments")
+        || matches!(list, "reminders" | "deliveries" | "tasks" | "events" | "deployments")
 }
 
 impl AccessRules {

@@ -7,7 +7,7 @@
 //! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
-//! | `workflows` | retrying, returning and cancelling deliveries and reminders |
+//! | `workflows` | retrying, returning and cancelling deliveries, reminders and tasks |
 //! | `openapi` | the description of the routes and of the deployed messages |
 //! | `dashboard` | the files of the dashboard |
 
@@ -111,6 +111,9 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/reminders", get(queries::reminders))
         .route("/v1/reminders/retry", post(workflows::retry_reminder))
         .route("/v1/reminders/cancel", post(workflows::cancel_reminder))
+        .route("/v1/tasks", get(queries::tasks))
+        .route("/v1/tasks/retry", post(workflows::retry_task))
+        .route("/v1/tasks/cancel", post(workflows::cancel_task))
         .route("/v1/deliveries", get(queries::deliveries))
         .route("/v1/deliveries/retry", post(workflows::retry_delivery))
         .route("/v1/deliveries/return", post(workflows::return_delivery))

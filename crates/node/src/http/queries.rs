@@ -86,6 +86,11 @@ pub(super) async fn reminders(
     Ok(respond(shared.get(OperatorCommand::Reminders { type_name, after: given(given_as.after) }).await?))
 }
 
+pub(super) async fn tasks(State(shared): Shared, Query(given_as): Query<Parameters>) -> Result<Response, HttpError> {
+    let type_name = given(given_as.type_name).map(|name| shared.stored_name(name));
+    Ok(respond(shared.get(OperatorCommand::Tasks { type_name, after: given(given_as.after) }).await?))
+}
+
 pub(super) async fn deliveries(
     State(shared): Shared,
     Query(given_as): Query<Parameters>,

@@ -1,4 +1,4 @@
-//! The routes that retry, return or cancel a delivery or a reminder.
+//! The routes that retry, return or cancel a delivery, a reminder or a task.
 
 use super::{Caller, HttpError, HttpState, bad_query, switch};
 use axum::{
@@ -65,6 +65,22 @@ pub(super) async fn cancel_reminder(
     Query(given): Query<Parameters>,
 ) -> Outcome {
     intervene(&shared, caller, given.actor, Intervention::CancelReminder(required("key", given.key)?.into())).await
+}
+
+pub(super) async fn retry_task(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
+    intervene(&shared, caller, given.actor, Intervention::RetryTask(required("key", given.key)?.into())).await
+}
+
+pub(super) async fn cancel_task(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
+    intervene(&shared, caller, given.actor, Intervention::CancelTask(required("key", given.key)?.into())).await
 }
 
 async fn intervene(shared: &HttpState, caller: Caller, actor: Option<String>, intervention: Intervention) -> Outcome {

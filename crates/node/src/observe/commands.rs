@@ -58,5 +58,7 @@ fn command_of(intervention: &Intervention) -> String {
         }
         Intervention::RetryReminder(key) => format!("reminders retry {key}"),
         Intervention::CancelReminder(key) => format!("reminders cancel {key}"),
+        Intervention::RetryTask(key) => format!("tasks retry {key}"),
+        Intervention::CancelTask(key) => format!("tasks cancel {key}"),
     }
 }

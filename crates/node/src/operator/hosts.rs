@@ -32,7 +32,7 @@ impl Removal {
 
     fn stop(self, host: &str) -> PlannedStop {
         let discards_unsaved = self.discard_unsaved || self.force;
-        PlannedStop { scope: StopScope::Host(host.to_owned()), discards_unsaved, is_final: true }
+        PlannedStop { scope: StopScope::Host(host.to_owned()), discards_unsaved, is_final: true, grace_ms: None }
     }
 }
 

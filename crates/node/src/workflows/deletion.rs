@@ -1,7 +1,7 @@
 //! Deletes an actor's state and frees its global name.
 //!
-//! An actor that is running or has unfinished deliveries deletes itself. Any other one is deleted without starting it, which also works if
-//! its type no longer exists. With `force`, the deliveries are discarded.
+//! An actor that is running or has unfinished deliveries or tasks deletes itself. Any other one is deleted without starting it, which also works if
+//! its type no longer exists. With `force`, that work is discarded.
 
 use super::Workflows;
 use odeon_cluster::{
@@ -43,9 +43,9 @@ impl Workflows {
             }
             has_existed = true;
             let workflow = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-            let has_deliveries = !force && workflow.is_some_and(|workflow| workflow.has_deliveries());
+            let has_work = !force && workflow.is_some_and(|workflow| workflow.has_unfinished_work());
             let is_deleted = match &record {
-                _ if has_deliveries => self.ask_to_delete(&name, record.as_ref(), &request, true).await?,
+                _ if has_work => self.ask_to_delete(&name, record.as_ref(), &request, true).await?,
                 Some(NameRecord { holder: Some(_), .. }) => {
                     self.ask_to_delete(&name, record.as_ref(), &request, false).await?
                 }
@@ -69,7 +69,7 @@ impl Workflows {
         name: &Arc<str>,
         record: Option<&NameRecord>,
         request: &WorkflowRequest,
-        has_deliveries: bool,
+        has_work: bool,
     ) -> Result<bool, Refusal> {
         if record.and_then(|record| record.holder).is_some_and(|holder| holder.serial.is_troupe()) {
             return self.stop(name).await;
@@ -82,19 +82,19 @@ impl Workflows {
             Reason::Deadline => Err(Refusal::new(
                 Reason::Deadline,
                 format!(
-                    "{name} is still handling messages or finishing its deliveries, and is deleted after that. See \
-                     `odeon inspect {name}`. `odeon delete --force` discards the deliveries"
+                    "{name} is still handling messages or finishing its deliveries and tasks, and is deleted after that. See \
+                     `odeon inspect {name}`. `odeon delete --force` discards the deliveries and tasks"
                 ),
             )),
             // A returned delivery has cancelled the deletion.
             Reason::Failed => Err(Refusal::new(failure.reason, failure.text)),
             // Its worker is too old for the request.
-            Reason::Unsupported if !has_deliveries => self.stop(name).await,
-            Reason::Unsupported | Reason::StartFailed | Reason::NoSuchType | Reason::NoHost if has_deliveries => {
+            Reason::Unsupported if !has_work => self.stop(name).await,
+            Reason::Unsupported | Reason::StartFailed | Reason::NoSuchType | Reason::NoHost if has_work => {
                 Err(Refusal::new(
                     failure.reason,
                     format!(
-                        "{name} has to finish its deliveries first, but cannot run: {failure}. To delete it and lose them, run \
+                        "{name} has to finish its deliveries and tasks first, but cannot run: {failure}. To delete it and lose them, run \
                      `odeon delete --force {name}`"
                     ),
                 ))

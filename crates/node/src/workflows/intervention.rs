@@ -1,4 +1,4 @@
-//! Passes an operator's request about a delivery or a reminder to its actor.
+//! Passes an operator's request about a delivery, a reminder or a task to its actor.
 
 use super::Workflows;
 use odeon_protocol::{

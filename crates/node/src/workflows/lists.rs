@@ -1,11 +1,11 @@
-//! Lists the keys of a type, the reminders and the deliveries, a page at a time. No list wakes an actor.
+//! Lists the keys of a type, the reminders, the deliveries and the tasks, a page at a time. No list wakes an actor.
 
 use super::Workflows;
 use crate::{host_query::WakeErrors, observe::Observer};
 use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Reason,
-    api::{DeliveryRow, Page, ReminderRow},
+    api::{DeliveryRow, Page, ReminderRow, TaskRow},
     control::Refusal,
     erase::CollectTree,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, WORK_STUCK},
@@ -22,6 +22,8 @@ const ROWS_MAX: usize = 2048;
 const POISONED_FAILURES: u32 = 4;
 /// An actor with an outbox is due within this time, also on a host whose clock is ahead.
 const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(15));
+/// The same for a task. A worker of release 0.1.2 postpones one for ten minutes.
+const TASK_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(600));
 
 impl Workflows {
     /// Merges the names in the store with those in the name directory, which also has the actors that have not saved anything.
@@ -70,7 +72,19 @@ impl Workflows {
         Ok(page)
     }
 
-    /// Returns the actors that have been panicking over a delivery or a reminder for a while, according to the first page of the due index.
+    pub(crate) async fn tasks(
+        self,
+        type_name: Option<String>,
+        after: Option<String>,
+    ) -> Result<Page<TaskRow>, Refusal> {
+        let now = self.now();
+        let rows = |name: &str, record: &WorkflowRecord| TaskRow::all(name, record, now);
+        let mut page = self.rows((type_name, after), workflow::after(now, TASK_DUE_WITHIN), rows).await?;
+        self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.name, &mut row.error)).collect()).await;
+        Ok(page)
+    }
+
+    /// Returns the actors that have been panicking over some stored message for a while, according to the first page of the due index.
     pub(crate) async fn poisoned_actors(&self) -> Vec<String> {
         let now = self.now();
         let is_panic = |failures, error: &Option<String>| {
@@ -83,7 +97,11 @@ impl Workflows {
             let has_own =
                 reminders.any(|row| workflow::after(row.due, WORK_STUCK) <= now && is_panic(row.failures, &row.error));
             let has_hook = record.outbox.values().any(|of| of.has_hook_failed && is_panic(of.failures, &of.error));
-            deliveries.map(|row| row.receiver).chain((has_own || has_hook).then(|| name.to_owned())).collect()
+            let has_outcome = record.tasks.values().any(|of| of.outcome.is_some() && is_panic(of.delays, &of.error));
+            deliveries
+                .map(|row| row.receiver)
+                .chain((has_own || has_hook || has_outcome).then(|| name.to_owned()))
+                .collect()
         };
         self.rows((None, None), UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
     }

@@ -5,7 +5,7 @@
 //! | `waker` | starts dormant actors whose reminders, deliveries or expiry are due |
 //! | `clock` | compares this host's time of day with the voters' |
 //! | `deletion` | deletes an actor for an operator or a program |
-//! | `lists` | lists keys, reminders and deliveries |
+//! | `lists` | lists keys, reminders, deliveries and tasks |
 //! | `intervention` | retries, returns or cancels one of them for an operator |
 //! | `watch` | finds the work that is stuck |
 

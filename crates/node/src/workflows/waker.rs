@@ -4,15 +4,17 @@
 //!
 //! - One follows the present, and wakes each entry once when it becomes due.
 //! - The other repeatedly passes over the entries that are still there a while later. It finds the backlog after an outage, the actors whose
-//!   wake has failed, and those that have crashed just before their work was due.
+//!   wake has failed, and those that have crashed just before their work was due. It also wakes the actors with active tasks
+//!   that are not running.
 //!
 //! Each has its own limit of wakes in flight, so a backlog does not delay the reminders that become due meanwhile.
 
 use super::Workflows;
 use odeon_cluster::{
+    directory::NameState,
     tiers::belongs_to_its_name,
     workflow::{
-        DueEntry, UnixMillis, WorkflowRecord, WorkflowRequest, millis,
+        DueEntry, MUST_RUN, UnixMillis, WorkflowRecord, WorkflowRequest, millis,
         wakes::{DuePage, WakeBackoff},
     },
 };
@@ -78,6 +80,12 @@ async fn wake_on_time(workflows: &Workflows, woken_until: &AtomicU64) {
     }
 }
 
+/// An actor whose last wake has failed is woken in any case, because only a wake clears that error.
+fn is_running(workflows: &Workflows, name: &str) -> bool {
+    workflows.convention.directory(|directory| directory.name(name).is_some_and(|of| of.state == NameState::Live))
+        && !workflows.watchlist.lock().wake_errors().contains_key(name)
+}
+
 async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
     let (mut wakes, mut backoff) = (Wakes::new(workflows), WakeBackoff::default());
     loop {
@@ -86,10 +94,14 @@ async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
         while is_on_duty(workflows)
             && let Some(DuePage { entries, has_more, .. }) = wakes.read(after.take(), until).await
         {
-            oldest = oldest.or(entries.first().map(|(due, _)| *due));
+            oldest = oldest.or(entries.iter().map(|(due, _)| *due).find(|due| *due != MUST_RUN));
             workflows.oldest_due.store(oldest.unwrap_or(UnixMillis::MAX), Ordering::Relaxed);
             workflows.publish_overdue();
             for entry in entries {
+                if entry.0 == MUST_RUN && is_running(workflows, &entry.1) {
+                    after = Some(entry);
+                    continue;
+                }
                 if workflows.now().saturating_sub(entry.0) >= millis(WORK_STUCK - 2 * OVERDUE_AFTER) {
                     workflows.watchlist.lock().suspect(&entry.1, workflows.now());
                 }

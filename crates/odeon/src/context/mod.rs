@@ -4,12 +4,12 @@ pub(crate) mod untyped;
 mod workflow;
 
 use crate::{
-    actor::{Actor, Deferred, Forwarded, Handler},
+    actor::{Actor, Deferred, Forwarded, Handler, Outcome, Reply},
     core::{
-        ActorType, AnyCell, CellPtr, ReplyHandle, ReplyTo, cell, clock, current,
+        ActorType, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, cell, clock, current,
         envelope::{AskPath, TellPath},
+        pipe::Pipe,
         saves::{LazyDeferral, SavePoint},
-        scratch::panic_text,
         timers, wire,
     },
     error::Result,
@@ -21,9 +21,7 @@ use odeon_protocol::{Address, frame::Codec};
 use std::{
     fmt,
     future::Future,
-    panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
-    sync::Arc,
     task::{self, Poll},
     time::Duration,
 };
@@ -236,10 +234,24 @@ impl<A: Actor> Context<A> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let cell = self.cell.shared_any();
-        let head = self.cell.head();
-        let task = head.system.tokio.spawn(ActorFuture { cell, future: Box::pin(future) });
-        untyped::own_task(head, &task);
+        untyped::own_task(self.cell.head(), &untyped::spawn(self.cell.shared_any(), Box::pin(future)));
+    }
+
+    /// Runs a future beside the handlers, and sends its output to this actor as a message.
+    ///
+    /// To answer a slow request, put the `ReplyTo` from [`Self::reply_later`] into that message. The future is dropped if the actor exits,
+    /// so use [`Self::run_task`] for work that has to survive a crash.
+    pub fn pipe<M: Message>(&mut self, future: impl Future<Output = M> + Send + 'static)
+    where
+        A: Handler<M>,
+    {
+        let pipe = Pipe::open(self.cell.shared_any());
+        self.spawn(async move {
+            let output = future.await;
+            pipe.send(Envelope::tell::<A, M>(output, MessageOrigin::NOBODY));
+        });
+        // A move waits for the output while the actor can still handle it.
+        self.cell.head().exempt_newest_task();
     }
 
     /// Stops this actor gracefully, after it has handled the messages that are already in its mailbox.
@@ -267,6 +279,17 @@ impl<A: Actor> Context<A> {
     }
 
     /// Defers the reply to the current message.
+    ///
+    /// Returns a `ReplyTo`, which can send the reply later from anywhere, and a [`Reply`], which the handler must return. The compiler
+    /// therefore checks that `R` is the message's reply type.
+    pub fn reply_later<R>(&mut self) -> (ReplyTo<R>, Reply<R>)
+    where
+        R: serde::Serialize + Send + 'static,
+    {
+        (self.defer().0, Reply(Outcome::Deferred))
+    }
+
+    /// Does the same as [`Self::reply_later`], but checks the type of the reply only at run time.
     ///
     /// Returns a `ReplyTo`, which can send the reply later from anywhere, and a `Deferred` value, which the handler must return.
     pub fn defer<R>(&mut self) -> (ReplyTo<R>, Deferred)
@@ -325,33 +348,5 @@ impl Future for YieldNow {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
-    }
-}
-
-/// A future that runs on behalf of an actor.
-struct ActorFuture {
-    cell: Arc<dyn AnyCell>,
-    future: Pin<Box<dyn Future<Output = ()> + Send>>,
-}
-
-impl Future for ActorFuture {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<()> {
-        let this = &mut *self;
-        let head = this.cell.head();
-        let _acting = match head.identity.is_some() {
-            true => match head.system.gate.enter(cx.waker()) {
-                Some(acting) => Some(acting),
-                None => return Poll::Pending,
-            },
-            false => None,
-        };
-        let _here = current::enter_task(head);
-        let polled = catch_unwind(AssertUnwindSafe(|| this.future.as_mut().poll(cx)));
-        polled.unwrap_or_else(|panic| {
-            head.note_panic("a spawned task", &panic_text(&*panic));
-            Poll::Ready(())
-        })
     }
 }

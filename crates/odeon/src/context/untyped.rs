@@ -1,12 +1,14 @@
 //! The operations of a [`Context`](super::Context) that dynamic actors share.
 
 use crate::{
+    backend::BoxFuture,
     core::{
         AnyCell, MessageOrigin,
         cell::Head,
         current,
         envelope::{AskPath, TellPath},
         saves::SavePoint,
+        scratch::panic_text,
         workflow::{self, Change},
     },
     error::{Error, Result},
@@ -14,7 +16,13 @@ use crate::{
     reference::{RawRef, SendRefusal},
 };
 use odeon_protocol::{Address, workflow::SentMessage};
-use std::{any::Any, sync::Arc};
+use std::{
+    any::Any,
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::Pin,
+    sync::Arc,
+    task::{self, Poll},
+};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 pub(crate) fn parent(head: &Head) -> Option<Address> {
@@ -91,5 +99,38 @@ pub(crate) fn delete(cell: &Arc<dyn AnyCell>) {
     match &cell.head().saves {
         Some(saves) => workflow::stage(saves, Change::Delete),
         None => workflow::free_name_at_end(cell),
+    }
+}
+
+/// Runs a future on behalf of an actor, so that it pauses with that actor. The caller has to abort it when the actor ends.
+pub(crate) fn spawn(cell: Arc<dyn AnyCell>, future: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    cell.head().system.tokio.clone().spawn(ActorFuture { cell, future })
+}
+
+/// A future that runs on behalf of an actor.
+struct ActorFuture {
+    cell: Arc<dyn AnyCell>,
+    future: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
+
+impl Future for ActorFuture {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<()> {
+        let this = &mut *self;
+        let head = this.cell.head();
+        let _acting = match head.identity.is_some() {
+            true => match head.system.gate.enter(cx.waker()) {
+                Some(acting) => Some(acting),
+                None => return Poll::Pending,
+            },
+            false => None,
+        };
+        let _here = current::enter_task(head);
+        let polled = catch_unwind(AssertUnwindSafe(|| this.future.as_mut().poll(cx)));
+        polled.unwrap_or_else(|panic| {
+            head.note_panic("a spawned task", &panic_text(&*panic));
+            Poll::Ready(())
+        })
     }
 }

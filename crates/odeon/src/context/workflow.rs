@@ -10,6 +10,7 @@ use crate::{
     },
     message::Message,
     reference::ActorRef,
+    task::TaskHandler,
 };
 use odeon_cluster::workflow::{SentMessage, UnixMillis, after, millis};
 use std::time::{Duration, SystemTime};
@@ -74,6 +75,35 @@ impl<A: Actor> Context<A> {
         self.set_reminder(key.as_ref(), (after(self.now_millis(), period), millis(period)), &message);
     }
 
+    /// Sets a reminder that follows a cron expression in a time zone, such as `"0 9 * * MON-FRI"` in `"Europe/Berlin"`. It needs the Cargo
+    /// feature `cron`. See [`Self::remind`].
+    ///
+    /// The times that are missed during an outage fire once. If a reminder with this key, expression and zone exists, it keeps its due
+    /// time. A fixed time of day fires once on the days when the clocks change.
+    ///
+    /// # Errors
+    ///
+    /// Returns `Error::Other` if the expression is invalid or matches no date, or if the zone is unknown. An existing reminder then stays.
+    ///
+    /// # Panics
+    ///
+    /// Panics in the same cases as [`Self::remind`].
+    #[cfg(feature = "cron")]
+    pub fn remind_cron<M: Message>(
+        &mut self,
+        key: impl AsRef<str>,
+        expression: &str,
+        zone: &str,
+        message: M,
+    ) -> crate::Result
+    where
+        A: Handler<M>,
+    {
+        let change = Change::cron(key.as_ref(), (expression, zone), stored(&message), self.now_millis())?;
+        workflow::stage(self.saves_for("a reminder"), change);
+        Ok(())
+    }
+
     /// Cancels the reminder with this key, if there is one.
     ///
     /// # Panics
@@ -84,7 +114,7 @@ impl<A: Actor> Context<A> {
     }
 
     fn set_reminder<M: Message>(&self, key: &str, (due, period): (UnixMillis, u64), message: &M) {
-        let change = Change::Remind { key: key.into(), due, period, message: stored(message) };
+        let change = Change::Remind { key: key.into(), due, period, cron: None, message: stored(message) };
         workflow::stage(self.saves_for("a reminder"), change);
     }
 
@@ -109,9 +139,35 @@ impl<A: Actor> Context<A> {
         workflow::stage(self.saves_for("a delivery"), delivery);
     }
 
+    /// Runs the actor's `#[task]` function for `input` beside the handlers, at least once, even if the actor or its host crashes.
+    ///
+    /// The task is saved with this handler's changes, and starts after their commit. Its errors are retried with backoff. Its result or a
+    /// [`TaskFailed`](crate::TaskFailed) arrives as a message, and takes effect exactly once.
+    ///
+    /// If a task with this `key` is unfinished, it is left as it is, and this call does nothing.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the actor has no global name, and if the input cannot be serialized.
+    pub fn run_task<M: Message>(&mut self, key: impl AsRef<str>, input: M)
+    where
+        A: TaskHandler<M>,
+    {
+        workflow::stage(self.saves_for("a task"), Change::RunTask { key: key.as_ref().into(), input: stored(&input) });
+    }
+
+    /// Cancels the task with this key, if there is one. Its running attempt is dropped, and the actor gets no message about it.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless this is a durable actor with a global name.
+    pub fn cancel_task(&mut self, key: impl AsRef<str>) {
+        workflow::stage(self.saves_for("a task"), Change::CancelTask(key.as_ref().into()));
+    }
+
     /// Deletes this actor after the current handler: its state, its reminders, its idempotency keys and its global name.
     ///
-    /// The actor first finishes its deliveries, and refuses other messages meanwhile. The `stopping` hook of a durable actor does not run.
+    /// The actor first finishes its deliveries and tasks, and refuses other messages meanwhile. The `stopping` hook of a durable actor does not run.
     /// A later message to a reference from `named` creates a new actor.
     pub fn delete(&mut self) {
         untyped::delete(&self.cell.shared_any());
@@ -130,6 +186,6 @@ impl<A: Actor> Context<A> {
 }
 
 fn stored<M: Message>(message: &M) -> SentMessage {
-    const { assert!(!M::OWES, "a reminder or a delivery must not contain a `ReplyTo`, because it is saved") };
+    const { assert!(!M::OWES, "a reminder, a delivery or a task must not contain a `ReplyTo`, because it is saved") };
     workflow::sent_message(message).unwrap_or_else(|error| panic!("{}", error.text()))
 }

@@ -1,8 +1,9 @@
 //! Stops an actor so that the next instance of its global name can take over.
 //!
-//! 1. The actor keeps taking messages while it has pending replies or tasks, for at most [`MOVE_OWED_WAIT`]. It also keeps taking
+//! 1. The actor keeps taking messages while it has pending replies or tasks, for at most [`MOVE_OWED_WAIT`]. In a deployment,
+//!    deferred replies, streams, pipes and durable tasks have until the end of the [grace period](super::grace). It also keeps taking
 //!    messages while its saves fail, unless an operator has accepted the loss.
-//! 2. It handles the mailbox entries that only concern this instance: returned messages and child exits. The rest of the mailbox is left
+//! 2. It handles the mailbox entries that only concern this instance: returned messages, child exits and piped outputs. The rest of the mailbox is left
 //!    for the next instance. It then begins a save, and returns to step 1 if its state cannot be serialized or is too large.
 //! 3. The `stopping` hook runs, tasks that started after the order to move are awaited, and the state is saved.
 //! 4. The actor waits briefly for the messages that it has sent to arrive, so that messages of the next instance do not overtake them.
@@ -26,11 +27,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long the actor waits for its sent messages to be handled. Their receiver may be moving too, and wait for this actor in turn.
 const SENT_WAIT: Duration = Duration::from_millis(150);
+/// How long messages wait for the last pipes. It is below the default timeout of an ask.
+const OUTPUTS_WAIT: Duration = Duration::from_secs(3);
 
 /// The state of an actor that was ordered to hand over.
 pub(crate) struct Handoff {
     /// When it stops waiting for replies and tasks.
     until: u64,
+    /// When it stops waiting for its pipes in step 2.
+    outputs_until: Option<u64>,
     /// When it is woken next.
     looks_at: u64,
     /// The tasks that were running when the order arrived. A task that outlasts the wait is assumed to run indefinitely.
@@ -41,7 +46,9 @@ pub(crate) struct Handoff {
 pub(crate) fn order(cell: &Arc<dyn AnyCell>) {
     cell.head().with_extra(|extra| {
         let (until, tasks) = (clock::fine() + clock::nanos(MOVE_OWED_WAIT), extra.tasks.iter().map(|task| task.id()));
-        extra.handoff.get_or_insert_with(|| Box::new(Handoff { until, looks_at: 0, tasks: tasks.collect() }));
+        extra.handoff.get_or_insert_with(|| {
+            Box::new(Handoff { until, looks_at: 0, outputs_until: None, tasks: tasks.collect() })
+        });
     });
     cell::signal(cell, HANDS_OFF);
 }
@@ -51,28 +58,56 @@ pub(crate) fn waits(cell: &Arc<dyn AnyCell>) -> bool {
     let (head, now) = (cell.head(), clock::fine());
     let is_unsaved = head.saves.as_ref().is_some_and(|saves| saves.is_failing())
         && !head.system.unsaved.discard.lock().covers(head.serial);
-    let (waits, wakes) = head.with_extra(|extra| {
-        let is_occupied = extra.is_occupied();
-        let handoff = extra.handoff.as_mut().filter(|handoff| is_unsaved || is_occupied && now < handoff.until);
-        let Some(handoff) = handoff else { return (false, false) };
+    let has_running_task = head.saves.as_ref().is_some_and(|saves| saves.workflow.has_running_task());
+    let in_grace = head.system.grace.moves_until().map(|until| now < until && !head.system.is_stopping());
+    let waits = head.with_extra(|extra| {
+        let Some(is_early) = extra.handoff.as_ref().map(|handoff| now < handoff.until) else { return false };
+        is_unsaved
+            || is_early && extra.is_occupied()
+            || in_grace == Some(true) && extra.has_open_requests()
+            || in_grace.unwrap_or(is_early) && has_running_task
+    });
+    if waits {
+        check_later(cell);
+    }
+    waits
+}
+
+/// Returns whether an actor that takes no more messages still handles the outputs of its pipes.
+pub(crate) fn takes_outputs(head: &Head) -> bool {
+    let now = clock::fine();
+    let is_in_time =
+        |handoff: &mut Handoff| now < *handoff.outputs_until.get_or_insert(now + clock::nanos(OUTPUTS_WAIT));
+    head.with_extra(|extra| extra.handoff.as_deref_mut().is_some_and(is_in_time))
+}
+
+/// Returns whether such an actor waits for a pipe. If so, it is woken later to check again.
+pub(crate) fn awaits_pipes(cell: &Arc<dyn AnyCell>) -> bool {
+    let waits = takes_outputs(cell.head()) && cell.head().with_extra(|extra| extra.pipes > 0);
+    if waits {
+        check_later(cell);
+    }
+    waits
+}
+
+fn check_later(cell: &Arc<dyn AnyCell>) {
+    let now = clock::fine();
+    let wakes = cell.head().with_extra(|extra| {
         // Alarms may ring a little early.
-        let wakes = handoff.looks_at <= now + clock::nanos(POLL_INTERVAL / 2);
-        if wakes {
-            handoff.looks_at = now + clock::nanos(POLL_INTERVAL);
-        }
-        (true, wakes)
+        let handoff =
+            extra.handoff.as_mut().filter(|handoff| handoff.looks_at <= now + clock::nanos(POLL_INTERVAL / 2));
+        handoff.map(|handoff| handoff.looks_at = now + clock::nanos(POLL_INTERVAL)).is_some()
     });
     if wakes {
         wake_after(cell, POLL_INTERVAL, HANDS_OFF);
     }
-    waits
 }
 
 impl Head {
     /// Returns whether the actor has no timers, tasks, children or deferred replies, and no save that fails.
     pub(crate) fn is_free(&self) -> bool {
         let has_nothing = self.extra.lock().as_ref().is_none_or(|extra| extra.has_nothing());
-        has_nothing && self.saves.as_ref().is_none_or(|saves| !saves.is_failing())
+        has_nothing && self.saves.as_ref().is_none_or(|saves| !saves.is_failing() && !saves.workflow.has_active_task())
     }
 
     /// Returns whether the actor has a name and would lose nothing by a move now.

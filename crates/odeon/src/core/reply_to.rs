@@ -46,7 +46,10 @@ impl<R: 'static> ReplyTo<R> {
             return Self { handle, away: AtomicBool::new(false), owed: None, lazy: None, reply: PhantomData };
         }
         let message = handle.slot().map_or("", |slot| slot.facts().message);
-        handle.fail(Error::Handler(format!("the reply type of {message} is not {}", std::any::type_name::<R>())));
+        handle.fail(Error::Handler(format!(
+            "the reply type of {message} is not {}. With `ctx.reply_later`, the compiler checks this",
+            std::any::type_name::<R>()
+        )));
         Self::new(ReplyHandle::default())
     }
 

@@ -3,7 +3,7 @@
 //! Each version describes the data that it writes, and reports which of the other version's data it cannot read.
 
 use super::ActorType;
-use crate::shape::{Conversion, Shape};
+use crate::shape::{Conversion, Shape, ShapeWriter};
 use odeon_protocol::{
     api::{MessageDetail, TypeDetail},
     control::encode,
@@ -39,6 +39,9 @@ impl ActorType {
             let type_ids = [entry.tell.type_id].into_iter().chain(entry.other_type_ids());
             all.extend(type_ids.map(|id| entry.shape().into_details(ValueRole::Message(id))));
         }
+        for task in &self.tasks {
+            all.extend(task.type_ids().map(|id| (task.shape)().into_details(ValueRole::Message(id))));
+        }
         all
     }
 
@@ -73,7 +76,14 @@ impl ActorType {
             shape: entry.shape().into_described(),
             reply: entry.reply_shape().into_described(),
         };
-        let mut messages: Vec<_> = self.handlers().map(message).collect();
+        // The inputs of tasks are checked like messages, under their own type ids.
+        let inputs = self.tasks.iter().map(|task| MessageDescription {
+            name: task.name.to_owned(),
+            type_ids: task.type_ids().collect(),
+            shape: (task.shape)().into_described(),
+            reply: ShapeWriter::written::<()>().into_described(),
+        });
+        let mut messages: Vec<_> = self.handlers().map(message).chain(inputs).collect();
         messages.sort_by(|one, other| one.name.cmp(&other.name));
         TypeDescription {
             name: self.name.to_owned(),

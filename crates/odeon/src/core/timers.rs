@@ -113,10 +113,15 @@ impl Timers {
 
     /// Completes after a delay on the machine's clock. Simulations control these timers, unlike those of tokio.
     pub(crate) async fn sleep(&self, delay: Duration) {
+        self.sleep_until(clock::fine().saturating_add(clock::nanos(delay))).await;
+    }
+
+    /// Sets an alarm at once, and returns a future that waits for it. Dropping the future frees the alarm.
+    pub(crate) fn sleep_until(&self, at: u64) -> impl Future<Output = ()> + use<> {
         let (ring, rung) = oneshot::channel();
-        self.arm(clock::fine().saturating_add(clock::nanos(delay)), Later::new(move || _ = ring.send(())));
+        self.arm(at, Arc::new(Sleeper(Mutex::new(Some(ring)))));
         // An error means that the timers were dropped.
-        _ = rung.await;
+        async { _ = rung.await }
     }
 
     /// Does the same as [`Self::turn`] for another clock.
@@ -237,6 +242,19 @@ impl<F: FnOnce() + Send> Expire for Later<F> {
 
     fn is_over(&self) -> bool {
         self.0.lock().is_none()
+    }
+}
+
+struct Sleeper(Mutex<Option<oneshot::Sender<()>>>);
+
+impl Expire for Sleeper {
+    fn expire(self: Arc<Self>) {
+        let ring = self.0.lock().take();
+        ring.into_iter().for_each(|ring| _ = ring.send(()));
+    }
+
+    fn is_over(&self) -> bool {
+        self.0.lock().as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 }
 

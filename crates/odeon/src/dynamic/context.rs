@@ -10,9 +10,10 @@ use super::{
 use crate::{
     context::untyped,
     core::{
-        AnyCell,
+        AnyCell, MessageOrigin,
         cell::{self, Head},
         clock,
+        pipe::Pipe,
         saves::{ActorSaves, SavePoint},
         timers,
         types::unsupported,
@@ -21,9 +22,10 @@ use crate::{
     error::{Error, Result},
     live::{Terminated, topic, watch},
     message::Message,
+    shape::WrittenAs,
 };
-use odeon_cluster::workflow::{after, millis};
-use odeon_protocol::Address;
+use odeon_cluster::workflow::{after, millis, task_type_id};
+use odeon_protocol::{Address, frame::Codec};
 use std::{
     fmt,
     sync::{
@@ -50,9 +52,18 @@ struct Life {
 
 impl ActorContext {
     pub(super) fn new(cell: Arc<dyn AnyCell>) -> Self {
+        Self::with(cell.head().kind.durable().map(|_| Arc::default()), cell)
+    }
+
+    /// Creates a context for code that cannot reach the actor's fields. It ends independently of the instance's own.
+    pub(super) fn without_state(cell: Arc<dyn AnyCell>) -> Self {
+        Self::with(None, cell)
+    }
+
+    fn with(task_changes: Option<Arc<TaskChanges>>, cell: Arc<dyn AnyCell>) -> Self {
         let epoch = cell.head().instance_epoch();
         Self(Arc::new(Life {
-            task_changes: cell.head().kind.durable().map(|_| Arc::default()),
+            task_changes,
             cell,
             epoch,
             instance: OnceLock::new(),
@@ -252,8 +263,33 @@ impl ActorContext {
     /// `due` is the time since 1970. The reminder repeats unless `period` is zero.
     pub fn remind(&self, key: &str, due: Duration, period: Duration, message: DynamicMessage) -> Result {
         let message = self.own(message)?.into_sent();
-        let change = Change::Remind { key: key.into(), due: after(0, due), period: millis(period), message };
+        let change =
+            Change::Remind { key: key.into(), due: after(0, due), period: millis(period), cron: None, message };
         self.saves("remind").map(|saves| workflow::stage(saves, change))
+    }
+
+    pub fn remind_cron(&self, key: &str, schedule: (&str, &str), message: DynamicMessage) -> Result {
+        let change = Change::cron(key, schedule, self.own(message)?.into_sent(), self.head().system.clock.now())?;
+        self.saves("remind_cron").map(|saves| workflow::stage(saves, change))
+    }
+
+    pub fn run_task(&self, key: &str, input: DynamicMessage) -> Result {
+        let saves = self.saves("run_task")?;
+        if self.head().kind.find_task(task_type_id(input.kind.type_id)).is_none() {
+            return Err(self.misused("run_task", &format!("needs a task that takes {}", input.kind.name)));
+        }
+        workflow::stage(saves, Change::RunTask { key: key.into(), input: input.into_sent() });
+        Ok(())
+    }
+
+    pub fn cancel_task(&self, key: &str) -> Result {
+        self.saves("cancel_task").map(|saves| workflow::stage(saves, Change::CancelTask(key.into())))
+    }
+
+    /// Makes the actor's newest task count as a piped future.
+    pub fn pipe(&self) -> Result<DynamicPipe> {
+        self.head().exempt_newest_task();
+        Ok(DynamicPipe(self.clone(), Pipe::open(self.cell()?.clone())))
     }
 
     pub fn cancel_reminder(&self, key: &str) -> Result {
@@ -275,5 +311,18 @@ impl ActorContext {
 impl fmt::Debug for ActorContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.label())
+    }
+}
+
+/// Takes the output of a piped future. Drop it when that future has ended.
+#[expect(missing_debug_implementations, reason = "it only holds a cell")]
+pub struct DynamicPipe(ActorContext, Pipe);
+
+impl DynamicPipe {
+    pub fn send(&self, output: DynamicMessage) -> Result {
+        let (head, DynamicMessage { kind, bytes }) = (self.0.cell()?.head(), self.0.own(output)?);
+        let entry = head.kind.find(kind.type_id).ok_or_else(|| unsupported(head, kind.name))?;
+        let envelope = entry.read(&WrittenAs::own(Codec::Postcard), &bytes, MessageOrigin::NOBODY, None);
+        envelope.map(|envelope| self.1.send(envelope)).map_err(|unread| unread.error)
     }
 }

@@ -1,6 +1,6 @@
 //! Actor types that are defined at run time.
 
-use super::{ActorContext, AsyncHooks, Instance, MessageType, StateDefinition, Type, Value, ValueType};
+use super::{ActorContext, AsyncHooks, DynamicTask, Instance, MessageType, StateDefinition, Type, Value, ValueType};
 use crate::{
     core::ActorType,
     error::{Error, Result},
@@ -26,6 +26,8 @@ pub struct ActorDefinition {
     pub args: &'static ValueType,
     /// Its handlers, for messages with distinct names.
     pub handlers: Vec<DynamicHandler>,
+    /// Its durable tasks.
+    pub tasks: Vec<DynamicTask>,
     /// The hooks that may await.
     pub async_hooks: AsyncHooks,
     /// Its state, if it is durable.

@@ -12,11 +12,13 @@
 //! | `state` | saves and loads an instance |
 //! | `scope` | runs the steps of handlers and tasks, and fences them |
 //! | `task_changes`, `transaction` | saves the changes of tasks, and keeps them when a handler is undone |
+//! | `attempt` | hands the attempts of durable tasks to the interpreter |
 //! | `deferred` | replies that are sent after their handler |
 //! | `context` | what an actor can do: timers, reminders, forwarding and so on |
 //! | `reference`, `system`, `receiver` | sending, finding and creating actors, and receiving outside of actors |
 
 mod actor;
+mod attempt;
 mod context;
 mod deferred;
 mod definition;
@@ -35,15 +37,19 @@ mod value;
 pub use crate::{
     core::scheduler::HostedRunner,
     hidden::AsyncHooks,
+    task::TaskOptions,
     worker::{Attachment, Interpreter},
 };
 pub(crate) use actor::DynamicActor;
 pub use actor::{Completion, Event, Failure, Instance, Progress, Restore};
-pub use context::ActorContext;
+pub(crate) use attempt::AttemptQueue;
+pub use attempt::{DynamicAttempt, DynamicTask};
+pub use context::{ActorContext, DynamicPipe};
 pub use deferred::DeferredReply;
 pub(crate) use definition::DynamicClass;
 pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory};
 pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};
+pub use odeon_cluster::workflow::tasks::{AttemptError, ErrorKind};
 pub use odeon_protocol::{
     fast_hash::FastHash,
     limits::{BODY_BYTES_MAX, STATE_WARNINGS_PER_TYPE_MAX},

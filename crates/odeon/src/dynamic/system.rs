@@ -87,6 +87,16 @@ impl DynamicSystem {
         self.0.delete(&typed(actor)).await
     }
 
+    pub async fn wake(self, actor: Reference) -> Result {
+        Scope::check_sender()?;
+        self.0.wake(&typed(actor)).await
+    }
+
+    /// Returns how long a worker that a deployment has replaced may still finish its requests.
+    pub fn grace_left(&self) -> Duration {
+        self.0.inner.grace.left()
+    }
+
     pub fn keys(&self, kind: DynamicType) -> Keys {
         self.0.keys_of(kind.0.name)
     }

@@ -6,7 +6,7 @@ use super::Link;
 use crate::{
     core::{
         activity::{inspect, stuck::BusyActors},
-        unsaved,
+        grace, unsaved,
     },
     system::SystemInner,
 };
@@ -103,6 +103,10 @@ impl Link {
     /// Answers a query in the background.
     pub(super) fn answer_query(self: &Arc<Self>, request: u64, query: &str) {
         let (Some(system), link, query) = (self.system(), self.clone(), serde_json::from_str(query)) else { return };
+        if let Ok(query @ (WorkerQuery::Finish { .. } | WorkerQuery::PredecessorStopped)) = query {
+            // These have to take effect before the agent's next order.
+            return self.say(&ToAgent::QueryAnswer { request, json: self.look_up(&system, query).to_string() });
+        }
         if let Ok(WorkerQuery::Unsaved { only, discard, holds_replies }) = query {
             if let Some(discard) = discard {
                 *system.unsaved.discard.lock() = discard;
@@ -137,6 +141,14 @@ impl Link {
                 None => json!(inspect::list(system, &query)),
             },
             WorkerQuery::Unsaved { only, .. } => json!(system.unsaved.by_type(only)),
+            WorkerQuery::Finish { within_ms, checks } => {
+                system.grace.set(Duration::from_millis(within_ms));
+                json!(checks.then(|| grace::has_open_requests(system)))
+            }
+            WorkerQuery::PredecessorStopped => {
+                system.predecessor_stopped.notify_waiters();
+                Value::Null
+            }
             WorkerQuery::Types(name) => {
                 let kinds =
                     system.kinds().into_iter().filter(|kind| name.as_ref().is_none_or(|name| name == kind.name));

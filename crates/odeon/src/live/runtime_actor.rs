@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 pub(crate) const INBOX_TYPE: &str = "odeon.inbox";
-pub(super) const STREAM_TYPE: &str = "odeon.stream";
+pub(crate) const STREAM_TYPE: &str = "odeon.stream";
 
 /// Returns whether the handlers of this type wait for a reader, so that a long wait is not a fault.
 pub(crate) fn waits_by_design(kind: &ActorType) -> bool {

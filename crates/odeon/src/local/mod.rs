@@ -386,10 +386,12 @@ impl Names for LocalSystem {
     }
 
     fn ended(&self, cell: &Arc<dyn AnyCell>, cause: &ExitCause, failure: Option<&Error>, told_to_stop: bool) -> bool {
-        match &cell.head().identity {
-            Some(identity) => self.names.ended(&identity.name.clone(), cell, (cause, told_to_stop), failure),
-            None => true,
+        let Some(identity) = &cell.head().identity else { return true };
+        let is_final = self.names.ended(&identity.name.clone(), cell, (cause, told_to_stop), failure);
+        if cell.head().saves.is_some() {
+            self.resume_tasks(&cell.head().system, &identity.name, failure.is_some());
         }
+        is_final
     }
 
     fn child_ended(&self, parent: Direct, child: Address, cause: &ExitCause) {

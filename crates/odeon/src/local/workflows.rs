@@ -65,6 +65,15 @@ impl LocalSystem {
             && self.states.contains(name)
         {
             tracing::warn!(actor = &**name, %error, "cannot wake an actor whose reminder or delivery is due; retrying");
+            self.resume_tasks(system, name, true);
+        }
+    }
+
+    /// Wakes an actor that has ended or could not start, if it has active tasks.
+    pub(super) fn resume_tasks(&self, system: &SystemInner, name: &Arc<str>, has_start_failed: bool) {
+        let delay = if has_start_failed { CHECK_INTERVAL } else { Duration::ZERO };
+        if self.states.resume_tasks(name, odeon_cluster::workflow::after(system.clock.now(), delay)) {
+            self.schedule_wakes(Duration::ZERO);
         }
     }
 
@@ -92,9 +101,9 @@ impl LocalSystem {
             self.names.end(&name, false);
             return Ok(true);
         }
-        // A dormant actor is woken only if it has deliveries to finish.
+        // A dormant actor is woken only if it has deliveries or tasks to finish.
         let record = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-        if record.is_none_or(|record| !record.has_deliveries()) && self.forget(name.clone()).await? {
+        if record.is_none_or(|record| !record.has_unfinished_work()) && self.forget(name.clone()).await? {
             return Ok(true);
         }
         let (to, until) =
@@ -103,8 +112,9 @@ impl LocalSystem {
         match ask.timeout(DELETE_WAIT).await {
             Ok(_) | Err(Error::NoSuchActor(_)) => {}
             Err(Error::Deadline { may_have_run, .. }) => {
-                let text =
-                    format!("{name} is still handling messages or finishing its deliveries, and is deleted after that");
+                let text = format!(
+                    "{name} is still handling messages or finishing its deliveries and tasks, and is deleted after that"
+                );
                 return Err(Error::Deadline { text, may_have_run });
             }
             Err(error) => return Err(error),

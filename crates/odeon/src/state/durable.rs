@@ -35,7 +35,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// persisted.
 #[diagnostic::on_unimplemented(
     message = "the state of a durable actor cannot be `{Self}`",
-    label = "not `#[odeon::data]`",
+    label = "lacks `#[odeon::data]`, or has a field that cannot be saved",
     note = "write `#[odeon::data]` above the actor's struct, or name the one field that is saved: \
             `#[actor(\"..\", durable, state = field)]`"
 )]

@@ -140,6 +140,12 @@ impl Deploy {
         self
     }
 
+    /// Sets how long the replaced workers may finish their requests, streams and tasks. The default is 30 s, and none for a rollback.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.request.grace_ms = Some(grace.as_millis().try_into().unwrap_or(u32::MAX));
+        self
+    }
+
     /// Sets the version that a rollback returns to, even if that version was rolled back. This is ignored when deploying a file.
     pub fn to_version(mut self, version: u64) -> Self {
         self.version = Some(version);

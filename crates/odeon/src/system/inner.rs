@@ -8,6 +8,7 @@ use crate::{
         activity::ActivityLog,
         cell, clock,
         gate::Gate,
+        grace::Grace,
         registry::Registry,
         replies::Replies,
         reply::{AskFacts, ReplyRoute, chain_places},
@@ -19,6 +20,7 @@ use crate::{
     error::Error,
     live::TopicHub,
     shape::WrittenAs,
+    task::TaskPool,
 };
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
@@ -138,6 +140,10 @@ pub(crate) struct SystemInner {
     pub(crate) letters: LetterListeners,
     pub(crate) hosts: SeenHosts,
     pub(crate) topics: TopicHub,
+    pub(crate) tasks: TaskPool,
+    pub(crate) grace: Grace,
+    /// Is notified when the version that this worker has replaced stops.
+    pub(crate) predecessor_stopped: Notify,
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
     /// The average latency of the recent saves.
@@ -253,6 +259,9 @@ impl SystemInner {
             letters: LetterListeners::default(),
             hosts: SeenHosts::default(),
             topics: TopicHub::default(),
+            tasks: TaskPool::default(),
+            grace: Grace::default(),
+            predecessor_stopped: Notify::new(),
             saving_bytes: AtomicUsize::new(0),
             commit_nanos: AtomicU64::new(0),
             unsaved: UnsavedActors::default(),

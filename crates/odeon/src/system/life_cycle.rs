@@ -1,9 +1,19 @@
-//! Lists and deletes named actors, and addresses them without creating them.
+//! Lists, wakes and deletes named actors, and addresses them without creating them.
 
 use super::{System, SystemInner};
-use crate::{actor::Actor, error::Result, reference::ActorRef};
-use odeon_protocol::Address;
+use crate::{
+    actor::Actor,
+    core::{envelope::AskPath, workflow::Builtin},
+    error::Result,
+    reference::{ActorRef, RawRef},
+    sending::Ask,
+};
+use odeon_protocol::{Address, workflow::WorkflowRequest};
 use std::{collections::VecDeque, fmt, sync::Arc};
+
+async fn wake(actor: RawRef) -> Result {
+    Ask::<(), _>::new(actor, Builtin(WorkflowRequest::Wake), AskPath::to_any()).await.map(drop)
+}
 
 impl System {
     /// Returns a reference to the actor of type `A` with the given key that never creates the actor.
@@ -12,6 +22,19 @@ impl System {
     #[must_use]
     pub fn existing<A: Actor>(&self, key: impl AsRef<str>) -> ActorRef<A> {
         self.reference(Address::named(format!("{}/{}", A::TYPE, key.as_ref()), false))
+    }
+
+    /// Starts a named actor without a message, and waits until it has started. It does nothing to an actor that is running.
+    ///
+    /// # Errors
+    ///
+    /// Fails like an ask, for example with `Error::StartFailed`.
+    pub async fn wake<A: Actor>(&self, actor: &ActorRef<A>) -> Result {
+        wake(actor.raw().clone()).await
+    }
+
+    pub(crate) async fn wake_address(&self, address: Address) -> Result {
+        wake(RawRef::bound(&self.inner, address)).await
     }
 
     /// Deletes a named actor with its state, its reminders and its idempotency keys, and frees its global name. Returns `false` if there was

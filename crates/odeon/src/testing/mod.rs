@@ -47,8 +47,10 @@ use crate::{
     backend::Agent,
     core::{ActorType, cell, clock, saves::SAVE_DUE},
     local::LocalSystem,
+    message::Message,
     reference::ActorRef,
     system::{System, SystemConfig, SystemInner, end_all},
+    task::{Task, TaskValue, typed_body},
 };
 use std::{
     fmt,
@@ -64,7 +66,7 @@ const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// A standalone [`System`] whose clock is paused until the test advances it.
 ///
-/// The clock drives `ctx.now()`, timers, reminders, retries of deliveries, `within`, `idle` and `expire`. The timeouts of asks, the delays
+/// The clock drives `ctx.now()`, timers, reminders, retries of deliveries, the timeouts and retries of tasks, `within`, `idle` and `expire`. The timeouts of asks, the delays
 /// of restarts and `tokio::time::sleep` use real time.
 ///
 /// States are kept in memory, and every message is serialized as it would be between hosts. Dropping the value ends all actors.
@@ -112,7 +114,7 @@ impl TestSystem {
 
     /// Waits until all mailboxes are empty, no handler is running, and everything that is due has happened.
     ///
-    /// It does not wait for tasks from `ctx.spawn`.
+    /// It waits for piped futures, and for durable tasks unless they are in [`Task::sleep`]. It does not wait for `ctx.spawn`.
     ///
     /// # Panics
     ///
@@ -163,6 +165,20 @@ impl TestSystem {
     pub fn fake<A: Actor, Fake: Actor>(&self) {
         self.inner.replace_type(A::TYPE, ActorType::of::<Fake>());
     }
+
+    /// Replaces every `#[task]` function that takes `M`. The task's options still apply.
+    ///
+    /// To test a timeout, or a crash during the task, let the fake wait in [`Task::sleep`].
+    pub fn fake_task<M: Message, R: TaskValue, F>(&self, fake: impl Fn(M, Task) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = crate::Result<R>> + Send + 'static,
+    {
+        let body = typed_body(move |input, task| {
+            let attempt = fake(input, task);
+            async move { attempt.await.into_result() }
+        });
+        self.inner.tasks.fakes.lock().insert(M::NAME, body);
+    }
 }
 
 impl TestHandle {
@@ -186,12 +202,27 @@ impl TestHandle {
         }
     }
 
+    /// Finds an attempt that can continue while the clock stands still.
+    fn busy_task(&self) -> Option<Task> {
+        let cells = self.system.inner.registry.all();
+        let saves = cells.iter().filter_map(|cell| cell.head().saves.as_ref());
+        let (asleep, others): (Vec<_>, Vec<_>) =
+            saves.flat_map(|saves| saves.workflow.task_attempts()).partition(|task| task.0.is_asleep());
+        others.into_iter().find(|task| {
+            let sleepers = asleep.iter().filter(|other| std::ptr::eq(other.0.kind, task.0.kind));
+            task.0.has_begun() || sleepers.count() < task.0.kind.options.concurrency as usize
+        })
+    }
+
     /// Names something that has work to do.
     fn busy(&self) -> Option<String> {
         let system = &self.system.inner;
-        let actor = system.registry.all().into_iter().find(|cell| cell.head().load() != (0, false));
+        let is_piping = |head: &cell::Head| head.extra.lock().as_ref().is_some_and(|extra| extra.pipes > 0);
+        let actor =
+            system.registry.all().into_iter().find(|cell| cell.head().load() != (0, false) || is_piping(cell.head()));
         let actor = actor.map(|cell| cell.head().label()).or_else(|| Some(self.backend.starting_name()?.to_string()));
         actor
+            .or_else(|| self.busy_task().map(|task| format!("{task:?}, which is not in `task.sleep`,")))
             .or_else(|| (!system.scheduler.is_quiet()).then(|| "some actor".to_owned()))
             .filter(|_| !system.is_stopping())
     }

@@ -4,6 +4,7 @@
 //! started in any other way, it runs as a standalone system and binds its listening sockets itself.
 
 mod attachment;
+mod autostart;
 mod hosted;
 
 pub use attachment::Attachment;
@@ -85,6 +86,8 @@ pub struct Worker {
     /// The folder for states when running standalone.
     states_if_alone: Option<PathBuf>,
     serve: Option<ServeFn>,
+    /// The global names of the actors that start with the worker.
+    autostart: Vec<String>,
     restless: Option<bool>,
     hosting: hosted::Hosting,
     /// The worker's name, if it is not that of the executable.
@@ -114,7 +117,24 @@ impl Worker {
 
     /// Registers an actor type that this worker can run.
     pub fn register<A: Actor>(mut self) -> Self {
-        self.kinds.push(ActorType::of::<A>());
+        let kind = ActorType::of::<A>();
+        if !self.types().any(|known| std::ptr::eq(known, kind)) {
+            self.kinds.push(kind);
+        }
+        self
+    }
+
+    /// Starts the actor of type `A` with this key whenever the worker starts, and after each deployment. It also registers the type.
+    ///
+    /// The cluster still has one such actor, on any suitable host. Use it for an actor that sets a schedule in `started`.
+    pub fn start<A: Actor>(self, key: impl AsRef<str>) -> Self {
+        self.register::<A>().start_name(format!("{}/{}", A::TYPE, key.as_ref()))
+    }
+
+    /// Does the same as [`Self::start`] for a global name whose type is registered.
+    #[doc(hidden)]
+    pub fn start_name(mut self, name: String) -> Self {
+        self.autostart.push(name);
         self
     }
 
@@ -337,6 +357,9 @@ impl Worker {
         let served =
             self.serve.filter(|_| !dedicated).map(|serve| system.spawn(serve_when_told(serve, system.clone())));
         link.say(&ToAgent::Listening);
+        if !dedicated {
+            autostart::spawn(&system, self.autostart);
+        }
         Ok((system, link, served))
     }
 
@@ -394,6 +417,7 @@ impl Worker {
             tracing::info!("states are kept in memory only; set {DATA} to a folder to persist them");
         }
         self.hosting.announce(&system);
+        autostart::spawn(&system, self.autostart);
         let mut served = self.serve.map(|serve| system.spawn(serve(system.clone())));
         let result = tokio::select! {
             result = finished(&mut served) => result,
@@ -421,7 +445,13 @@ impl Worker {
 async fn serve_when_told(serve: ServeFn, system: System) -> Result {
     let phase =
         system.inner.service.subscribe().wait_for(|phase| *phase != ServicePhase::Staged).await.map(|phase| *phase);
-    if matches!(phase, Ok(ServicePhase::Serving)) { serve(system).await } else { Ok(()) }
+    if !matches!(phase, Ok(ServicePhase::Serving)) {
+        return Ok(());
+    }
+    system.inner.grace.is_serving.store(true, Ordering::Relaxed);
+    let served = serve(system.clone()).await;
+    system.inner.grace.is_serving.store(false, Ordering::Relaxed);
+    served
 }
 
 /// The reason why a worker exits.

@@ -13,13 +13,17 @@ mod life_cycle;
 mod macros;
 mod members;
 mod messages;
+mod pipes;
 mod poll;
 mod progress;
 mod reminders;
 mod review;
 mod round_trips;
+#[cfg(feature = "cron")]
+mod schedules;
 mod stop;
 mod streams;
+mod tasks;
 mod test_kit;
 mod topics;
 mod watch;

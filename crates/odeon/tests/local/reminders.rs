@@ -1,5 +1,6 @@
 //! Reminders.
 #![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
+#![expect(deprecated, reason = "the compiler warns of the panic that `Forgetful` tests")]
 
 use odeon::{prelude::*, testing::TestSystem};
 use std::time::SystemTime;

@@ -9,7 +9,7 @@
 //! | `cluster` | the status, hosts, workers, links and state replicas |
 //! | `problems` | the list of problems, and the resources of hosts |
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
-//! | `workflows` | reminders and deliveries |
+//! | `workflows`, `tasks` | reminders, deliveries and tasks |
 //! | `types` | actor types and their messages |
 //! | `deployments` | deployments and their history |
 //! | `operations` | the reports of drain, move, rebalance, backup and tokens, and the stored states |
@@ -29,6 +29,7 @@ mod replies;
 pub mod request;
 mod schemas;
 mod stats;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -59,5 +60,6 @@ pub use replies::{DirectoryView, NoteReply};
 pub use request::Request;
 pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
+pub use tasks::{TaskRow, TaskStatus};
 pub use types::{MessageDetail, TypeDetail, TypeRow};
 pub use workflows::{DeliveryRow, ReminderRow, WorkflowDetail};

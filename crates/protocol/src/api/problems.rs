@@ -81,6 +81,8 @@ pub enum ProblemKind {
     StuckDelivery,
     /// A reminder is overdue.
     StuckReminder,
+    /// A task keeps failing, or its outcome cannot be handled.
+    StuckTask,
     /// A deletion or an expiry does not finish.
     StuckDeletion,
     /// An actor refuses asks, because it cannot keep up.

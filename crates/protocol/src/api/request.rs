@@ -9,8 +9,8 @@ use super::{
     DeleteReply, DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply,
     HostRow, ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved,
     NameRow, NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
-    StopReply, StoredStates, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply, WorkerReply,
-    WorkerRow,
+    StopReply, StoredStates, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply,
+    WorkerReply, WorkerRow,
 };
 use crate::{
     Direct,
@@ -122,6 +122,7 @@ requests! {
     Delete { name: String, force: bool } -> DeleteReply;
     Move { target: String, host: String, discard_unsaved: bool } -> Moved;
     Reminders { type_name: Option<String>, after: Option<String> } -> Page<ReminderRow>;
+    Tasks { type_name: Option<String>, after: Option<String> } -> Page<TaskRow>;
     Deliveries { stuck: bool, after: Option<String> } -> Page<DeliveryRow>;
     Intervene { name: String, intervention: Intervention } -> InterveneReply;
 }

@@ -1,12 +1,13 @@
 //! The reminders, deliveries and idempotency keys of durable actors, as last saved.
 
+use super::TaskRow;
 use crate::{
     limits::WORK_STUCK,
     workflow::{Reminder, UnixMillis, WorkflowRecord},
 };
 use serde::{Deserialize, Serialize};
 
-/// `inspect` lists at most this many reminders and this many deliveries.
+/// `inspect` lists at most this many reminders, and as many deliveries and tasks.
 const LISTED_MAX: usize = 50;
 /// The retries of a delivery take about [`WORK_STUCK`] to fail this often.
 const STUCK_FAILURES: u32 = 11;
@@ -26,6 +27,10 @@ pub struct ReminderRow {
     pub due: UnixMillis,
     /// Its period, if it repeats.
     pub every_ms: Option<u64>,
+    /// Its cron expression, if it has one.
+    pub cron: Option<String>,
+    /// The time zone of that expression.
+    pub zone: Option<String>,
     /// How often its handler has failed in a row.
     pub failures: u32,
     /// The last failure.
@@ -70,6 +75,10 @@ pub struct WorkflowDetail {
     pub deliveries: Vec<DeliveryRow>,
     /// The number of those deliveries.
     pub delivery_count: usize,
+    /// Its first tasks, the oldest first.
+    pub tasks: Vec<TaskRow>,
+    /// The number of its tasks.
+    pub task_count: usize,
     /// The number of received deliveries whose repeats it would recognize.
     pub receipts: usize,
     /// The number of idempotency keys that it has stored.
@@ -90,6 +99,8 @@ impl ReminderRow {
             message: reminder.message.name.to_string(),
             due: reminder.due,
             every_ms: (reminder.period > 0).then_some(reminder.period),
+            cron: reminder.cron.as_ref().map(|cron| cron.expression.clone()),
+            zone: reminder.cron.as_ref().map(|cron| cron.zone.clone()),
             failures: reminder.failures,
             error: reminder.error.clone(),
             retry_at: (reminder.failures > 0).then_some(reminder.retry_at),
@@ -133,6 +144,8 @@ impl WorkflowDetail {
             reminder_count: record.reminders.len(),
             deliveries: DeliveryRow::all(name, record, now).take(LISTED_MAX).collect(),
             delivery_count: record.outbox.values().filter(|delivery| delivery.message.is_some()).count(),
+            tasks: TaskRow::all(name, record, now).into_iter().take(LISTED_MAX).collect(),
+            task_count: record.tasks.len(),
             receipts: record.receipts.len(),
             idempotency_keys: record.replies.len(),
             expires: record.expires_at(),

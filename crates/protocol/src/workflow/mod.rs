@@ -1,9 +1,9 @@
-//! Durable workflows: reminders, deliveries, idempotency keys, expiry and deletion.
+//! Durable workflows: reminders, deliveries, tasks, idempotency keys, expiry and deletion.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `record` | the data that is saved with an actor's state |
-//! | `additions`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
+//! | `record`, `task` | the data that is saved with an actor's state |
+//! | `additions`, `wrapping`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
 //!
 //! `odeon_cluster::workflow` has the rules.
@@ -12,16 +12,19 @@ mod additions;
 mod record;
 mod request;
 mod size;
+mod task;
+mod wrapping;
 
 pub use record::{
-    Delivery, DeliveryId, Expiry, InvalidDeliveryId, Receipt, Rejection, Reminder, StoredMessage, StoredReply,
-    StoredValue, WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
+    CronSchedule, Delivery, DeliveryId, Expiry, InvalidDeliveryId, Receipt, Rejection, Reminder, StoredMessage,
+    StoredReply, StoredValue, WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
 };
 pub use request::{
     Intervention, KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key,
     explain_refusal,
 };
 pub use size::{StateTooBig, check_state_size, size_of_fields};
+pub use task::{MUST_RUN, StoredTask, TaskId, TaskOutcome, task_type_id};
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //! the record, as postcard
 //! ```
 
-use super::{UnixMillis, additions};
+use super::{StoredTask, UnixMillis, additions, wrapping};
 use crate::{
     Address, Reason,
     shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
@@ -46,7 +46,7 @@ pub struct WorkflowRecord {
     pub replies: VecDeque<StoredReply>,
     /// Set if the actor's type has `expire`.
     pub expiry: Option<Expiry>,
-    /// Whether the actor is deleted as soon as its outbox and its receipts are empty.
+    /// Whether the actor is deleted as soon as it has no outbox, receipts or tasks.
     pub is_deleting: bool,
     /// When a dormant actor is woken to continue with its outbox or its deletion.
     pub resume_at: UnixMillis,
@@ -61,6 +61,9 @@ pub struct WorkflowRecord {
     /// Until this time, some receipt also stands for earlier deliveries. It is 0 if none does.
     #[serde(skip)]
     pub merged_until: UnixMillis,
+    /// The tasks, by their keys.
+    #[serde(skip)]
+    pub tasks: BTreeMap<Arc<str>, StoredTask>,
 }
 
 /// A serialized message or reply.
@@ -90,7 +93,7 @@ pub struct Reminder {
     pub message: StoredMessage,
     /// When it is due according to its schedule.
     pub due: UnixMillis,
-    /// Its period in milliseconds, or 0 if it fires once.
+    /// Its period in milliseconds, or 0 if it has none.
     pub period: u64,
     /// How often its handler has failed in a row.
     pub failures: u32,
@@ -98,9 +101,27 @@ pub struct Reminder {
     pub retry_at: UnixMillis,
     /// The last failure.
     pub error: Option<String>,
+    /// Its calendar schedule, if it has one.
+    #[serde(skip)]
+    pub cron: Option<Arc<CronSchedule>>,
+}
+
+/// The times at which a cron reminder fires.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CronSchedule {
+    /// For example `0 9 * * *`.
+    pub expression: String,
+    /// For example `Europe/Berlin`.
+    pub zone: String,
 }
 
 impl Reminder {
+    /// Creates a reminder that has not failed.
+    #[must_use]
+    pub const fn new(message: StoredMessage, due: UnixMillis, period: u64) -> Self {
+        Self { message, due, period, failures: 0, retry_at: 0, error: None, cron: None }
+    }
+
     /// Returns when its handler runs next.
     #[must_use]
     pub fn next_attempt(&self) -> UnixMillis {
@@ -241,14 +262,29 @@ impl WorkflowRecord {
     /// Returns whether there is nothing to save.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let has_entries = !self.reminders.is_empty() || !self.receipts.is_empty() || !self.replies.is_empty();
-        !has_entries && self.outbox.is_empty() && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
+        let has_entries = !self.reminders.is_empty() || self.has_unfinished_work() || !self.replies.is_empty();
+        !has_entries && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
     }
 
-    /// Returns whether deleting the record could lose a delivery or let one run twice.
+    /// Returns whether deleting the record could lose a delivery or a task, or let a delivery run twice.
     #[must_use]
-    pub fn has_deliveries(&self) -> bool {
-        !self.outbox.is_empty() || !self.receipts.is_empty()
+    pub fn has_unfinished_work(&self) -> bool {
+        !self.outbox.is_empty() || !self.receipts.is_empty() || !self.tasks.is_empty()
+    }
+
+    /// Returns the messages that the record's own actor has to read: those of its reminders, and the inputs and results of its tasks.
+    pub fn own_messages(&self) -> impl Iterator<Item = &StoredMessage> {
+        let results = self.tasks.values().filter_map(|task| Some(&task.result()?.message));
+        let inputs = self.tasks.values().map(|task| &task.input);
+        self.reminders.values().map(|reminder| &reminder.message).chain(inputs).chain(results)
+    }
+
+    /// Returns the schema of one of the record's messages.
+    #[must_use]
+    pub fn shape_of(&self, message: &StoredMessage) -> Option<&StateBytes> {
+        let mut results = self.tasks.values().filter_map(StoredTask::result);
+        let of_result = || results.find(|result| result.message == *message).map(|result| &result.shape);
+        self.shapes.get(&message.value.fingerprint).or_else(of_result)
     }
 
     /// Returns when the actor has to run, even if it receives no message.
@@ -259,13 +295,14 @@ impl WorkflowRecord {
         }
         let reminders = self.reminders.values().map(Reminder::next_attempt);
         let outbox = (!self.outbox.is_empty()).then_some(self.resume_at);
-        reminders.chain(outbox).chain(self.expires_at()).min()
+        reminders.chain(outbox).chain(self.tasks.values().map(StoredTask::due)).chain(self.expires_at()).min()
     }
 
-    /// Returns when the actor expires. It does not expire while it has a reminder that fires only once.
+    /// Returns when the actor expires. It does not expire while it has a task, or a reminder that fires only once.
     #[must_use]
     pub fn expires_at(&self) -> Option<UnixMillis> {
-        self.expiry.filter(|_| self.reminders.values().all(|reminder| reminder.period > 0)).map(|expiry| expiry.at)
+        let repeats = |reminder: &Reminder| reminder.period > 0 || reminder.cron.is_some();
+        self.expiry.filter(|_| self.tasks.is_empty() && self.reminders.values().all(repeats)).map(|expiry| expiry.at)
     }
 
     /// Returns a stored beginning, or the time of the next attempt if the beginning is unknown.
@@ -282,12 +319,13 @@ impl WorkflowRecord {
 
     /// Appends the record to a saved state, unless it is empty. It first drops the schemas that no value needs any more.
     pub fn append_to(&mut self, state: &mut Vec<u8>) {
-        let Self { reminders, outbox, replies, shapes, .. } = self;
+        let Self { reminders, outbox, replies, shapes, tasks, .. } = self;
         shapes.retain(|fingerprint, _| {
             let reminders = reminders.values().map(|reminder| &reminder.message.value);
             let outbox = outbox.values().filter_map(|delivery| Some(&delivery.message.as_ref()?.value));
             let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
-            reminders.chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
+            let inputs = tasks.values().map(|task| &task.input.value);
+            reminders.chain(inputs).chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
         });
         drop_excess(outbox.values_mut().map(|delivery| &mut delivery.error));
         drop_excess(reminders.values_mut().map(|reminder| &mut reminder.error));
@@ -298,8 +336,10 @@ impl WorkflowRecord {
         let mut value = Vec::with_capacity(256);
         value.extend(self.due().unwrap_or(NEVER).to_le_bytes());
         value.push(VERSION);
+        let own_reminders = wrapping::wrap(self).map(|stored| std::mem::replace(&mut self.reminders, stored));
         // Serializing these types into memory cannot fail.
         let value = postcard::to_extend(&*self, value).unwrap_or_default();
+        own_reminders.into_iter().for_each(|own| self.reminders = own);
         append_serialized(state, &value);
     }
 
@@ -311,9 +351,11 @@ impl WorkflowRecord {
         let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
         let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
         match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
-            [VERSION, record @ ..] => {
-                crate::control::decode(record).map(additions::restore).map(Some).map_err(|_| damaged)
-            }
+            [VERSION, record @ ..] => crate::control::decode(record)
+                .map(additions::restore)
+                .and_then(wrapping::unwrap)
+                .map(Some)
+                .map_err(|_| damaged),
             [later, ..] => Err(SavedStateError::Format(*later)),
             [] => Err(damaged),
         }
@@ -343,13 +385,14 @@ mod tests {
     use crate::{
         shape::{begin_state, read_fields},
         state::{hex, unhex},
+        workflow::{MUST_RUN, TaskId, TaskOutcome},
     };
 
     fn full() -> WorkflowRecord {
         let value = |fingerprint| StoredValue { fingerprint, bytes: vec![7].into() };
         let message = |fingerprint| StoredMessage { name: "m".into(), type_id: 3, value: value(fingerprint) };
         let (id, error) = (DeliveryId { epoch: 2, number: 1 }, Some("no".to_owned()));
-        let reminder = Reminder { message: message(1), due: 50, period: 9, failures: 1, retry_at: 60, error };
+        let reminder = Reminder { failures: 1, retry_at: 60, error, ..Reminder::new(message(1), 50, 9) };
         let delivery = Delivery::new(Address::named("t/b", true), true, message(2), 0);
         let receipt = Receipt { rejection: Some(Rejection::new(Reason::Failed, "no", false)), expires_at: Some(8) };
         WorkflowRecord {
@@ -364,6 +407,7 @@ mod tests {
             epoch_offset: 9,
             deleting_since: 0,
             merged_until: 0,
+            tasks: BTreeMap::new(),
         }
     }
 
@@ -417,6 +461,43 @@ mod tests {
         let state = saved(record.clone());
         assert_eq!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8], 1);
         assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(record)));
+    }
+
+    fn with_task_and_cron() -> WorkflowRecord {
+        let message = |fingerprint| StoredMessage {
+            name: "m".into(),
+            type_id: 3,
+            value: StoredValue { fingerprint, bytes: vec![7].into() },
+        };
+        let cron = Some(Arc::new(CronSchedule { expression: "@daily".into(), zone: "UTC".into() }));
+        let outcome = Some(TaskOutcome::Failed("no".into()));
+        let task =
+            StoredTask { failures: 2, delays: 3, crashes: 4, outcome, ..StoredTask::new(TaskId(9), message(2), 8) };
+        WorkflowRecord {
+            // The key is the one that the task's wrapper would get.
+            reminders: [("#k".into(), Reminder { cron, ..Reminder::new(message(1), 50, 0) })].into(),
+            tasks: [("k".into(), task)].into(),
+            shapes: [1, 2].map(|fingerprint| (fingerprint, vec![2].into())).into(),
+            ..WorkflowRecord::default()
+        }
+    }
+
+    #[test]
+    fn the_format_of_tasks_and_cron_reminders_is_pinned() {
+        let stored = wrapping::wrap(&with_task_and_cron()).unwrap();
+        let parts = |key: &str| (&*stored[key].message.name, hex(&stored[key].message.value.bytes.0));
+        assert_eq!(parts("#k"), ("odeon:cron", "016d0301010706406461696c7903555443".to_owned()));
+        assert_eq!(parts("##k"), ("odeon:task", "016b09016d0302010708000102030400000101026e6f".to_owned()));
+    }
+
+    #[test]
+    fn tasks_and_cron_reminders_survive_a_save_by_a_worker_that_does_not_know_them() {
+        let state = saved(with_task_and_cron());
+        assert_eq!(due_of(&state), Some(MUST_RUN));
+        let as_seen: WorkflowRecord =
+            crate::control::decode(&value_of_field(&state, WORKFLOW_FIELD).unwrap()[9..]).unwrap();
+        assert_eq!((as_seen.reminders.len(), as_seen.tasks.len()), (2, 0));
+        assert_eq!(WorkflowRecord::of_state(&saved(as_seen)), Ok(Some(with_task_and_cron())));
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub enum WorkflowRequest {
         /// The message.
         message: KeyedMessage,
     },
-    /// Like `Delete`, but discards the unfinished deliveries instead of waiting for them.
+    /// Like `Delete`, but discards the unfinished deliveries and tasks instead of waiting for them.
     ForceDelete,
     /// Like `Deliver`, from a sender that refuses deliveries itself, because it is full or is being deleted.
     DeliverBlocked {
@@ -71,7 +71,7 @@ pub enum WorkflowRequest {
     Intervene(Intervention),
 }
 
-/// An operator's request about one delivery or reminder of an actor. Variants may only be appended.
+/// An operator's request about one delivery, reminder or task of an actor. Variants may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intervention {
     /// Attempts a delivery now.
@@ -87,6 +87,10 @@ pub enum Intervention {
     RetryReminder(Arc<str>),
     /// Removes the reminder with this key.
     CancelReminder(Arc<str>),
+    /// Continues the task with this key now.
+    RetryTask(Arc<str>),
+    /// Makes the task with this key fail, or removes it if it has already failed.
+    CancelTask(Arc<str>),
 }
 
 /// A message with its schema.

@@ -1,10 +1,11 @@
-//! Durable actors that deliver to each other and set reminders. Their state is a journal of everything that has taken effect.
+//! Durable actors that deliver to each other, set reminders and run tasks. Their state is a journal of everything that has taken effect.
 
 use super::{
     actors::key_of,
     stage::{self, StageEvent},
 };
-use odeon::{Address, prelude::*};
+use odeon::{Address, Task, TaskFailed, prelude::*};
+use odeon_protocol::hash::fnv1a;
 use std::{ops::Range, time::UNIX_EPOCH};
 
 /// The keys of the actors. Those with an even key are transactional and save `always`, and the others save lazily.
@@ -12,7 +13,7 @@ pub(super) const JOURNALS: Range<u64> = 700..704;
 /// The key of a [`Courier`] is this plus the id of its order.
 const COURIERS: u64 = 1_000_000;
 
-/// One effect. An order, and the delivery and the reminder that it causes, share an id.
+/// One effect. An order, and the delivery, the reminder and the task that it causes, share an id.
 #[data]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "it is public only for the tests of the check")]
@@ -23,6 +24,8 @@ pub enum Entry {
     Set { id: u64, due: u64 },
     Cancelled { id: u64 },
     Fired { id: u64, at: u64 },
+    TaskMade { id: u64 },
+    TaskEnded { id: u64, task: u64, has_failed: bool },
 }
 
 /// Something that the check learns about.
@@ -35,6 +38,8 @@ pub(super) enum JournalEvent {
     Loaded(Vec<Entry>),
     /// An instance has added an entry, which may not be committed yet.
     Added(Entry),
+    /// An attempt for this order has reached the outside world, with this hash of its task id.
+    Called(u64, u64),
     /// A reply to [`Read`].
     Read(Vec<Entry>),
 }
@@ -46,7 +51,7 @@ pub(super) struct Order {
     /// Whether the delivery skips the [`Courier`].
     pub(super) is_direct: bool,
     pub(super) remind_after_ms: u64,
-    /// The id of an earlier order, whose reminder is cancelled.
+    /// The id of an earlier order, whose reminder and task are cancelled.
     pub(super) cancels: Option<u64>,
 }
 
@@ -58,6 +63,15 @@ pub(super) struct Parcel {
 
 #[message]
 pub(super) struct Ring(u64);
+
+#[message]
+pub(super) struct CallOut(u64);
+
+#[message]
+pub(super) struct Answered {
+    id: u64,
+    task: u64,
+}
 
 #[message(reply = Vec<Entry>)]
 pub(super) struct Read;
@@ -83,6 +97,17 @@ pub(super) async fn read(system: System, key: u64) {
     stage::saw(StageEvent::Journal(key, JournalEvent::Asked));
     if let Ok(entries) = system.recipient(Address::named(name_of(key), true)).ask(Read).await {
         stage::saw(StageEvent::Journal(key, JournalEvent::Read(entries)));
+    }
+}
+
+/// Stands for another service. Depending on the order and the attempt, it is slow, fails, or exceeds the timeout.
+async fn call_service(id: u64, task: Task) -> odeon::Result<Answered> {
+    stage::saw(StageEvent::Journal(key_of(task.actor()), JournalEvent::Called(id, fnv1a(task.id()))));
+    let random = fnv1a(&format!("{} {id}", task.attempt())) >> 8;
+    task.sleep(Duration::from_millis(random % 600)).await;
+    match random % 7 {
+        0 => Err(odeon::Error::other("the service is unavailable")),
+        _ => Ok(Answered { id, task: fnv1a(task.id()) }),
     }
 }
 
@@ -131,7 +156,10 @@ macro_rules! journal {
                 let due = now(ctx) + remind_after_ms;
                 add(&mut self.entries, Entry::Set { id, due }, ctx);
                 ctx.remind_at(id.to_string(), UNIX_EPOCH + Duration::from_millis(due), Ring(id));
+                add(&mut self.entries, Entry::TaskMade { id }, ctx);
+                ctx.run_task(id.to_string(), CallOut(id));
                 if let Some(id) = cancels {
+                    ctx.cancel_task(id.to_string());
                     add(&mut self.entries, Entry::Cancelled { id }, ctx);
                     ctx.cancel_reminder(id.to_string());
                 }
@@ -154,6 +182,20 @@ macro_rules! journal {
 
             fn ring(&mut self, Ring(id): Ring, ctx: &mut Context<Self>) {
                 add(&mut self.entries, Entry::Fired { id, at: now(ctx) }, ctx);
+            }
+
+            #[task(timeout = "500ms", attempts = 2, concurrency = 8)]
+            async fn call_out(CallOut(id): CallOut, task: Task) -> odeon::Result<Answered> {
+                call_service(id, task).await
+            }
+
+            fn answered(&mut self, Answered { id, task }: Answered, ctx: &mut Context<Self>) {
+                add(&mut self.entries, Entry::TaskEnded { id, task, has_failed: false }, ctx);
+            }
+
+            fn task_failed(&mut self, failed: TaskFailed, ctx: &mut Context<Self>) {
+                let (id, task) = (failed.key.parse().unwrap_or(0), fnv1a(&failed.id));
+                add(&mut self.entries, Entry::TaskEnded { id, task, has_failed: true }, ctx);
             }
 
             fn read(&self, _: Read) -> Vec<Entry> {

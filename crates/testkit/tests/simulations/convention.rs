@@ -242,7 +242,9 @@ fn every_watcher_gets_exactly_one_terminated_and_subscribers_learn_of_every_gap(
 
 #[test]
 fn each_planted_fault_of_workflows_is_found() {
-    for (fault, symptom) in planted::OF_WORKFLOWS.into_iter().zip(["has not committed it", "has taken effect twice"]) {
+    for (fault, symptom) in
+        planted::OF_WORKFLOWS.into_iter().zip(["has not committed it", "has taken effect twice", "was never committed"])
+    {
         let (seed, found) = seeds::first_to_find(fault, convention::workflows);
         println!("{fault:?}: found by seed {seed}: {}", found.what);
         assert!(found.what.contains(symptom), "{}", found.what);

@@ -12,6 +12,7 @@
 //! - **HR-3.** A failure counts only if the current version does not fail in the same way on any host.
 //! - **HR-4.** A version that is being reverted cannot delay that for more than a few seconds.
 //! - **HR-5.** A version keeps running while one of its actors cannot be saved, unless its own rollout has failed or was aborted.
+//! - **HR-6.** A troupe member serves until its successor has started. A replaced version then has a grace period for its open requests.
 
 mod retirement;
 mod status;
@@ -87,6 +88,8 @@ pub enum RolloutEvent {
         label: Arc<str>,
         /// Its type.
         type_name: Arc<str>,
+        /// Whether it is a member of a troupe.
+        is_member: bool,
     },
     /// The actor has started, or has ended.
     ActorSettled(Serial),
@@ -152,6 +155,7 @@ struct StartingActor {
     since: Time,
     label: Arc<str>,
     type_name: Arc<str>,
+    is_member: bool,
     is_overdue: bool,
 }
 
@@ -181,7 +185,9 @@ impl HostRollout {
                 let (phase, process, downtimes) = (Phase::Starting, ProcessState::Starting, BTreeMap::new());
                 self.units.insert(id, Unit { version, attempt, phase, is_offered: false, process, downtimes });
             }
-            RolloutEvent::Replaces(id) => drop(self.retiring.insert(id, Retirement::new(now, true, Cause::Replaced))),
+            RolloutEvent::Replaces(id) => {
+                self.retiring.insert(id, Retirement::new(now, true, Cause::Replaced, &self.duty));
+            }
             RolloutEvent::Process(id, process) => self.process_changed(id, process),
             RolloutEvent::Ended(id) => drop((self.units.remove(&id), self.retiring.remove(&id))),
             RolloutEvent::Checked(id, attempt, result) => {
@@ -196,9 +202,11 @@ impl HostRollout {
             RolloutEvent::Counted(id, census) => drop(self.retiring.get_mut(&id).map(|unit| unit.counted(now, census))),
             RolloutEvent::MovesFinished => self.retiring.values_mut().for_each(|unit| unit.count_soon(now)),
             RolloutEvent::OthersFailures(marks) => self.judge_suspects(marks),
-            RolloutEvent::ActorStarting { serial, version, label, type_name } => {
-                self.starting
-                    .insert(serial, StartingActor { version, since: now, label, type_name, is_overdue: false });
+            RolloutEvent::ActorStarting { serial, version, label, type_name, is_member } => {
+                self.starting.insert(
+                    serial,
+                    StartingActor { version, since: now, label, type_name, is_member, is_overdue: false },
+                );
             }
             RolloutEvent::ActorSettled(serial) => drop(self.starting.remove(&serial)),
             RolloutEvent::ActorFailed(version, failure) => self.actor_failed(&version, failure),
@@ -299,7 +307,7 @@ impl HostRollout {
 
     /// Returns whether the earlier versions have ended, or run only anonymous actors.
     fn has_switched(&self) -> bool {
-        self.retiring.values().all(Retirement::is_without_names)
+        self.retiring.values().all(Retirement::has_handed_over)
     }
 
     fn process_changed(&mut self, id: u32, process: ProcessState) {
@@ -333,7 +341,7 @@ impl HostRollout {
                 Some(rollout) if rollout.terms.is_rollback => Cause::RolledBack,
                 _ => Cause::Replaced,
             };
-            self.retiring.insert(id, Retirement::new(now, unit.process == ProcessState::Running, cause));
+            self.retiring.insert(id, Retirement::new(now, unit.process == ProcessState::Running, cause, &self.duty));
             actions.push(RolloutAction::Retire(id));
         }
         for (id, unit) in &mut self.units {
@@ -382,12 +390,16 @@ impl HostRollout {
 
     fn time_out_starts(&mut self, now: Time) {
         let timeout = self.duty.rollout.as_ref().map_or(START_TIMEOUT, |rollout| rollout.start_timeout);
+        let timeout = |actor: &StartingActor| if actor.is_member { self.duty.member_start_timeout() } else { timeout };
         let mut overdue = Vec::new();
-        for actor in self.starting.values_mut().filter(|actor| !actor.is_overdue && now.since(actor.since) >= timeout) {
+        for actor in
+            self.starting.values_mut().filter(|actor| !actor.is_overdue && now.since(actor.since) >= timeout(actor))
+        {
             actor.is_overdue = true;
             let cause = format!(
-                "has not started after {} s. If its start is meant to take longer, pass a longer --trial",
-                timeout.as_secs()
+                "has not started after {} s. If its start is meant to take longer, pass a longer {}",
+                timeout(actor).as_secs(),
+                if actor.is_member { "--grace" } else { "--trial" }
             );
             overdue.push((actor.version.clone(), Failure::new(&actor.label, &actor.type_name, &cause)));
         }

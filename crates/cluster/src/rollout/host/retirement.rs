@@ -1,9 +1,9 @@
 //! Empties and stops a version that another one has replaced.
 
-use super::RolloutAction;
+use super::{DeployDuty, RolloutAction};
 use odeon_protocol::{
     Time,
-    limits::{MOVE_OWED_WAIT, MOVE_WAIT, STOP_GRACE},
+    limits::{DEPLOY_GRACE, MOVE_OWED_WAIT, MOVE_WAIT, STOP_GRACE},
 };
 use std::time::Duration;
 
@@ -26,6 +26,10 @@ pub struct Evacuate {
     pub started_before: Time,
     /// Whether the version's rollout has failed or was aborted. Its actors then leave even if they cannot be saved.
     pub is_abandoned: bool,
+    /// How long the version may still finish its requests, streams and tasks.
+    pub grace_left: Duration,
+    /// The time for the successor of a troupe member to start, or `None` if members stop without one.
+    pub successor_timeout: Option<Duration>,
 }
 
 /// The actors that are left in a retiring version.
@@ -39,6 +43,10 @@ pub struct Census {
     pub is_awaited: bool,
     /// Whether any of them would lose changes that cannot be saved. The worker then keeps running.
     pub has_unsaved: bool,
+    /// Whether any troupe member waits for its successor.
+    pub is_replacing: bool,
+    /// Whether the worker may still have web requests, deferred replies or streams.
+    pub has_open_requests: bool,
 }
 
 /// Why a version retires.
@@ -67,19 +75,44 @@ pub(super) struct Retirement {
     /// The names that are left, once they have been counted, and when that number last changed.
     names: Option<usize>,
     progressed: Time,
+    /// The period for slow work, and when it began. It begins again while troupe members still take new requests.
+    grace: (Duration, Time),
+    successor_timeout: Option<Duration>,
+    is_replacing: bool,
 }
 
 impl Retirement {
-    pub(super) const fn new(now: Time, is_running: bool, cause: Cause) -> Self {
-        Self { step: Step::Emptying(now), is_running, cause, names: None, progressed: now }
+    pub(super) fn new(now: Time, is_running: bool, cause: Cause, duty: &DeployDuty) -> Self {
+        let is_removed = duty.current.is_none() && duty.rollout.is_none();
+        let grace = match cause {
+            Cause::Replaced if !is_removed => duty.grace.unwrap_or(DEPLOY_GRACE),
+            Cause::RolledBack => duty.grace.unwrap_or_default(),
+            Cause::Replaced | Cause::Abandoned => Duration::ZERO,
+        };
+        // The margin lets the rollout report a start that is too slow, before that successor is killed.
+        let successor_timeout = (duty.grace != Some(Duration::ZERO)).then(|| duty.member_start_timeout() + STOP_GRACE);
+        Self {
+            step: Step::Emptying(now),
+            is_running,
+            cause,
+            names: None,
+            progressed: now,
+            grace: (grace, now),
+            successor_timeout,
+            is_replacing: false,
+        }
+    }
+
+    fn grace_left(&self, now: Time) -> Duration {
+        self.grace.0.saturating_sub(now.since(self.grace.1))
     }
 
     pub(super) fn names(&self) -> usize {
         self.names.unwrap_or(0)
     }
 
-    pub(super) fn is_without_names(&self) -> bool {
-        self.names == Some(0) && self.is_running && matches!(self.step, Step::Emptying(_))
+    pub(super) fn has_handed_over(&self) -> bool {
+        self.names == Some(0) && !self.is_replacing && self.is_running && matches!(self.step, Step::Emptying(_))
     }
 
     pub(super) const fn process_changed(&mut self, is_running: bool) {
@@ -88,7 +121,7 @@ impl Retirement {
 
     /// Brings the next count forward, because the last names have probably left.
     pub(super) fn count_soon(&mut self, now: Time) {
-        if matches!(self.step, Step::Emptying(_)) && self.names() > 0 {
+        if matches!(self.step, Step::Emptying(_)) && (self.names() > 0 || self.is_replacing) {
             self.step = Step::Emptying(now);
         }
     }
@@ -97,26 +130,31 @@ impl Retirement {
         !matches!(self.cause, Cause::Replaced)
     }
 
-    /// Returns the time for an actor to end, and the grace period after that.
-    const fn patience(&self) -> (Duration, Duration) {
-        if self.is_reverted() { (REVERT_WAIT, REVERT_GRACE) } else { (MOVE_WAIT, STOP_GRACE) }
+    /// Returns the time for an actor to end, and the margin for each further step.
+    fn patience(&self) -> (Duration, Duration) {
+        match self.is_reverted() {
+            true => (REVERT_WAIT + self.grace.0, REVERT_GRACE),
+            false => (MOVE_WAIT + self.grace.0.saturating_sub(DEPLOY_GRACE), STOP_GRACE),
+        }
     }
 
     pub(super) fn next_action(&mut self, unit: u32, now: Time) -> Option<RolloutAction> {
-        let (within, grace) = self.patience();
+        let (within, margin) = self.patience();
         let (step, action) = match self.step {
             Step::Emptying(at) if now >= at => {
                 let order = Evacuate {
                     within,
                     anonymous_until: self.progressed + within,
-                    started_before: now - grace,
+                    started_before: now - margin,
+                    grace_left: self.grace_left(now),
+                    successor_timeout: self.successor_timeout,
                     is_abandoned: self.cause == Cause::Abandoned,
                 };
                 (Step::Emptying(now + COUNT_INTERVAL), RolloutAction::Evacuate(unit, order))
             }
             Step::MayStop => (Step::Stopping(now), RolloutAction::Stop(unit)),
-            // The agent kills any other worker after the full grace period.
-            Step::Stopping(since) if self.is_reverted() && now.since(since) >= 2 * grace => {
+            // The agent kills any other worker after `STOP_GRACE`.
+            Step::Stopping(since) if self.is_reverted() && now.since(since) >= 2 * margin => {
                 (Step::Killed, RolloutAction::Kill(unit))
             }
             _ => return None,
@@ -129,14 +167,20 @@ impl Retirement {
         if self.names.replace(census.names) != Some(census.names) || census.has_unsaved {
             self.progressed = now;
         }
-        let ((within, grace), waited) = (self.patience(), now.since(self.progressed));
+        self.is_replacing = census.is_replacing;
+        // The members must not keep the stuck names of a reverted version from being freed (HR-4).
+        if census.is_replacing && (census.names == 0 || !self.is_reverted()) {
+            (self.progressed, self.grace.1) = (now, now);
+        }
+        let ((within, margin), waited) = (self.patience(), now.since(self.progressed));
         let may_stop = match census {
             Census { has_unsaved: true, .. } => false,
-            _ if !self.is_running || waited > within + grace => true,
+            _ if !self.is_running || waited > within + margin => true,
             // A start that blocks its thread cannot be killed.
             Census { names, starting, .. } if starting > 0 && self.is_reverted() => {
-                starting == names && waited > 2 * grace
+                starting == names && waited > 2 * margin
             }
+            Census { has_open_requests: true, .. } if !self.grace_left(now).is_zero() => false,
             Census { is_awaited, .. } => !is_awaited && waited >= COUNT_INTERVAL,
         };
         if may_stop && matches!(self.step, Step::Emptying(_)) {

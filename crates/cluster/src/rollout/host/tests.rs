@@ -57,7 +57,13 @@ impl Host {
 
     fn start_actor(&mut self, number: u64, serial: u64) {
         let (label, type_name) = (format!("t/{serial}").into(), "t".into());
-        self.event(RolloutEvent::ActorStarting { serial: Serial(serial), version: version(number), label, type_name });
+        self.event(RolloutEvent::ActorStarting {
+            serial: Serial(serial),
+            version: version(number),
+            label,
+            type_name,
+            is_member: false,
+        });
     }
 
     /// Runs for this many seconds, and returns the actions apart from the counts.
@@ -102,7 +108,7 @@ impl Host {
 fn a_host_is_done_after_its_names_have_moved_and_started_and_the_trial_has_passed() {
     let mut host = Host::running_version_1();
     host.switch(RolloutTerms::default());
-    host.census = Census { names: 5, starting: 0, is_awaited: true, has_unsaved: false };
+    host.census = Census { names: 5, starting: 0, is_awaited: true, ..Census::default() };
     assert_eq!((host.run(20), host.state()), (vec![Retire(1), Offer(2)], "moving"));
     host.census = Census::default();
     host.start_actor(2, 7);
@@ -121,7 +127,7 @@ fn a_version_that_hangs_in_its_start_fails_and_is_killed_within_seconds() {
     host.event(RolloutEvent::OthersFailures(Vec::new()));
     host.assert_failed("t/7 has not started after 10 s");
     host.revert();
-    host.census = Census { names: 1, starting: 1, is_awaited: true, has_unsaved: false };
+    host.census = Census { names: 1, starting: 1, is_awaited: true, ..Census::default() };
     assert_eq!(host.run(5), [Launch(version(1)), Retire(2), Offer(1), Stop(2), Kill(2)]);
 }
 
@@ -167,7 +173,7 @@ fn a_slow_actor_gets_a_minute_in_a_rollout_and_seconds_in_a_rollback() {
     for (is_rollback, seconds) in [(false, 70), (true, 7)] {
         let mut host = Host::running_version_1();
         host.switch(RolloutTerms { is_rollback, ..RolloutTerms::default() });
-        host.census = Census { names: 1, starting: 0, is_awaited: true, has_unsaved: false };
+        host.census = Census { names: 1, starting: 0, is_awaited: true, ..Census::default() };
         assert_eq!([host.run(seconds), host.run(1)], [vec![Retire(1), Offer(2)], vec![Stop(1)]]);
     }
 }
@@ -177,7 +183,7 @@ fn a_version_is_not_stopped_while_one_of_its_actors_cannot_be_saved() {
     for is_rollback in [false, true] {
         let mut host = Host::running_version_1();
         host.switch(RolloutTerms { is_rollback, ..RolloutTerms::default() });
-        host.census = Census { names: 1, starting: 0, is_awaited: false, has_unsaved: true };
+        host.census = Census { names: 1, starting: 0, is_awaited: false, has_unsaved: true, ..Census::default() };
         assert_eq!((host.run(300), host.step()), (vec![Retire(1), Offer(2)], None));
         host.census = Census::default();
         assert_eq!(host.run(2), [Stop(1)]);
@@ -200,11 +206,33 @@ fn the_offered_version_stays_until_the_next_one_runs() {
 fn the_trial_begins_as_soon_as_the_last_move_has_finished() {
     let mut host = Host::running_version_1();
     host.switch(RolloutTerms::default());
-    host.census = Census { names: 5, starting: 0, is_awaited: true, has_unsaved: false };
+    host.census = Census { names: 5, starting: 0, is_awaited: true, ..Census::default() };
     assert_eq!(host.run(0), [Retire(1), Offer(2)]);
     host.census = Census::default();
     assert_eq!((host.run(0), host.state()), (vec![], "moving"));
     host.event(RolloutEvent::MovesFinished);
     assert_eq!(host.run(0), [], "the old worker keeps running for a moment");
     assert_ne!(host.state(), "moving");
+}
+
+#[test]
+fn open_requests_keep_a_replaced_version_until_the_grace_period_ends() {
+    for (grace, seconds) in [(None, 30), (Some(Duration::from_secs(200)), 200)] {
+        let mut host = Host::running_version_1();
+        (host.duty.grace, host.census.has_open_requests) = (grace, true);
+        host.switch(RolloutTerms::default());
+        assert!(!host.run(seconds - 1).contains(&Stop(1)));
+        assert!(matches!(host.step(), Some(DeployStep::Done(_))), "the next host does not wait for them");
+        assert_eq!(host.run(2), [Stop(1)]);
+    }
+}
+
+#[test]
+fn the_grace_period_begins_when_the_members_have_been_replaced() {
+    let mut host = Host::running_version_1();
+    host.census = Census { is_awaited: true, is_replacing: true, ..Census::default() };
+    host.switch(RolloutTerms::default());
+    assert!(!host.run(100).contains(&Stop(1)) && host.step().is_none());
+    host.census = Census { has_open_requests: true, ..Census::default() };
+    assert_eq!((host.run(29), host.run(2)), (vec![], vec![Stop(1)]));
 }

@@ -134,6 +134,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::StuckHandler => "stuck handler",
         ProblemKind::StuckDelivery => "stuck delivery",
         ProblemKind::StuckReminder => "stuck reminder",
+        ProblemKind::StuckTask => "stuck task",
         ProblemKind::StuckDeletion => "stuck deletion",
         ProblemKind::Overloaded => "overloaded",
         ProblemKind::LargeState => "large state",

@@ -37,16 +37,20 @@ impl Controller {
             let away = away.map(|placement| (placement.place, placement.placed.address.clone()));
             let note = move |controller: &mut Self| {
                 if let Some((place, child)) = away {
-                    let is_dead = controller.watched.is_dead(place.node, place.boot);
-                    if let Some(lost) = controller.children.placed(parent, child, place, is_dead) {
-                        controller.tell_end(lost);
-                    }
+                    controller.note_remote_child(parent, child, place);
                 }
                 controller.children.creations.end(creation);
             };
             enqueue(&events, note);
             reply(result);
         })
+    }
+
+    pub(super) fn note_remote_child(&mut self, parent: Direct, child: Address, place: Direct) {
+        let is_dead = self.watched.is_dead(place.node, place.boot);
+        if let Some(lost) = self.children.placed(parent, child, place, is_dead) {
+            self.tell_end(lost);
+        }
     }
 
     /// Stops the local anonymous children and troupe members whose parent or troupe was lost with its host or process. Nothing else would

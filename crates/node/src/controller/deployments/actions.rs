@@ -115,6 +115,7 @@ impl Controller {
             RolloutAction::Stop(id) | RolloutAction::Kill(id) => {
                 let order = if action == RolloutAction::Stop(id) { UnitOrder::Stop } else { UnitOrder::Kill };
                 family_of(&self.processes.units, id).into_iter().for_each(|(unit, _)| self.order(unit, order));
+                self.announce_stop(name);
             }
             RolloutAction::Evacuate(id, order) => {
                 let census = self.evacuate(name, id, order);
@@ -153,6 +154,8 @@ impl Controller {
             .units
             .get(&id)
             .is_some_and(|unit| configured_with(&self.processes.units, &unit.types).next().is_some());
+        let offered = rollout.offered().and_then(|unit| self.processes.units.get(&unit));
+        let offered_types = offered.map(|unit| unit.types.clone()).unwrap_or_default();
         let to = (rollout.duty().offered.is_some() || is_replaced).then_some(me);
         for (serial, record) in self.records.iter().filter(|(_, record)| is_own(record) && record.name.is_some()) {
             named.push(*serial);
@@ -173,11 +176,13 @@ impl Controller {
         let plan = MovePlan { to, within: order.within, kind: MoveKind::Required };
         self.plan_moves(moved, plan);
         self.plan_moves(released, MovePlan { kind: MoveKind::Release, ..plan });
-        self.end_anonymous(is_own, order.anonymous_until);
+        self.end_anonymous(|record| is_own(record) && record.troupe().is_none(), order.anonymous_until);
+        let is_replacing = self.replace_members(&processes, &offered_types, order);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
         let has_unsaved = processes.iter().any(|process| self.processes.is_protected(*process));
-        Census { names: named.len(), starting, is_awaited, has_unsaved }
+        let has_open_requests = self.grant_grace((name, id), &processes, order.grace_left, !is_awaited);
+        Census { names: named.len(), starting, is_awaited, has_unsaved, is_replacing, has_open_requests }
     }
 
     fn begin_review(&mut self, name: String, id: u32) {

@@ -2,6 +2,7 @@
 
 mod actions;
 mod gate;
+mod grace;
 mod status;
 mod succession;
 mod table;
@@ -78,7 +79,8 @@ impl Controller {
             let duty = if self.parts.config.witness {
                 DeployDuty::default()
             } else {
-                DeployDuty::of(&directory, &name, me, self.capabilities.effective())
+                let grace = self.deployments.grace(&directory, &name);
+                DeployDuty { grace, ..DeployDuty::of(&directory, &name, me, self.capabilities.effective()) }
             };
             while let Some(deployment) = self.deployments.by_name.get_mut(&name) {
                 let actions = deployment.rollout.reconcile(now(), duty.clone(), |build| fetches.get(build));

@@ -18,7 +18,11 @@ use odeon_protocol::{
 };
 use odeon_sys::clock::now;
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// The directory keeps this much of the reason why a rollout failed.
 const WHY_BYTES: usize = 2000;
@@ -33,6 +37,8 @@ pub(in crate::controller) struct Deployments {
     pub(super) by_name: BTreeMap<String, Deployment>,
     /// The deployments whose last command had `--discard-unsaved`, with the number of its rollout. An undeploy has no number.
     discarding: BTreeMap<String, Option<u64>>,
+    /// The deployments whose last command had `--grace`, with the number of its rollout.
+    graces: BTreeMap<String, (u64, Duration)>,
 }
 
 #[derive(Default)]
@@ -43,6 +49,8 @@ pub(super) struct Deployment {
     pub(super) review: Arc<Mutex<ReviewState>>,
     /// The workers from `--worker` that the first version has replaced. They are started again if its rollout fails.
     replaced: Vec<WorkerLaunch>,
+    /// The retiring units that have reported that they have no open requests.
+    pub(super) finished: BTreeSet<u32>,
 }
 
 /// The action for the workers from `--worker` that have the types of a deployment.
@@ -61,6 +69,7 @@ impl Deployments {
             host_name,
             by_name: BTreeMap::new(),
             discarding: BTreeMap::new(),
+            graces: BTreeMap::new(),
         }
     }
 
@@ -87,6 +96,28 @@ impl Deployments {
             self.discarding.pop_first();
         }
         self.discarding.extend(discards.then_some((name, attempt)));
+    }
+
+    pub(in crate::controller) fn set_grace(&mut self, name: &str, attempt: Option<u64>, millis: Option<u32>) {
+        self.graces.remove(name);
+        if self.graces.len() > DEPLOYMENTS_MAX {
+            self.graces.pop_first();
+        }
+        let grace = millis.map(|millis| Duration::from_millis(millis.into()));
+        self.graces.extend(attempt.zip(grace).map(|of| (name.to_owned(), of)));
+    }
+
+    pub(super) fn grace(&self, directory: &Directory, name: &str) -> Option<Duration> {
+        let (attempt, grace) = self.graces.get(name)?;
+        (directory.deployments().get(name)?.attempts == *attempt).then_some(*grace)
+    }
+
+    /// Records that a retiring unit has no open requests.
+    pub(super) fn note_finished(&mut self, name: &str, unit: u32) {
+        if let Some(Deployment { finished, rollout, .. }) = self.by_name.get_mut(name) {
+            finished.insert(unit);
+            finished.retain(|unit| rollout.unit_ids().any(|known| known == *unit));
+        }
     }
 
     pub(super) fn is_discarding(&self, directory: &Directory, name: &str) -> bool {

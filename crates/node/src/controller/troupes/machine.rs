@@ -1,8 +1,11 @@
 //! The state machine for the troupes that this agent keeps. It does no I/O.
 
 use super::events::{KeeperReply, MembersReply, Purpose, TroupeAction, TroupeEvent, Waiter};
-use crate::controller::{Here, Placement};
-use odeon_cluster::troupe::{Growth, IDLE_MEMBERS_WAIT, Keeper, KeptTroupe, Lookups, START_BACKOFF};
+use crate::{
+    controller::{Here, Placement},
+    host_query::MemberSwap,
+};
+use odeon_cluster::troupe::{Growth, IDLE_MEMBERS_WAIT, Keeper, KeptTroupe, Lookups, Replacements, START_BACKOFF};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time,
     api::TroupeRow,
@@ -23,6 +26,8 @@ pub(in crate::controller) struct Troupes {
     host_name: String,
     kept: Keeper,
     pub(super) lookups: Lookups,
+    /// The members on this host that a deployment replaces, whichever agent keeps their troupes.
+    pub(super) replacements: Replacements,
     /// The origin of the clock of `kept` and `lookups`.
     started: Instant,
     /// The actions of the event that is being handled.
@@ -45,6 +50,7 @@ impl Troupes {
             host_name,
             kept: Keeper::default(),
             lookups: Lookups::default(),
+            replacements: Replacements::default(),
             started: Instant::now(),
             actions: Vec::new(),
         }
@@ -130,6 +136,11 @@ impl Troupes {
     pub(super) fn members_lost(&mut self, lost: &dyn Fn(Direct) -> bool) -> Vec<TroupeAction> {
         self.kept.members_lost(lost).into_iter().for_each(|serial| self.publish(serial));
         mem::take(&mut self.actions)
+    }
+
+    /// Gives a member's place to its successor. Returns `None` if there is no such member.
+    pub(super) fn swap(&mut self, MemberSwap { troupe, member, successor }: MemberSwap) -> Option<Vec<TroupeAction>> {
+        self.own_mut(troupe)?.replace(member, successor).then(|| self.handle(TroupeEvent::Publish(troupe.serial)))
     }
 
     pub(super) fn handle(&mut self, event: TroupeEvent) -> Vec<TroupeAction> {

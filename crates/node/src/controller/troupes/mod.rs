@@ -3,6 +3,7 @@
 mod events;
 mod machine;
 mod remote;
+mod replacing;
 #[cfg(test)]
 mod tests;
 

@@ -35,6 +35,8 @@ const RETURN_DELIVERY = {
 };
 const RETRY_REMINDER = { action: 'Retry', path: 'reminders/retry', done: 'The reminder is being retried.' };
 const CANCEL_REMINDER = { action: 'Remove', path: 'reminders/cancel', text: 'Its handler will not run.', done: 'The reminder was cancelled.' };
+const RETRY_TASK = { action: 'Retry', path: 'tasks/retry', done: 'The task is being retried.' };
+const CANCEL_TASK = { action: 'Give up', path: 'tasks/cancel', text: 'The task fails. What it has already done is not undone.', done: 'The task was cancelled.' };
 /** A browser needs seconds to lay out a state of one megabyte, and would do so on every change. */
 const VALUE_LENGTH_MAX = 20_000;
 const FIELDS_MAX = 200;
@@ -75,6 +77,7 @@ export function actorPage(page, target) {
     columns('two', panel(page, { title: 'Mailbox', feed }, senderTable), panel(page, { title: 'Timers', feed }, timerTable)),
     columns('two', panel(page, { id: 'reminders', title: 'Reminders', aside: 'As last saved', feed }, (actor) => reminderTable(actor, workButton)),
       panel(page, { id: 'deliveries', title: 'Deliveries', aside: 'As last saved', feed }, (actor) => deliveryTable(actor, workButton))),
+    panel(page, { id: 'tasks', title: 'Tasks', aside: 'As last saved', feed }, (actor) => taskTable(actor, workButton)),
     panel(page, { title: 'Recent failures', feed }, (actor) => failureTable(actor.last_failures, { withActor: false })
       ?? empty('No recent failures', '`odeon top` shows the error rates of all actor types.')));
   feed.subscribe(page.signal, () => {
@@ -166,7 +169,8 @@ function reminderTable({ workflow }, button) {
   return [table(workflow.reminders, (reminder) => reminder.key, [
     ['Key', (reminder) => reminder.key, 'name'],
     ['Message', (reminder) => code(reminder.message)],
-    ['Due', (reminder) => [when(reminder.due), reminder.every_ms != null && muted(` · every ${duration(reminder.every_ms)}`)]],
+    ['Due', (reminder) => [when(reminder.due), reminder.every_ms != null && muted(` · every ${duration(reminder.every_ms)}`),
+      reminder.cron != null && muted(` · ${reminder.cron} in ${reminder.zone}`)]],
     ['Failures', (reminder) => [failures(reminder), reminder.failures > 0
       && h('p', null, button(RETRY_REMINDER, { key: reminder.key }), ' ', button(CANCEL_REMINDER, { key: reminder.key }))]],
   ]), more(workflow.reminders, workflow.reminder_count)];
@@ -181,4 +185,17 @@ function deliveryTable({ workflow }, button) {
     ['Failures', (delivery) => [failures(delivery), delivery.failures > 0
       && h('p', null, button(RETRY_DELIVERY, { id: delivery.id }), ' ', button(RETURN_DELIVERY, { id: delivery.id }))]],
   ]), more(workflow.deliveries, workflow.delivery_count)];
+}
+
+function taskTable({ workflow }, button) {
+  if (!workflow?.task_count) return empty('No unfinished tasks', '`odeon tasks` lists those of all actors.');
+  return [table(workflow.tasks, (task) => task.id, [
+    ['Key', (task) => task.key, 'name'],
+    ['Task', (task) => [code(task.message), ' ', muted(task.id)]],
+    ['Status', (task) => [task.status, task.retry_at != null && [', continues ', when(task.retry_at)]].flat()],
+    ['Age', (task) => duration(task.age_ms), 'number'],
+    ['Attempts', (task) => count(task.attempts), 'number'],
+    ['Last error', (task) => [task.error ?? muted('none'), task.error != null
+      && h('p', null, button(RETRY_TASK, { key: task.key }), ' ', button(CANCEL_TASK, { key: task.key }))]],
+  ]), more(workflow.tasks, workflow.task_count)];
 }

@@ -133,8 +133,10 @@ pub(crate) struct Extra {
     pub(crate) troupe: Option<Direct>,
     /// The parent, if it is in another process.
     pub(crate) remote_parent: Option<Direct>,
-    /// Each deferred reply of the actor holds a reference to this.
+    /// Each deferred reply and each stream of the actor holds a reference to this.
     pub(crate) owes: Arc<()>,
+    /// The number of its piped futures that are running.
+    pub(crate) pipes: u32,
     pub(crate) handoff: Option<Box<Handoff>>,
     /// Set if the actor keeps its grant when it is idle.
     pub(crate) reactivation: Option<Box<Reactivation>>,
@@ -153,7 +155,12 @@ impl Extra {
 
     /// Returns whether the actor has a task or a deferred reply.
     pub(crate) fn is_occupied(&self) -> bool {
-        self.has_tasks() || Arc::strong_count(&self.owes) > 1
+        self.has_tasks() || self.has_open_requests()
+    }
+
+    /// Returns whether the actor has a deferred reply, a stream or a pipe. Unlike a spawned task, these are expected to end.
+    pub(crate) fn has_open_requests(&self) -> bool {
+        Arc::strong_count(&self.owes) > 1 || self.pipes > 0
     }
 
     pub(crate) fn has_tasks(&self) -> bool {

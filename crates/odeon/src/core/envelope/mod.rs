@@ -47,6 +47,8 @@ pub(crate) enum MailboxEntry {
     Message(Envelope),
     /// A message whose time in the mailbox is measured, with the time at which it was queued.
     Timed(Box<(Envelope, u64)>),
+    /// The output of a piped future. Unlike a message, it is handled by this instance before a move.
+    Piped(Box<Envelope>),
     /// A request to stop after the earlier entries.
     Stop,
     /// A returned message.
@@ -63,6 +65,7 @@ impl MailboxEntry {
         match self {
             Self::Message(envelope) => Some(envelope),
             Self::Timed(timed) => Some(&timed.0),
+            Self::Piped(output) => Some(output),
             Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
         }
     }
@@ -71,6 +74,7 @@ impl MailboxEntry {
         match self {
             Self::Message(envelope) => Some(envelope),
             Self::Timed(timed) => Some(timed.0),
+            Self::Piped(output) => Some(*output),
             Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
         }
     }
@@ -79,6 +83,7 @@ impl MailboxEntry {
         match self {
             Self::Message(envelope) => Some(envelope),
             Self::Timed(timed) => Some(&mut timed.0),
+            Self::Piped(output) => Some(output),
             Self::Stop | Self::Returned(_) | Self::ChildExited(_) | Self::Tick(_) => None,
         }
     }

@@ -101,7 +101,9 @@ impl RunningCell<'_> {
 
     /// Drops the actor after its last save.
     pub(super) fn unload(&mut self) -> NextStep {
-        let Some(last_save) = self.head.saves.as_ref().and_then(|saves| saves.unload()) else {
+        // The `stopping` hook may have added a task. The leader wakes the actor for it only if its name is dormant.
+        let saves = self.head.saves.as_ref().filter(|saves| !saves.workflow.has_active_task());
+        let Some(last_save) = saves.and_then(|saves| saves.unload()) else {
             return self.give_up_grant(ExitCause::Stopped);
         };
         // SAFETY: this is the cell's runner (C-1), and nothing is parked.

@@ -61,11 +61,21 @@ impl RunningCell<'_> {
         if self.body().checks & HANDS_OFF == 0 || handoff::waits(self.task) {
             return None;
         }
-        let is_own = |entry: &MailboxEntry| matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_));
+        // A pipe ends after it has queued its output, so this has to be checked first.
+        let awaits_pipes = handoff::awaits_pipes(self.task);
+        let takes_outputs = handoff::takes_outputs(self.head);
+        let is_own = |entry: &MailboxEntry| match entry {
+            MailboxEntry::Piped(_) => takes_outputs,
+            other => matches!(other, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_)),
+        };
         let take_own = |entries: &mut Entries| entries.extract(is_own).next();
         let own = take_own(&mut self.body().batch).or_else(|| take_own(&mut self.head.inbox.lock().queue));
         if let Some(entry) = own {
             return Some(self.take(entry));
+        }
+        if awaits_pipes {
+            self.head.saves.iter().for_each(|saves| self.advance_saves(saves));
+            return Some(self.suspend());
         }
         let has_stop = |entries: &mut Entries| entries.iter_mut().any(|entry| matches!(entry, MailboxEntry::Stop));
         if has_stop(&mut self.body().batch) || has_stop(&mut self.head.inbox.lock().queue) {
@@ -130,6 +140,7 @@ impl RunningCell<'_> {
             entries.drain(|entry| match entry {
                 MailboxEntry::Message(envelope) => left.push(envelope),
                 MailboxEntry::Timed(timed) => left.push(timed.0),
+                MailboxEntry::Piped(output) => left.push(*output),
                 MailboxEntry::Stop => self.body().told_to_stop = true,
                 MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_) | MailboxEntry::Tick(_) => {}
             });

@@ -18,6 +18,7 @@ use super::{
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESUME},
     clock, current,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
+    grace,
     handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     reply::{self, ReplyHandle},
     saves::{IDLE_DUE, SAVE_DUE},
@@ -341,7 +342,11 @@ impl RunningCell<'_> {
             match &entry {
                 MailboxEntry::Returned(_) => self.before_hook(saves, self.head.kind.async_hooks.returned),
                 MailboxEntry::ChildExited(_) => self.before_hook(saves, self.head.kind.async_hooks.child_exited),
-                MailboxEntry::Message(_) | MailboxEntry::Timed(_) | MailboxEntry::Tick(_) | MailboxEntry::Stop => {}
+                MailboxEntry::Message(_)
+                | MailboxEntry::Timed(_)
+                | MailboxEntry::Piped(_)
+                | MailboxEntry::Tick(_)
+                | MailboxEntry::Stop => {}
             }
         }
         let step = match entry {
@@ -357,10 +362,12 @@ impl RunningCell<'_> {
                 self.head.system.activity.dequeued((self.head.kind.name, timed.0.table().name), timed.1);
                 return self.handle_made(timed.0);
             }
+            MailboxEntry::Piped(output) => return self.handle_made(*output),
             MailboxEntry::Tick(WORKFLOW_TICK) => return self.take_due_work(),
             MailboxEntry::Tick(id) => {
                 return timers::ring(self.task, id).map_or(NextStep::Go, |made| self.handle_made(made));
             }
+            MailboxEntry::Stop if grace::postpones_stop(self.task) => return NextStep::Go,
             MailboxEntry::Stop => return self.stop(),
             // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             MailboxEntry::Returned(back) => unsafe { self.task.returned(*back, self.scratch, &mut cx) },

@@ -1,4 +1,4 @@
-//! The steps of the message loop for reminders, deliveries, keyed asks and deletion.
+//! The steps of the message loop for reminders, deliveries, tasks, keyed asks and deletion.
 
 use super::{NextStep, RunningCell};
 use crate::{
@@ -102,7 +102,7 @@ impl RunningCell<'_> {
         self.handle_made(envelope)
     }
 
-    /// Runs one reminder or the `returned` hook for one delivery, or lets the actor expire.
+    /// Runs one reminder, the handler for one task's outcome or the `returned` hook for one delivery, or lets the actor expire.
     pub(super) fn take_due_work(&mut self) -> NextStep {
         let Some(saves) = &self.head.saves else { return NextStep::Go };
         self.body().checks |= SAVE_DUE;
@@ -121,7 +121,7 @@ impl RunningCell<'_> {
                 let step = unsafe { self.task.returned(returned, self.scratch, &mut Context::from_waker(self.waker)) };
                 self.after(step)
             }
-            Some(DueWork::Reminder) => {
+            Some(work @ (DueWork::Reminder | DueWork::TaskOutcome)) => {
                 // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
@@ -131,13 +131,16 @@ impl RunningCell<'_> {
                 } else {
                     saves.may_change_unasked()
                 }
-                let envelope = Workflow::open(self.task, saves).begin_reminder(version, before.ok());
+                let envelope = match work {
+                    DueWork::TaskOutcome => Workflow::open(self.task, saves).begin_task_outcome(version, before.ok()),
+                    _ => Workflow::open(self.task, saves).begin_reminder(version, before.ok()),
+                };
                 envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
             }
         }
     }
 
-    /// Saves why a reminder's handler or a `returned` hook ends the actor, for the next instance and for operators.
+    /// Saves why the handler of a reminder or an outcome, or a `returned` hook, ends the actor, for the next instance and for operators.
     ///
     /// The save has the state and the version from before the handler, so it releases none of the handler's replies.
     pub(super) fn abort_workflow_step(&self, error: &str) {

@@ -14,7 +14,7 @@ use odeon_protocol::control::OnStop;
 impl ActorType {
     /// Describes a dynamic actor type. The description is never freed.
     pub(crate) fn dynamic(definition: ActorDefinition) -> &'static Self {
-        let ActorDefinition { name, former_names, mut options, args, handlers, async_hooks, state, factory } =
+        let ActorDefinition { name, former_names, mut options, args, handlers, tasks, async_hooks, state, factory } =
             definition;
         // A renamed type keeps its oldest name, because that is a part of its global names.
         let (name, aliases) = match former_names.split_first() {
@@ -33,6 +33,7 @@ impl ActorType {
             async_hooks,
             dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory })),
             durable,
+            tasks: tasks.into_iter().map(Into::into).collect(),
             args_need_self_description: || false,
             ..Self::new::<DynamicActor>(handlers.iter().map(|handler| entry::<DynamicActor>(name, handler)).collect())
         }))

@@ -24,6 +24,7 @@ use crate::{
     state::{ErasedDurable, StatePolicy},
     supervision::Options,
     system::SystemInner,
+    task::TaskKind,
 };
 use odeon_protocol::{
     Direct, Reason,
@@ -49,6 +50,7 @@ pub(crate) struct ActorType {
     pub(crate) options: Options,
     pub(super) async_hooks: AsyncHooks,
     handlers: HashMap<u64, HandlerEntry, FastHash>,
+    pub(super) tasks: Vec<TaskKind>,
     make: Make,
     args_shape: fn() -> ShapeWriter,
     /// Set if the type was defined at run time.
@@ -78,7 +80,8 @@ impl ActorType {
         if let Some(found) = TYPES.read().get(&TypeId::of::<A>()) {
             return found;
         }
-        Self::new::<A>(HandlerTable::<A>::of_actor().entries).intern()
+        let HandlerTable { entries, tasks, .. } = HandlerTable::<A>::of_actor();
+        Self { tasks, ..Self::new::<A>(entries) }.intern()
     }
 
     /// Stores the description for the rest of the process, unless another thread has just stored an equal one.
@@ -103,6 +106,7 @@ impl ActorType {
             async_hooks: A::ASYNC_HOOKS,
             durable,
             handlers,
+            tasks: Vec::new(),
             dynamic: None,
             make: make::<A>,
             args_shape: ShapeWriter::written::<A::Args>,
@@ -126,6 +130,11 @@ impl ActorType {
             return Some(&BUILTIN);
         }
         self.handlers().find(|entry| entry.other_type_ids().any(|other| other == type_id))
+    }
+
+    /// Returns the task function with this type id.
+    pub(crate) fn find_task(&self, type_id: u64) -> Option<&TaskKind> {
+        self.tasks.iter().find(|task| task.type_ids().any(|id| id == type_id))
     }
 
     /// Returns all handlers, in arbitrary order.

@@ -3,9 +3,14 @@
 //! They are collected while the handler runs, so that a transaction can discard them, and so that `start` can make them before the record
 //! is loaded.
 
-use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState, steps::Job};
-use crate::core::{cell::Head, saves::ActorSaves};
-use odeon_cluster::workflow::{self, Delivery, SentMessage, StoredMessage, UnixMillis, reminders};
+use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState, cron, steps::Job};
+use crate::{
+    core::{cell::Head, saves::ActorSaves},
+    error::{Error, Result},
+};
+use odeon_cluster::workflow::{
+    self, CronSchedule, Delivery, SentMessage, StoredMessage, StoredTask, UnixMillis, reminders, task_type_id, tasks,
+};
 use odeon_protocol::{Address, limits::OUTBOX_BYTES};
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -17,13 +22,27 @@ const REMINDER_BYTES: usize = 28;
 
 /// One call of a context's method.
 pub(crate) enum Change {
-    Remind { key: Arc<str>, due: UnixMillis, period: u64, message: SentMessage },
+    Remind { key: Arc<str>, due: UnixMillis, period: u64, cron: Option<Arc<CronSchedule>>, message: SentMessage },
     Cancel(Arc<str>),
     Deliver { to: Address, is_to_durable: bool, message: SentMessage },
+    RunTask { key: Arc<str>, input: SentMessage },
+    CancelTask(Arc<str>),
     Delete,
 }
 
 impl Change {
+    /// Checks a cron schedule, and returns the change that sets its reminder.
+    pub(crate) fn cron(
+        key: &str,
+        (expression, zone): (&str, &str),
+        message: SentMessage,
+        now: UnixMillis,
+    ) -> Result<Self> {
+        let schedule = CronSchedule { expression: expression.to_owned(), zone: zone.to_owned() };
+        let due = cron::next(&schedule, now).map_err(Error::other)?;
+        Ok(Self::Remind { key: key.into(), due, period: 0, cron: Some(Arc::new(schedule)), message })
+    }
+
     /// Returns by how much the change can grow the saved state, at most.
     fn size(&self) -> usize {
         const OVERHEAD: usize = 100;
@@ -33,7 +52,8 @@ impl Change {
         match self {
             Self::Remind { key, message, .. } => key.len() + of(message),
             Self::Deliver { to, message, .. } => to.name().map_or(0, |name| name.len()) + of(message),
-            Self::Cancel(_) | Self::Delete => 0,
+            Self::RunTask { key, input } => 2 * key.len() + of(input),
+            Self::Cancel(_) | Self::CancelTask(_) | Self::Delete => 0,
         }
     }
 
@@ -46,7 +66,7 @@ impl Change {
 pub(crate) fn stage(saves: &ActorSaves, change: Change) {
     // Also a handler that takes `&self` has changed the actor now.
     saves.may_change();
-    if matches!(change, Change::Deliver { .. } | Change::Delete) {
+    if !matches!(change, Change::Remind { .. } | Change::Cancel(_)) {
         saves.workflow.set(STRICT | AWAITS_COMMIT, true);
     }
     saves.workflow.lock().staged.push(change);
@@ -60,11 +80,14 @@ impl WorkflowState {
         let (now, (version, _)) = (head.system.clock.now(), saves.versions());
         for change in mem::take(&mut self.staged) {
             match change {
-                Change::Remind { key, due, period, message } => {
+                Change::Remind { key, due, period, cron, message } => {
                     let message = self.keep_shape(message);
                     let (earlier, is_starting) =
                         (self.record.reminders.get(&key).cloned(), !saves.workflow.has(STARTED));
-                    reminders::set(&mut self.record, key.clone(), message, (due, period), is_starting);
+                    match cron {
+                        Some(cron) => reminders::set_cron(&mut self.record, key.clone(), message, due, cron),
+                        None => reminders::set(&mut self.record, key.clone(), message, (due, period), is_starting),
+                    }
                     if self.record.reminders.get(&key) != earlier.as_ref() {
                         self.new_reminders.add(key, version);
                     }
@@ -80,12 +103,23 @@ impl WorkflowState {
                     let delivery = Delivery::new(to, is_to_durable, self.keep_shape(message), now);
                     self.outbox.add(&mut self.record, delivery, head.instance_epoch(), version);
                 }
+                Change::RunTask { key, input } => {
+                    let input =
+                        StoredMessage { type_id: task_type_id(input.message.type_id), ..self.keep_shape(input) };
+                    self.tasks.add(
+                        &mut self.record,
+                        key,
+                        StoredTask::new(head.system.tasks.new_id(), input, now),
+                        version,
+                    );
+                }
+                Change::CancelTask(key) => drop(self.remove_task(&key)),
                 Change::Delete => self.begin_deletion(now),
             }
         }
     }
 
-    /// Returns roughly the size of the reminders and the outbox after the staged changes, or `None` if these add nothing.
+    /// Returns roughly the size of the reminders, the tasks and the outbox after the staged changes, or `None` if these add nothing.
     ///
     /// The deliveries of a reminder's handler have additional room, because otherwise no reminder of a full actor could finish.
     pub(super) fn size_with_staged(&self) -> Option<usize> {
@@ -96,6 +130,7 @@ impl WorkflowState {
                     reminders += change.size();
                     replaced.insert(key);
                 }
+                Change::RunTask { .. } | Change::CancelTask(_) => reminders += change.size(),
                 Change::Deliver { .. } | Change::Delete => deliveries += change.size(),
             }
         }
@@ -105,8 +140,8 @@ impl WorkflowState {
         for (key, kept) in self.record.reminders.iter().filter(|(key, _)| !replaced.contains(key)) {
             reminders += REMINDER_BYTES + key.len() + kept.message.name.len() + kept.message.value.bytes.0.len();
         }
-        let room = if matches!(self.job, Some(Job::Reminder { .. })) { OUTBOX_BYTES } else { 0 };
-        Some(reminders + (deliveries + self.outbox.size()).saturating_sub(room))
+        let room = if matches!(self.job, Some(Job::Reminder { .. } | Job::Task { .. })) { OUTBOX_BYTES } else { 0 };
+        Some(reminders + tasks::size(&self.record) + (deliveries + self.outbox.size()).saturating_sub(room))
     }
 
     fn keep_shape(&mut self, SentMessage { message, shape }: SentMessage) -> StoredMessage {

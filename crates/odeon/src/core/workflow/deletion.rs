@@ -24,9 +24,13 @@ impl Workflow<'_> {
         self.delete();
     }
 
-    /// Drops the unfinished deliveries, so that a deletion does not wait for them.
-    pub(super) fn discard_deliveries(&mut self) {
+    /// Drops the unfinished deliveries and tasks, so that a deletion does not wait for them.
+    pub(super) fn discard_unfinished_work(&mut self) {
         let state = &mut *self.state;
+        if let discarded @ 1.. = state.record.tasks.len() {
+            tracing::warn!(actor = %self.head.label(), discarded, "discarding the tasks of an actor that is deleted by force");
+        }
+        (state.record.tasks, state.tasks, state.task_attempts) = Default::default();
         let discarded = state.record.outbox.values().filter(|delivery| delivery.message.is_some()).count();
         if discarded > 0 {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the deliveries of an actor that is deleted by force");

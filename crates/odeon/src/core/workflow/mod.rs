@@ -1,4 +1,4 @@
-//! Runs the workflow of a durable actor: its reminders, deliveries, idempotency keys, expiry and deletion.
+//! Runs the workflow of a durable actor: its reminders, deliveries, tasks, idempotency keys, expiry and deletion.
 //!
 //! `odeon_cluster::workflow` makes the decisions and has the rules. This module connects them to the actor's saves, timers and messages.
 //!
@@ -10,13 +10,15 @@
 //! | `steps` | what happens before and after a handler |
 //! | `poll` | what happens between two messages: sending, housekeeping and alarms |
 //! | `new_reminders` | makes a reminder wait for its commit |
+//! | `cron` | finds the next time of a cron reminder |
+//! | `tasks` | starts the attempts of tasks, and takes their outcomes |
 //! | `operator` | retries, returns and cancellations by an operator |
 //! | `deletion` | the last save of a deleted actor |
 //! | `transaction` | undoes a handler that fails |
 //!
 //! Only the actor's runner changes a workflow. Replies, commits and timers on other threads only signal the runner.
 //!
-//! - **WD-1.** A *managed* message is a delivery, a returned delivery, a reminder or a keyed ask. It is recorded as handled just before its
+//! - **WD-1.** A *managed* message is a delivery, a returned delivery, a reminder, a task's outcome or a keyed ask. It is recorded as handled just before its
 //!   handler begins. Until the handler has ended, only the handler itself can cause a save. The record and the effect are therefore always
 //!   in the same save.
 //! - **WD-2.** *Housekeeping* is a change of the record that no reply waits for, such as the removal of a receipt. It does not count as a
@@ -24,6 +26,7 @@
 //! - **WD-3.** A reminder fires only after the save that sets it is committed, because its handler may act outside the actor.
 
 mod changes;
+mod cron;
 mod deletion;
 mod keyed;
 mod message;
@@ -32,6 +35,7 @@ mod operator;
 mod poll;
 mod requests;
 mod steps;
+mod tasks;
 mod transaction;
 
 pub(crate) use changes::{Change, stage};
@@ -50,16 +54,20 @@ use crate::{
     error::{Error, Result},
     sending::Ask,
     state,
+    task::Attempt,
 };
 use keyed::PendingKey;
 use new_reminders::NewReminders;
-use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox, receipts::Receipts};
+use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox, receipts::Receipts, tasks::Tasks};
 use odeon_protocol::Time;
 use operator::PendingReturn;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use std::sync::{
-    Arc,
-    atomic::{AtomicU16, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU16, Ordering},
+    },
 };
 use steps::Job;
 
@@ -100,6 +108,10 @@ struct WorkflowState {
     outbox: Outbox,
     receipts: Receipts,
     new_reminders: NewReminders,
+    tasks: Tasks,
+    task_attempts: BTreeMap<Arc<str>, Attempt>,
+    /// Whether the last tick was for a task's outcome.
+    was_outcome_last: bool,
     /// The changes of the running handler. They are applied when it ends or saves.
     staged: Vec<Change>,
     /// The managed message whose handler is running.
@@ -214,12 +226,16 @@ impl WorkflowSlot {
 
     /// Returns whether the actor has to stay in memory. Reminders do not count, because the due index wakes the actor for them.
     pub(crate) fn has_work(&self) -> bool {
-        self.is_present() && {
-            let state = self.lock();
-            let is_awaited =
-                !state.releases.is_empty() || !state.pending_keys.is_empty() || self.has_waiting_reminder();
-            is_awaited || state.housekeeping.is_some() || !state.record.outbox.is_empty() || state.record.is_deleting
-        }
+        self.has_active_task()
+            || self.is_present() && {
+                let state = self.lock();
+                let is_awaited =
+                    !state.releases.is_empty() || !state.pending_keys.is_empty() || self.has_waiting_reminder();
+                is_awaited
+                    || state.housekeeping.is_some()
+                    || !state.record.outbox.is_empty()
+                    || state.record.is_deleting
+            }
     }
 
     /// Takes the record from the state that the actor starts with.
@@ -228,6 +244,7 @@ impl WorkflowSlot {
             let mut state = self.lock();
             state.outbox = Outbox::load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
             state.receipts = Receipts::load(&record);
+            odeon_cluster::workflow::tasks::load(&mut record, head.system.clock.now());
             // Release 0.1.2 stores no ages, so they count from now.
             let ages = record.outbox.values_mut().map(|delivery| &mut delivery.made_at);
             ages.filter(|time| **time == 0).for_each(|time| *time = head.system.clock.now());
@@ -243,7 +260,9 @@ impl WorkflowSlot {
         }
         let (mut state, fields) = (self.lock(), bytes.len());
         state.apply_staged(head, saves);
-        if let Some(Job::Reminder { before, .. } | Job::Returned { before, .. }) = &mut state.job {
+        if let Some(Job::Reminder { before, .. } | Job::Returned { before, .. } | Job::Task { before, .. }) =
+            &mut state.job
+        {
             // The handler has committed a part of its work, which a later panic must not undo.
             *before = None;
         }

@@ -1,4 +1,4 @@
-//! Carries out an operator's requests about one delivery or reminder.
+//! Carries out an operator's requests about one delivery, reminder or task.
 
 use super::{Workflow, requests::ASKERS_MAX};
 use crate::{
@@ -56,6 +56,8 @@ impl Workflow<'_> {
                 reminder.retry_at = reminder.due;
                 Ok(())
             }
+            Intervention::RetryTask(key) => self.retry_task(key),
+            Intervention::CancelTask(key) => self.cancel_task(key),
             Intervention::CancelReminder(key) => {
                 state.new_reminders.remove(key);
                 state.record.reminders.remove(key).map(drop).ok_or_else(|| unknown(key))

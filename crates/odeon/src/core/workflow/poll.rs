@@ -17,7 +17,7 @@ use crate::{
 use odeon_cluster::workflow::{
     self, Delivery, DeliveryId, UnixMillis, WorkflowReply, explain_refusal,
     outbox::{Attempt, Pressure},
-    reminders,
+    reminders, tasks,
 };
 use odeon_protocol::{Failure, limits::WORK_STUCK};
 use std::{
@@ -67,6 +67,7 @@ impl Workflow<'_> {
         self.state.housekeeping.take_if(|(version, _)| *version <= committed);
         self.send(committed);
         self.finish_returns();
+        self.poll_tasks(committed);
         let state = &mut *self.state;
         if state.receipts.expire(&mut state.record, self.head.system.clock.now()) {
             self.note_housekeeping(false);
@@ -77,12 +78,14 @@ impl Workflow<'_> {
             self.saves.urge();
         }
         let record = &self.state.record;
-        if record.is_deleting && !record.has_deliveries() {
+        if record.is_deleting && !record.has_unfinished_work() {
             self.saves.workflow.set(ERASING, true);
             return true;
         }
-        let awaits_commit =
-            !record.outbox.is_empty() || !self.state.releases.is_empty() || self.saves.workflow.has_waiting_reminder();
+        let awaits_commit = !record.outbox.is_empty()
+            || !self.state.releases.is_empty()
+            || self.saves.workflow.has_waiting_reminder()
+            || self.state.tasks.awaits_commit();
         self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
         self.schedule();
         false
@@ -195,11 +198,17 @@ impl Workflow<'_> {
         due.filter(|_| may_run && !self.saves.workflow.has_waiting_reminder())
     }
 
+    /// Returns whether the handler for a task's outcome can run.
+    pub(super) fn has_task_outcome(&self) -> bool {
+        self.state.tasks.has_outcome() && self.state.outbox.pressure() < Pressure::Overfull
+    }
+
     /// Queues a tick if work is due, and sets the alarm for the next work.
     pub(super) fn schedule(&mut self) {
         let (time, due) = (&self.head.system.clock, self.next_due());
         let is_due = due.is_some_and(|due| due <= time.now());
-        if (is_due || self.state.outbox.next_returned().is_some()) && !self.saves.workflow.has(TICK_QUEUED) {
+        let has_work = is_due || self.state.outbox.next_returned().is_some() || self.has_task_outcome();
+        if has_work && !self.saves.workflow.has(TICK_QUEUED) {
             self.saves.workflow.set(TICK_QUEUED, true);
             // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
             _ = cell::push(self.cell, MailboxEntry::Tick(WORKFLOW_TICK), true);
@@ -213,6 +222,7 @@ impl Workflow<'_> {
             due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
             receipts.map(|expires| time.monotonic_at(expires)),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
+            tasks::next_retry(record).map(|retry| time.monotonic_at(retry)),
             self.state.housekeeping.map(|(_, at)| at),
             self.watch_failing_delivery().map(|delayed| time.monotonic_at(delayed)),
         ];

@@ -14,6 +14,7 @@ use odeon_cluster::workflow::{
     DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
     outbox::{Pressure, returned_by_operator},
     receipts::Admission,
+    tasks,
 };
 use odeon_protocol::Reason;
 use parking_lot::Mutex;
@@ -46,7 +47,7 @@ impl Workflow<'_> {
             WorkflowRequest::Wake => answer(asker, WorkflowReply::Done),
             WorkflowRequest::Delete => self.take_deletion(asker),
             WorkflowRequest::ForceDelete => {
-                self.discard_deliveries();
+                self.discard_unfinished_work();
                 self.take_deletion(asker);
             }
             WorkflowRequest::Deliver { sender, id, previous, message } => {
@@ -104,7 +105,10 @@ impl Workflow<'_> {
             self.cancel_deletion(&format!("{sender} cannot continue until it has taken a delivery"));
             self.note_housekeeping(true);
         }
-        if let Err(error) = self.refuse_unless(self.state.outbox.has_room_for_delivery(senders_fill)) {
+        if let Err(error) = self
+            .refuse_unless(self.state.outbox.has_room_for_delivery(senders_fill))
+            .and_then(|()| self.check_task_room())
+        {
             asker.fail(error);
             return None;
         }
@@ -143,8 +147,23 @@ impl Workflow<'_> {
         }));
     }
 
-    /// Refuses a message if the actor is being deleted, or if its outbox is full.
+    /// Refuses a message if the actor is being deleted, if its outbox is full, or if it has too many tasks.
     pub(super) fn check_room(&self) -> Result {
+        self.check_outbox_room().and_then(|()| self.check_task_room())
+    }
+
+    fn check_task_room(&self) -> Result {
+        if !tasks::is_full(&self.state.record) {
+            return Ok(());
+        }
+        let (name, count, size) =
+            (self.head.label(), self.state.record.tasks.len(), tasks::size(&self.state.record) >> 10);
+        Err(Error::Full(format!(
+            "{name} has reached its limit of unfinished tasks: {count} with {size} KiB. See `odeon inspect {name}`"
+        )))
+    }
+
+    pub(super) fn check_outbox_room(&self) -> Result {
         self.refuse_unless(self.state.outbox.pressure() < Pressure::Full)
     }
 
@@ -163,7 +182,7 @@ impl Workflow<'_> {
         if !self.state.record.is_deleting {
             return Ok(());
         }
-        let text = format!("{} is being deleted, and waits for its deliveries to finish", self.head.label());
+        let text = format!("{} is being deleted, and waits for its deliveries and tasks to finish", self.head.label());
         Err(Error::ActorStopped { text, may_have_run: false })
     }
 }

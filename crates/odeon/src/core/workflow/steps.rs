@@ -1,7 +1,7 @@
 //! What the workflow does before and after a handler or hook runs (WD-1).
 
 use super::{
-    AWAITS_COMMIT, MANAGED, STRICT, TICK_QUEUED, Workflow,
+    AWAITS_COMMIT, MANAGED, STRICT, TICK_QUEUED, Workflow, cron,
     keyed::PendingKey,
     message::{self, Unreported},
 };
@@ -14,8 +14,12 @@ use odeon_cluster::workflow::{
     DeliveryId, Rejection, Reminder, WorkflowRecord, crashes,
     outbox::{ReturnedDelivery, fail_returned_hook},
     reminders,
+    tasks::EndedTask,
 };
-use odeon_protocol::Reason;
+use odeon_protocol::{
+    Reason,
+    planted::{self, Fault},
+};
 use std::{mem, sync::Arc};
 
 /// An actor's state before a handler or hook. If that ends the actor, its error is saved together with this state.
@@ -44,6 +48,11 @@ pub(crate) enum Job {
         id: DeliveryId,
         before: Option<Box<Checkpoint>>,
     },
+    /// The outcome of a task.
+    Task {
+        ended: Box<EndedTask>,
+        before: Option<Box<Checkpoint>>,
+    },
     Keyed {
         /// It moves to the pending keys when the handler begins.
         pending: Option<PendingKey>,
@@ -64,6 +73,7 @@ pub(crate) enum DueWork {
         may_be_retry: bool,
     },
     Reminder,
+    TaskOutcome,
 }
 
 impl Workflow<'_> {
@@ -76,11 +86,18 @@ impl Workflow<'_> {
             tracing::warn!(actor = %name, "an actor has ended during a reminder, which will be retried after a delay");
             self.note_housekeeping(true);
         }
+        let crashed = self.state.record.tasks.iter().find(|(_, task)| task.crashes > 0 && task.due() > now);
+        if let Some(key) = crashed.map(|(key, _)| key.clone()) {
+            self.report_task_error(&key);
+            self.note_housekeeping(true);
+        }
+        self.activate_tasks();
         self.end_step(None);
     }
 
     /// Keeps the next instance from taking this stop for a crash (WF-8).
     pub(crate) fn stop(&mut self) {
+        self.stop_tasks();
         let state = &mut *self.state;
         crashes::withdraw_reminders(&mut state.record);
         state.outbox.withdraw(&mut state.record);
@@ -88,19 +105,25 @@ impl Workflow<'_> {
 
     /// Decides whether the handler of an ordinary message may run.
     pub(crate) fn admit_message(&mut self, envelope: &Envelope) -> Result {
-        let room = if envelope.table().reads { self.check_not_deleting() } else { self.check_room() };
+        let is_own = envelope.origin.local() == Some(self.head.serial);
+        let room = match envelope.table().reads {
+            true => self.check_not_deleting(),
+            // The message may come from a task that cannot finish without it.
+            false if is_own => self.check_outbox_room(),
+            false => self.check_room(),
+        };
         room.map_err(|error| match error {
             // The sender would take `ActorStopped` for a move, and send the tell again until the deletion has finished.
             Error::ActorStopped { text, .. } if !envelope.table().is_ask => Error::Full(text),
             other => other,
         })?;
-        if envelope.origin.local() != Some(self.head.serial) {
+        if !is_own {
             self.note_use();
         }
         Ok(())
     }
 
-    fn note_use(&mut self) {
+    pub(super) fn note_use(&mut self) {
         let Some(expire) = self.saves.policy.expire else { return };
         if reminders::note_use(&mut self.state.record, expire, self.head.system.clock.now()) {
             self.saves.may_change();
@@ -118,12 +141,12 @@ impl Workflow<'_> {
             Job::Keyed { pending, message_hash } => {
                 pending.take().into_iter().for_each(|pending| self.begin_keyed(pending, *message_hash));
             }
-            Job::Reminder { .. } | Job::Returned { .. } => {}
+            Job::Reminder { .. } | Job::Returned { .. } | Job::Task { .. } => {}
         }
         self.manage(job);
     }
 
-    fn manage(&mut self, job: Job) {
+    pub(super) fn manage(&mut self, job: Job) {
         self.state.job = Some(job);
         self.saves.workflow.set(MANAGED | STRICT, true);
     }
@@ -135,7 +158,13 @@ impl Workflow<'_> {
         if let Some(id) = self.state.outbox.next_returned() {
             return Some(DueWork::Returned { may_be_retry: self.state.record.outbox.get(&id)?.is_in_doubt });
         }
-        if self.next_due().is_none_or(|due| due > now) {
+        let is_due = self.next_due().is_some_and(|due| due <= now);
+        // Outcomes and reminders take turns, so that neither starves the other.
+        self.state.was_outcome_last = self.has_task_outcome() && !(is_due && self.state.was_outcome_last);
+        if self.state.was_outcome_last {
+            return Some(DueWork::TaskOutcome);
+        }
+        if !is_due {
             return None;
         }
         if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
@@ -153,7 +182,7 @@ impl Workflow<'_> {
         None
     }
 
-    fn checkpoint(&self, version: u64, mut state: Vec<u8>) -> Box<Checkpoint> {
+    pub(super) fn checkpoint(&self, version: u64, mut state: Vec<u8>) -> Box<Checkpoint> {
         state.truncate(state.len() - self.state.size);
         Box::new(Checkpoint { version, fields: state, record: self.state.record.clone() })
     }
@@ -164,7 +193,10 @@ impl Workflow<'_> {
         let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
         self.state.new_reminders.remove(&key);
         let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
-        match message::decode_tell(self.head, &reminder.message, &shape) {
+        match self
+            .repeat_cron(&key, &reminder)
+            .and_then(|()| message::decode_tell(self.head, &reminder.message, &shape))
+        {
             Ok(mut envelope) => {
                 envelope.origin = message::origin(self.name(), Arc::new(Unreported));
                 self.manage(Job::Reminder { key, reminder, before });
@@ -176,6 +208,15 @@ impl Workflow<'_> {
                 None
             }
         }
+    }
+
+    /// Sets a cron reminder that is firing for its next time.
+    fn repeat_cron(&mut self, key: &Arc<str>, reminder: &Reminder) -> Result {
+        if let Some(schedule) = reminder.cron.clone() {
+            let due = cron::next(&schedule, self.head.system.clock.now()).map_err(Error::other)?;
+            reminders::set_cron(&mut self.state.record, key.clone(), reminder.message.clone(), due, schedule);
+        }
+        Ok(())
     }
 
     fn fail_reminder(&mut self, key: Arc<str>, reminder: Reminder, error: &str) {
@@ -230,8 +271,9 @@ impl Workflow<'_> {
             {
                 self.fail_reminder(key, reminder, error);
             }
+            (Some(Job::Task { ended, .. }), Some(error)) => self.put_task_back(*ended, error),
             (Some(Job::Keyed { .. }), _) => self.finish_keyed(),
-            (Some(Job::Reminder { .. } | Job::Returned { .. }) | None, _) => {}
+            (Some(Job::Reminder { .. } | Job::Returned { .. } | Job::Task { .. }) | None, _) => {}
         }
         self.state.apply_staged(self.head, self.saves);
         if self.saves.workflow.is_strict() {
@@ -239,7 +281,7 @@ impl Workflow<'_> {
         }
         self.saves.workflow.set(MANAGED | STRICT, false);
         self.schedule();
-        self.state.record.is_deleting
+        self.state.record.is_deleting || planted::is(Fault::TaskBeforeSave)
     }
 
     /// Fails the managed message whose handler or hook ends the actor. Returns a version and its state, if the error has to be saved.
@@ -251,6 +293,7 @@ impl Workflow<'_> {
             Job::Returned { id, before } => {
                 return Some(self.amend(*before?, |this| fail_returned_hook(&mut this.state.record, id, error)));
             }
+            Job::Task { ended, before } => return Some(self.amend(*before?, |this| this.put_task_back(*ended, error))),
             Job::Delivery { asker, .. } => vec![asker],
             Job::Keyed { .. } => self.abort_keyed(),
         };

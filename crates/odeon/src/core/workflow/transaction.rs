@@ -107,7 +107,7 @@ fn check_size(head: &Head, actor: &dyn Any) -> Result<(), CannotCommit> {
     let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
     let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {
         _ if size > STATE_BYTES_MAX => ("state", size, STATE_BYTES_MAX),
-        Some(size) if size > WORKFLOW_BYTES_MAX => ("reminders and deliveries", size, WORKFLOW_BYTES_MAX),
+        Some(size) if size > WORKFLOW_BYTES_MAX => ("tasks, reminders and deliveries", size, WORKFLOW_BYTES_MAX),
         _ => return Ok(()),
     };
     Err(CannotCommit::TooLarge { part, size, limit })

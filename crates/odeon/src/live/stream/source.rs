@@ -78,8 +78,9 @@ impl<A: Actor> Context<A> {
         let source = Source { items, producer: head.label(), failure: None, is_wanted: false };
         let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
         let produced = produce(StreamSender { items: sender.clone(), room: Arc::new(Semaphore::new(STREAM_BYTES)) });
+        let owed = head.with_extra(|extra| extra.owes.clone());
         self.spawn(async move {
-            let end = StreamEnd(sender);
+            let (end, _owed) = (StreamEnd(sender), owed);
             tokio::select! {
                 biased;
                 () = end.0.closed() => {}

@@ -1,6 +1,6 @@
 //! The names and due times of the states of a program that runs alone. It has no lock, clock or I/O.
 
-use odeon_protocol::workflow::{DueEntry, UnixMillis};
+use odeon_protocol::workflow::{DueEntry, MUST_RUN, UnixMillis};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
@@ -30,6 +30,13 @@ impl StateIndex {
                 .map(|(_, wake)| self.wakes.remove(&(wake, name.clone())));
             self.wakes.extend(due.map(|due| (due, name.clone())));
         }
+    }
+
+    /// Schedules a wake for an actor that is not running, if it has active tasks. Returns whether it has.
+    pub(super) fn resume_tasks(&mut self, name: &Arc<str>, at: UnixMillis) -> bool {
+        let Some(Some((MUST_RUN, wake))) = self.names.get_mut(name) else { return false };
+        self.wakes.remove(&(std::mem::replace(wake, at), name.clone()));
+        self.wakes.insert((at, name.clone()))
     }
 
     /// Removes a name. Returns its due time if the name was there.
@@ -63,9 +70,12 @@ impl StateIndex {
             && let Some((_, name)) = self.wakes.pop_first()
             && let Some(Some((due, wake))) = self.names.get_mut(&name)
         {
-            *wake = now + now.saturating_sub(*due).clamp(RETRY_DELAY.0, RETRY_DELAY.1);
-            self.wakes.insert((*wake, name.clone()));
-            self.woken.insert(name.clone(), now + RETRY_DELAY.0);
+            // An actor with active tasks saves nothing while they run, and needs no further wake until it ends.
+            if *due != MUST_RUN {
+                *wake = now + now.saturating_sub(*due).clamp(RETRY_DELAY.0, RETRY_DELAY.1);
+                self.wakes.insert((*wake, name.clone()));
+                self.woken.insert(name.clone(), now + RETRY_DELAY.0);
+            }
             names.push(name);
         }
         names

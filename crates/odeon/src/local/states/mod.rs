@@ -271,6 +271,11 @@ impl LocalStates {
         self.0.lock().index.next_wake()
     }
 
+    /// See [`StateIndex::resume_tasks`].
+    pub(super) fn resume_tasks(&self, name: &Arc<str>, at: UnixMillis) -> bool {
+        self.0.lock().index.resume_tasks(name, at)
+    }
+
     /// Returns the actors to wake now.
     pub(super) fn take_due(&self, now: UnixMillis) -> Vec<Arc<str>> {
         self.0.lock().index.take_due(now)

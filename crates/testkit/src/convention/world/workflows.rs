@@ -1,4 +1,4 @@
-//! Lets durable actors deliver to each other and set reminders while they move and while faults are injected.
+//! Lets durable actors deliver to each other, set reminders and run tasks while they move and while faults are injected.
 
 use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{

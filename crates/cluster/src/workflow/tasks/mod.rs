@@ -1,0 +1,280 @@
+//! Decides when the tasks of one actor start, are retried and end (WF-9, WF-10).
+//!
+//! ```text
+//!              commit            result, or last failure          handler returns
+//!   active ──────────▶ running ──────────────────────────▶ ready ────────────────▶ removed
+//!     ▲                   │ error, timeout, stop, crash      │ handler fails, stop
+//!     └──── waiting ◀─────┴──────────────────────────────────┘
+//! ```
+//!
+//! A task that becomes active with a stored outcome is ready after the commit, without another attempt.
+
+#[cfg(test)]
+mod tests;
+
+use super::{SentMessage, StoredTask, TaskOutcome, UnixMillis, WorkflowRecord, after, backoff, crashes};
+use odeon_protocol::{
+    limits::{TASK_INPUTS_BYTES, TASK_RESULT_BYTES_MAX, TASKS_PER_ACTOR},
+    planted::{self, Fault},
+};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+/// This many crashes in a row usually have another cause than the task, so they do not delay it.
+const EXCUSED_CRASHES: u32 = 2;
+/// The size of a stored task without its key and its messages, roughly.
+const TASK_BYTES: usize = 100;
+
+/// The result of an attempt. A task that returns `()` has no message.
+pub type AttemptResult = Result<Option<SentMessage>, AttemptError>;
+
+/// Why an attempt has no result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AttemptError {
+    /// The cause, for people.
+    pub text: String,
+    /// What follows from it.
+    pub kind: ErrorKind,
+    /// Whether the attempt may have had an effect.
+    pub may_have_run: bool,
+}
+
+/// What follows from an [`AttemptError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The task is retried while it has attempts left.
+    Temporary,
+    /// The task fails.
+    Permanent,
+    /// This build cannot run the task. It waits for one that can, and uses none of its attempts.
+    Unsupported,
+}
+
+impl AttemptError {
+    /// Creates an error. Only a temporary one counts as `may_have_run`.
+    #[must_use]
+    pub fn new(kind: ErrorKind, text: &str) -> Self {
+        Self { text: WorkflowRecord::shorten(text), kind, may_have_run: kind == ErrorKind::Temporary }
+    }
+
+    /// Creates the error for a result that cannot be stored. Another attempt would only repeat the task's effect.
+    #[must_use]
+    pub fn unusable_result(why: &str) -> Self {
+        Self {
+            may_have_run: true,
+            ..Self::new(ErrorKind::Permanent, &format!("the task has run, but its result cannot be used: {why}"))
+        }
+    }
+}
+
+/// Refuses a result that is too large to be stored.
+///
+/// # Errors
+/// Returns an error with the size and the limit.
+pub fn check_size(result: Option<SentMessage>) -> AttemptResult {
+    match result.as_ref().map_or(0, size_of_result) {
+        ..=TASK_RESULT_BYTES_MAX => Ok(result),
+        size => Err(AttemptError::unusable_result(&format!(
+            "it has {size} bytes, and the limit is {TASK_RESULT_BYTES_MAX}. Store large data elsewhere, and return its location"
+        ))),
+    }
+}
+
+/// A task that was removed from the record, because the handler for its outcome is about to run.
+#[derive(Clone, Debug)]
+pub struct EndedTask {
+    /// Its key.
+    pub key: Arc<str>,
+    /// The task.
+    pub task: StoredTask,
+    /// Its outcome.
+    pub outcome: TaskOutcome,
+}
+
+/// What one instance knows about its tasks in addition to the record. The caller keeps the running attempts.
+#[derive(Debug, Default)]
+pub struct Tasks {
+    /// The active tasks that wait for the commit of a version, in the order of those versions.
+    uncommitted: VecDeque<(u64, Arc<str>)>,
+    /// The outcomes that wait for their handlers.
+    ready: VecDeque<(Arc<str>, TaskOutcome)>,
+}
+
+impl Tasks {
+    /// Adds a task that `version` contains. An existing task with that key is left as it is.
+    pub fn add(&mut self, record: &mut WorkflowRecord, key: Arc<str>, task: StoredTask, version: u64) {
+        if !record.tasks.contains_key(&key) {
+            record.tasks.insert(key.clone(), task);
+            self.uncommitted.push_back((if planted::is(Fault::TaskBeforeSave) { 0 } else { version }, key));
+        }
+    }
+
+    /// Removes a task with its outcome. The caller has to drop its attempt.
+    pub fn remove(&mut self, record: &mut WorkflowRecord, key: &str) -> Option<StoredTask> {
+        self.uncommitted.retain(|(_, other)| **other != *key);
+        self.ready.retain(|(other, _)| **other != *key);
+        record.tasks.remove(key)
+    }
+
+    /// Activates the tasks whose backoff has ended. They continue once `version` is committed.
+    pub fn activate_due(&mut self, record: &mut WorkflowRecord, now: UnixMillis, version: u64) {
+        for (key, task) in &mut record.tasks {
+            if task.retry_at.take_if(|at| *at <= now).is_some() {
+                task.attempts = task.attempts.saturating_add(task.outcome.is_none().into());
+                self.uncommitted.push_back((version, key.clone()));
+            }
+        }
+    }
+
+    /// Returns the key of the next task whose attempt has to begin.
+    pub fn next_attempt(&mut self, record: &WorkflowRecord, committed: u64) -> Option<Arc<str>> {
+        loop {
+            let (_, key) = self.uncommitted.pop_front_if(|(version, _)| *version <= committed)?;
+            match record.tasks.get(&key).and_then(|task| task.outcome.clone()) {
+                Some(outcome) => self.ready.push_back((key, outcome)),
+                None => return Some(key),
+            }
+        }
+    }
+
+    /// Takes the result of an attempt. `limit` is the number of attempts that may fail.
+    pub fn attempted(
+        &mut self,
+        record: &mut WorkflowRecord,
+        key: Arc<str>,
+        result: AttemptResult,
+        (limit, now): (u32, UnixMillis),
+    ) {
+        let Some(task) = record.tasks.get_mut(&key) else { return };
+        let AttemptError { text, kind, may_have_run } = match result {
+            Ok(None) => return drop(record.tasks.remove(&key)),
+            Ok(Some(message)) => return self.ready.push_back((key, TaskOutcome::Returned(message))),
+            Err(error) => error,
+        };
+        task.may_have_run |= may_have_run;
+        if kind == ErrorKind::Unsupported {
+            task.attempts = task.attempts.saturating_sub(1);
+            return postpone(task, &text, now);
+        }
+        task.failures = task.failures.saturating_add(1);
+        if kind == ErrorKind::Temporary && task.failures < limit {
+            return postpone(task, &text, now);
+        }
+        (task.error, task.outcome) = (Some(text.clone()), Some(TaskOutcome::Failed(text.clone())));
+        self.ready.push_back((key, TaskOutcome::Failed(text)));
+    }
+
+    /// Returns whether some task waits for a commit.
+    #[must_use]
+    pub fn awaits_commit(&self) -> bool {
+        !self.uncommitted.is_empty()
+    }
+
+    /// Returns whether some outcome waits for its handler.
+    #[must_use]
+    pub fn has_outcome(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// Removes the task with the oldest outcome, so that its removal and the changes of its handler are in one save.
+    pub fn take_outcome(&mut self, record: &mut WorkflowRecord) -> Option<EndedTask> {
+        let (key, outcome) = self.ready.pop_front()?;
+        Some(EndedTask { task: record.tasks.remove(&key)?, key, outcome })
+    }
+
+    /// Leaves the active tasks to the next instance, which continues them at once. `has_begun` tells whose attempts are cut off.
+    pub fn stop(&mut self, record: &mut WorkflowRecord, has_begun: impl Fn(&str) -> bool, now: UnixMillis) {
+        self.uncommitted.clear();
+        while let Some(mut ended) = self.take_outcome(record) {
+            ended.task.retry_at = Some(now);
+            keep(record, ended);
+        }
+        for (key, task) in record.tasks.iter_mut().filter(|(_, task)| task.retry_at.is_none()) {
+            task.retry_at = Some(now);
+            if has_begun(key) {
+                task.may_have_run = true;
+            } else if task.outcome.is_none() {
+                task.attempts = task.attempts.saturating_sub(1);
+            }
+        }
+    }
+}
+
+/// Prepares a loaded record. Its active tasks were interrupted by a crash, which one of them may have caused (WF-8).
+pub fn load(record: &mut WorkflowRecord, now: UnixMillis) {
+    for task in record.tasks.values_mut().filter(|task| task.retry_at.is_none()) {
+        task.may_have_run |= task.outcome.is_none();
+        task.crashes = task.crashes.saturating_add(1);
+        task.retry_at = Some(now);
+        if task.crashes > EXCUSED_CRASHES {
+            let delay = crashes::delay(task.crashes - EXCUSED_CRASHES, RETRY_DELAY_MAX, task.id.0.to_le_bytes());
+            task.retry_at = Some(after(now, delay));
+            task.error = Some(format!(
+                "the actor has crashed {} times during this task, so the task may be crashing its worker",
+                task.crashes
+            ));
+        }
+    }
+}
+
+/// Puts back a task whose outcome could not be handled, so that its handler is retried after a delay.
+pub fn put_back(record: &mut WorkflowRecord, mut ended: EndedTask, error: &str, now: UnixMillis) {
+    let error = match &ended.outcome {
+        TaskOutcome::Returned(result) => format!("its result {} was not handled: {error}", result.message.name),
+        TaskOutcome::Failed(cause) => format!("{cause}. This failure was not handled: {error}"),
+    };
+    postpone(&mut ended.task, &error, now);
+    // A handler that saves by itself may have given the key to another task.
+    if record.tasks.get(&ended.key).is_none_or(|other| other.id == ended.task.id) {
+        record.tasks.remove(&ended.key);
+        keep(record, ended);
+    }
+}
+
+/// Stores a task with its outcome. If there is no room for its result, the task gets another attempt instead.
+fn keep(record: &mut WorkflowRecord, EndedTask { key, task, outcome }: EndedTask) {
+    let mut task = StoredTask { outcome: Some(outcome), ..task };
+    if let Some(size) = task.result().map(size_of_result) {
+        let stored: usize = record.tasks.values().filter_map(StoredTask::result).map(size_of_result).sum();
+        task.outcome.take_if(|_| stored + size > TASK_RESULT_BYTES_MAX);
+        task.may_have_run = true;
+    }
+    record.tasks.insert(key, task);
+}
+
+/// The delay is up to a quarter shorter, depending on the id, so that the tasks that have failed together are not retried together.
+fn postpone(task: &mut StoredTask, error: &str, now: UnixMillis) {
+    (task.delays, task.crashes) = (task.delays.saturating_add(1), 0);
+    let delay = backoff(RETRY_DELAY, task.delays, RETRY_DELAY_MAX);
+    task.retry_at = Some(after(now, delay - delay * u32::from(task.id.0 as u8) / 1024));
+    task.error = Some(WorkflowRecord::shorten(error));
+}
+
+fn size_of_result(result: &SentMessage) -> usize {
+    result.message.value.bytes.0.len() + result.shape.0.len()
+}
+
+/// Returns when the next waiting task continues.
+#[must_use]
+pub fn next_retry(record: &WorkflowRecord) -> Option<UnixMillis> {
+    record.tasks.values().filter_map(|task| task.retry_at).min()
+}
+
+/// Returns whether the actor has to keep running for some task.
+#[must_use]
+pub fn is_any_active(record: &WorkflowRecord) -> bool {
+    record.tasks.values().any(|task| task.retry_at.is_none())
+}
+
+/// Returns roughly the size of the stored tasks without their outcomes.
+#[must_use]
+pub fn size(record: &WorkflowRecord) -> usize {
+    record.tasks.iter().map(|(key, task)| TASK_BYTES + 2 * key.len() + task.input.value.bytes.0.len()).sum()
+}
+
+/// Returns whether the actor has to refuse the messages that could add tasks.
+#[must_use]
+pub fn is_full(record: &WorkflowRecord) -> bool {
+    !record.tasks.is_empty() && (record.tasks.len() >= TASKS_PER_ACTOR || size(record) >= TASK_INPUTS_BYTES)
+}

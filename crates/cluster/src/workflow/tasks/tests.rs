@@ -1,0 +1,89 @@
+use super::*;
+use crate::workflow::{MUST_RUN, TaskId, tests::message};
+
+/// Returns tasks with these keys, which version 1 contains.
+fn with(keys: &[&str]) -> (Tasks, WorkflowRecord) {
+    let (mut tasks, mut record) = <(Tasks, WorkflowRecord)>::default();
+    keys.iter().for_each(|key| tasks.add(&mut record, (*key).into(), StoredTask::new(TaskId(0), message(1), 0), 1));
+    (tasks, record)
+}
+
+fn result(bytes: usize) -> AttemptResult {
+    let mut message = message(2);
+    message.value.bytes = vec![0; bytes].into();
+    check_size(Some(SentMessage { message, shape: Vec::new().into() }))
+}
+
+/// Lets the next attempt end, at the earliest time. Returns the seconds until the task continues.
+fn attempt((tasks, record): &mut (Tasks, WorkflowRecord), result: AttemptResult, limit: u32) -> Option<u64> {
+    let now = next_retry(record).unwrap_or(0);
+    tasks.activate_due(record, now, 1);
+    let key = tasks.next_attempt(record, 1).unwrap();
+    tasks.attempted(record, key, result, (limit, now));
+    next_retry(record).map(|retry| (retry - now) / 1000)
+}
+
+#[test]
+fn a_task_begins_once_and_only_after_its_commit() {
+    let (mut tasks, mut record) = with(&["a", "a", "cancelled"]);
+    tasks.remove(&mut record, "cancelled");
+    assert_eq!([0, 1, 1].map(|committed| tasks.next_attempt(&record, committed)), [None, Some("a".into()), None]);
+    assert_eq!(record.due(), Some(MUST_RUN));
+}
+
+#[test]
+fn errors_are_retried_with_backoff_until_the_limit() {
+    let mut actor = with(&["a"]);
+    let delays = std::iter::from_fn(|| attempt(&mut actor, Err(AttemptError::new(ErrorKind::Temporary, "no")), 9));
+    assert_eq!(Vec::from_iter(delays), [1, 2, 4, 8, 16, 32, 60, 60]);
+    let ended = actor.0.take_outcome(&mut actor.1).unwrap();
+    assert_eq!((ended.task.attempts, ended.outcome), (9, TaskOutcome::Failed("no".into())));
+    assert!(actor.1.is_empty());
+}
+
+#[test]
+fn a_build_that_cannot_run_a_task_uses_none_of_its_attempts() {
+    let mut actor = with(&["a"]);
+    let kinds = [ErrorKind::Unsupported, ErrorKind::Unsupported, ErrorKind::Permanent];
+    assert_eq!(kinds.map(|kind| attempt(&mut actor, Err(AttemptError::new(kind, "no")), 2)), [Some(1), Some(2), None]);
+    assert_eq!((actor.1.tasks["a"].attempts, actor.1.tasks["a"].may_have_run), (1, false));
+}
+
+#[test]
+fn unhandled_results_are_stored_while_there_is_room() {
+    let mut actor = with(&["a", "b"]);
+    (0..2).for_each(|_| _ = attempt(&mut actor, result(TASK_RESULT_BYTES_MAX), 1));
+    let (mut tasks, mut record) = actor;
+    while let Some(ended) = tasks.take_outcome(&mut record) {
+        put_back(&mut record, ended, "no", 0);
+    }
+    tasks.activate_due(&mut record, 1000, 2);
+    assert_eq!(tasks.next_attempt(&record, 2), Some("b".into()));
+    assert_eq!(&*tasks.take_outcome(&mut record).unwrap().key, "a");
+    assert!(result(TASK_RESULT_BYTES_MAX + 1).is_err_and(|error| error.may_have_run));
+}
+
+#[test]
+fn a_stop_keeps_results_and_does_not_count_as_a_crash() {
+    let mut actor = with(&["done", "running", "queued"]);
+    attempt(&mut actor, result(1), 1);
+    let (mut tasks, mut record) = actor;
+    tasks.stop(&mut record, |key| key == "running", 5);
+    load(&mut record, 6);
+    let facts =
+        |key| record.tasks.get(key).map(|task| (task.attempts, task.may_have_run, task.outcome.is_some())).unwrap();
+    assert_eq!(["done", "running", "queued"].map(facts), [(1, true, true), (1, true, false), (0, false, false)]);
+    assert!(record.tasks.values().all(|task| (task.crashes, task.retry_at) == (0, Some(5))));
+}
+
+#[test]
+fn a_task_that_keeps_crashing_its_worker_backs_off() {
+    let (_, mut record) = with(&["a"]);
+    for longest in [0, 0, 5, 10, 20, 40, 60, 60] {
+        load(&mut record, 0);
+        let retry = next_retry(&record).unwrap();
+        assert!((longest * 500..=longest * 1000).contains(&retry), "{longest} s: {retry}");
+        Tasks::default().activate_due(&mut record, retry, 1);
+    }
+    assert!(record.tasks["a"].may_have_run && record.tasks["a"].failures == 0);
+}

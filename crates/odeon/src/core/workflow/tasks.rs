@@ -1,0 +1,208 @@
+//! Starts the attempts of an actor's tasks, and passes their outcomes to its handlers (WF-9, WF-10).
+
+use super::{
+    Workflow, WorkflowSlot, WorkflowState,
+    message::{self, Unreported, sent_message},
+    steps::Job,
+};
+use crate::{
+    core::Envelope,
+    error::{Error, Result},
+    message::Message,
+    task::{Attempt, Task, TaskFailed},
+};
+use odeon_cluster::workflow::{
+    StoredTask, TaskOutcome,
+    tasks::{self, AttemptError, AttemptResult, EndedTask, ErrorKind},
+};
+use std::{mem, sync::Arc};
+
+impl WorkflowSlot {
+    /// Returns whether the actor has to keep running for a task.
+    pub(crate) fn has_active_task(&self) -> bool {
+        self.is_present() && tasks::is_any_active(&self.lock().record)
+    }
+
+    /// Returns whether a stop would cut off an attempt, or leave an outcome unhandled.
+    pub(crate) fn has_running_task(&self) -> bool {
+        self.is_present() && {
+            let state = self.lock();
+            state.tasks.has_outcome() || state.task_attempts.values().any(|attempt| attempt.task.0.has_begun())
+        }
+    }
+
+    /// Returns the attempts that are running or queued.
+    pub(crate) fn task_attempts(&self) -> Vec<Task> {
+        self.state
+            .lock()
+            .iter()
+            .flat_map(|state| state.task_attempts.values())
+            .map(|attempt| attempt.task.clone())
+            .collect()
+    }
+}
+
+impl WorkflowState {
+    pub(super) fn remove_task(&mut self, key: &str) -> Option<StoredTask> {
+        self.task_attempts.remove(key);
+        self.tasks.remove(&mut self.record, key)
+    }
+}
+
+impl Workflow<'_> {
+    /// Takes the results that have come, and begins the attempts that are committed.
+    pub(super) fn poll_tasks(&mut self, committed: u64) {
+        if self.state.record.tasks.is_empty() {
+            return;
+        }
+        self.take_task_results();
+        self.activate_tasks();
+        // An actor that is about to move leaves new attempts to its next instance, unless a deferred reply may depend on them.
+        if self.head.with_extra(|extra| extra.handoff.is_some() && !extra.has_open_requests()) {
+            return;
+        }
+        loop {
+            let state = &mut *self.state;
+            let Some(key) = state.tasks.next_attempt(&state.record, committed) else { return };
+            self.begin_attempt(key);
+        }
+    }
+
+    pub(super) fn activate_tasks(&mut self) {
+        let (now, state) = (self.head.system.clock.now(), &mut *self.state);
+        if tasks::next_retry(&state.record).is_some_and(|retry| retry <= now) {
+            self.saves.may_change();
+            state.tasks.activate_due(&mut state.record, now, self.saves.versions().0);
+            self.saves.urge();
+        }
+    }
+
+    fn begin_attempt(&mut self, key: Arc<str>) {
+        let state = &mut *self.state;
+        let Some(task) = state.record.tasks.get(&key) else { return };
+        let Some(kind) = self.head.kind.find_task(task.input.type_id) else {
+            let text = format!("this build has no task that takes {}. Deploy one that has it", task.input.name);
+            return self.end_attempt(key, Err(AttemptError::new(ErrorKind::Unsupported, &text)), u32::MAX);
+        };
+        let shape = state.record.shape_of(&task.input).cloned().unwrap_or_default();
+        state.task_attempts.insert(key.clone(), Attempt::begin(self.cell, kind, key, task, shape));
+    }
+
+    fn take_task_results(&mut self) {
+        let mut ended = Vec::new();
+        self.state.task_attempts.retain(|key, attempt| {
+            attempt.take_result().map(|result| ended.push((key.clone(), attempt.task.0.kind, result))).is_none()
+        });
+        for (key, kind, result) in ended {
+            if let Err(error) = &result {
+                self.head.system.activity.failed(self.head, kind.name, &error.text, false);
+            }
+            self.end_attempt(key, result, kind.options.attempts);
+        }
+    }
+
+    fn end_attempt(&mut self, key: Arc<str>, result: AttemptResult, limit: u32) {
+        let (has_message, state) = (matches!(result, Ok(Some(_))), &mut *self.state);
+        state.tasks.attempted(&mut state.record, key.clone(), result, (limit, self.head.system.clock.now()));
+        if !has_message {
+            self.note_housekeeping(true);
+            self.report_task_error(&key);
+        }
+    }
+
+    /// Logs a task's last failure, and its other errors whenever their number has doubled.
+    pub(super) fn report_task_error(&self, key: &str) {
+        let Some(task @ StoredTask { error: Some(error), attempts, .. }) = self.state.record.tasks.get(key) else {
+            return;
+        };
+        self.report_if_delayed(task.made_at);
+        if task.retry_at.is_none() {
+            tracing::warn!(actor = %self.head.label(), task = key, attempts, error, "a task has failed");
+        } else if task.delays.is_power_of_two() || task.crashes > 0 {
+            tracing::warn!(actor = %self.head.label(), task = key, attempts, error, "a task has not finished; see `odeon tasks`");
+        }
+    }
+
+    /// Removes the next task that has an outcome, and returns the message for the handler. The arguments are those of
+    /// [`Self::begin_reminder`].
+    pub(crate) fn begin_task_outcome(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Envelope> {
+        let before = before.map(|state| self.checkpoint(version, state));
+        let state = &mut *self.state;
+        let ended = state.tasks.take_outcome(&mut state.record)?;
+        match self.decode_outcome(&ended) {
+            Ok(mut envelope) => {
+                envelope.origin = message::origin(self.name(), Arc::new(Unreported));
+                self.note_use();
+                self.manage(Job::Task { ended: Box::new(ended), before });
+                Some(envelope)
+            }
+            Err(error) => {
+                self.put_task_back(ended, &error.text());
+                self.saves.urge();
+                None
+            }
+        }
+    }
+
+    fn decode_outcome(&self, EndedTask { key, task, outcome }: &EndedTask) -> Result<Envelope> {
+        let sent = match outcome {
+            TaskOutcome::Returned(result) => result,
+            TaskOutcome::Failed(error) => &sent_message(&TaskFailed {
+                key: key.to_string(),
+                id: task.id.to_string(),
+                error: error.clone(),
+                attempts: task.attempts,
+                may_have_run: task.may_have_run,
+            })?,
+        };
+        message::decode_tell(self.head, &sent.message, &sent.shape)
+    }
+
+    pub(super) fn put_task_back(&mut self, ended: EndedTask, error: &str) {
+        let key = ended.key.clone();
+        tasks::put_back(&mut self.state.record, ended, error, self.head.system.clock.now());
+        self.report_task_error(&key);
+    }
+
+    /// Ends the attempts before the last save.
+    pub(super) fn stop_tasks(&mut self) {
+        self.take_task_results();
+        let state = &mut *self.state;
+        let attempts = mem::take(&mut state.task_attempts);
+        let has_begun = |key: &str| attempts.get(key).is_some_and(|attempt| !attempt.withdraw());
+        state.tasks.stop(&mut state.record, has_begun, self.head.system.clock.now());
+    }
+
+    /// Ends a task's backoff for an operator. A task that has failed gets another attempt.
+    pub(super) fn retry_task(&mut self, key: &str) -> Result {
+        let (unknown, name) = (self.unknown_task(key), self.head.label());
+        let task = self.state.record.tasks.get_mut(key).ok_or(unknown)?;
+        let active = || Error::Unsupported(format!("{name}: the task {key:?} is already active"));
+        *task.retry_at.as_mut().ok_or_else(active)? = self.head.system.clock.now();
+        task.outcome.take_if(|outcome| matches!(outcome, TaskOutcome::Failed(_)));
+        Ok(())
+    }
+
+    /// Makes a task fail for an operator. It is removed instead if the actor cannot handle its failure.
+    pub(super) fn cancel_task(&mut self, key: &Arc<str>) -> Result {
+        let is_withdrawn = self.state.task_attempts.get(key).is_some_and(Attempt::withdraw);
+        let mut task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
+        let has_failed = matches!(task.outcome, Some(TaskOutcome::Failed(_)));
+        let is_unhandled = has_failed && task.retry_at.is_some() || self.head.kind.find(TaskFailed::TYPE_ID).is_none();
+        if !has_failed {
+            task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
+            task.outcome = Some(TaskOutcome::Failed("an operator has cancelled the task".to_owned()));
+        }
+        if !is_unhandled {
+            self.state
+                .record
+                .tasks
+                .insert(key.clone(), StoredTask { retry_at: Some(self.head.system.clock.now()), ..task });
+        }
+        Ok(())
+    }
+
+    fn unknown_task(&self, key: &str) -> Error {
+        Error::NoSuchActor(format!("{} has no task {key:?}. See `odeon tasks`", self.head.label()))
+    }
+}

@@ -1,0 +1,55 @@
+//! What the attempts of all tasks in one system share.
+
+use super::{TaskBody, TaskKind};
+use crate::dynamic::AttemptQueue;
+use odeon_protocol::{simulated, workflow::TaskId};
+use parking_lot::Mutex;
+use std::{
+    any::{Any, TypeId},
+    collections::BTreeMap,
+    hash::{BuildHasher, RandomState},
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+use tokio::sync::{OnceCell, Semaphore};
+
+/// See the module documentation.
+#[derive(Default)]
+pub(crate) struct TaskPool {
+    /// The permits of each task function, by the address of its description.
+    permits: Mutex<BTreeMap<usize, Arc<Semaphore>>>,
+    shared: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
+    /// The replacements that a test has set, by the name of their input.
+    pub(crate) fakes: Mutex<BTreeMap<&'static str, TaskBody>>,
+    pub(crate) for_interpreter: LazyLock<AttemptQueue>,
+    /// Ids are hashes of a counter under this random key.
+    id_key: RandomState,
+    ids: AtomicU64,
+}
+
+impl TaskPool {
+    pub(crate) fn new_id(&self) -> TaskId {
+        // A forked process inherits the source of its keys.
+        let unique = (self.ids.fetch_add(1, Ordering::Relaxed), crate::core::clock::fine());
+        let [high, low] =
+            [0, 1].map(|half| simulated::random().unwrap_or_else(|| self.id_key.hash_one((half, unique))));
+        TaskId(u128::from(high) << 64 | u128::from(low))
+    }
+
+    pub(super) fn permits(&self, kind: &'static TaskKind) -> Arc<Semaphore> {
+        let new = || Arc::new(Semaphore::new(kind.options.concurrency as usize));
+        self.permits.lock().entry(std::ptr::from_ref(kind).addr()).or_insert_with(new).clone()
+    }
+
+    pub(super) fn body(&self, kind: &TaskKind) -> TaskBody {
+        self.fakes.lock().get(kind.name).unwrap_or(&kind.body).clone()
+    }
+
+    pub(super) fn shared<T: Send + Sync + 'static>(&self) -> Arc<OnceCell<Arc<T>>> {
+        let mut shared = self.shared.lock();
+        let cell = shared.entry(TypeId::of::<T>()).or_insert_with(|| Arc::new(OnceCell::<Arc<T>>::new()));
+        cell.clone().downcast().expect("the key is the type of the value")
+    }
+}

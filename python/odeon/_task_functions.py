@@ -1,0 +1,86 @@
+"""Declares the durable tasks of an actor class."""
+
+import inspect
+from collections.abc import Callable
+from typing import Any, ParamSpec, TypeVar, overload
+
+from ._durations import Duration, period
+from ._hints import hint_of
+from ._message import TYPES, Message, is_message
+from ._methods import Method
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_COUNT_MAX = 2**32 - 1
+
+FUNCTIONS: list["TaskFunction"] = []
+"""The tasks of all defined classes, by their numbers."""
+
+
+@overload
+def task(function: Callable[P, R], /) -> Callable[P, R]: ...
+@overload
+def task(
+    *, timeout: Duration | None = None, attempts: int | None = None, concurrency: int | None = None
+) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
+def task(
+    function: Method | None = None,
+    /,
+    *,
+    timeout: Duration | None = None,
+    attempts: int | None = None,
+    concurrency: int | None = None,
+) -> Any:
+    """Marks a static method of a durable actor as a task, which `ctx.run_task` starts.
+
+    It takes a message and optionally an `odeon.Task`, and returns a message for the actor, or `None`. A plain `def`
+    runs on its own thread.
+    """
+    for name, count in {"attempts": attempts, "concurrency": concurrency}.items():
+        if count is not None and not (isinstance(count, int) and 1 <= count <= _COUNT_MAX):
+            raise ValueError(f"`{name}` must be a whole number from 1 to {_COUNT_MAX}, not {count!r}")
+    options = (None if timeout is None else period(timeout), attempts, concurrency)
+
+    def mark(function: Method) -> Any:
+        vars(_plain(function))["_odeon_task"] = options
+        return staticmethod(_plain(function))
+
+    return mark if function is None else mark(function)
+
+
+def _plain(member: Any) -> Any:
+    while isinstance(member, staticmethod):
+        member = member.__func__
+    return member
+
+
+class TaskFunction:
+    """One task of one class."""
+
+    def __init__(self, function: Method) -> None:
+        parameters = list(inspect.signature(function).parameters.values())
+        if (
+            not 1 <= len(parameters) <= 2
+            or parameters[0].name == "self"
+            or not is_message(hint_of(function, parameters[0]))
+        ):
+            raise TypeError(
+                f"{function.__qualname__}: a task takes a message and optionally an `odeon.Task`. "
+                "It has no `self`, because it runs beside the handlers"
+            )
+        self.input: type[Message[Any]] = hint_of(function, parameters[0])
+        self.function, self.message, self.number = function, TYPES[self.input], len(FUNCTIONS)
+        self.timeout, self.attempts, self.concurrency = vars(function)["_odeon_task"]
+        FUNCTIONS.append(self)
+
+
+def tasks_of(cls: type, is_durable: bool) -> list[TaskFunction]:
+    """Finds and checks the tasks of a class and its bases."""
+    members = {name: _plain(member) for base in reversed(cls.__mro__) for name, member in vars(base).items()}
+    tasks = [TaskFunction(one) for one in members.values() if inspect.isfunction(one) and hasattr(one, "_odeon_task")]
+    if tasks and not is_durable:
+        raise TypeError(f"{cls.__name__}: a task is saved with the actor's state. Add `durable`, or use `ctx.pipe`")
+    if len({task.input._options.name for task in tasks}) < len(tasks):
+        raise TypeError(f"{cls.__name__}: two tasks take the same message")
+    return tasks

@@ -1,0 +1,108 @@
+//! Orders that pay through a mock service, under faults and in the operators' tools.
+
+pub(crate) use super::payments::Payments;
+use super::{
+    clients::{Asks, Repeat, Request, read_all},
+    *,
+};
+use crate::{
+    deployments::says,
+    harness::{Ran, wait_within},
+};
+use std::time::{Duration, Instant};
+
+pub(super) const ORDER: &str = "probe.order";
+
+pub(crate) fn deploy_orders(agent: &Agent, payments: &Payments, version: &str, options: &[&str]) -> Ran {
+    let (probe, address) = (executable("probe"), format!("PROBE_PAYMENTS={}", payments.address));
+    agent.odeon(&[&["deploy", "orders", text(&probe), "--env", &address], options, &["--", "orders", version]].concat())
+}
+
+pub(crate) fn start_orders(hosts: u8, payments: &Payments, agent_args: &[&str]) -> Convention {
+    let convention = Convention::start(hosts, agent_args);
+    says(&deploy_orders(&convention.agents[0], payments, "v1", &[]), true, "");
+    convention
+}
+
+pub(super) fn pay(order: usize, number: usize) -> Request {
+    Request {
+        name: format!("{ORDER}/{order}"),
+        message: "Pay",
+        fields: json!({ "number": number }),
+        repeat: Repeat::Always,
+    }
+}
+
+/// Waits until no task is left. That wakes no actor.
+#[track_caller]
+pub(crate) fn until_no_task_is_left(agent: &Agent) {
+    wait_within(Duration::from_secs(300), "all tasks to finish", || {
+        let listed = agent.odeon(&["tasks", "--limit", "1", "--json"]);
+        (listed.code == 0 && listed.json() == json!([])).then_some(())
+    });
+}
+
+pub(crate) fn orders_pay_once(orders: usize, kills: usize, agent_args: &[&str]) {
+    let (payments, began) = (Payments::start(2000, 20), Instant::now());
+    let (mut convention, part) = (start_orders(3, &payments, agent_args), orders.div_ceil(kills + 1));
+    says(&convention.agents[0].odeon(&["ask", "probe.order/undone", "PayAndFail"]), false, "the order is invalid");
+    for (round, first) in (0..orders).step_by(part).enumerate() {
+        let asks = Asks::begin(&convention, part.min(orders - first), move |index| pay(first + index, 0));
+        wait_for("the payments to be in flight", || (payments.state().ids.len() > first + part / 4).then_some(()));
+        if round == kills / 2 {
+            says(&deploy_orders(&convention.agents[round % 3], &payments, "v2", &[]), true, "");
+        } else {
+            crash(&mut convention.agents[round % 3], round, agent_args);
+        }
+        asks.replies();
+    }
+    payments.state().failing_percent = 0;
+    until_no_task_is_left(&convention.agents[0]);
+    let (outcomes, state) = (read_all(&convention, ORDER, orders, "Outcomes"), payments.state());
+    assert_eq!(state.ids.len(), orders, "only committed orders make calls");
+    for (key, outcomes) in outcomes.iter().enumerate() {
+        let ids = &state.ids[&format!("{ORDER}/{key}")];
+        assert!(ids.len() == 1 && *outcomes == json!(ids), "order {key}: {ids:?} at the mock, and {outcomes} recorded");
+    }
+    println!(
+        "{orders} orders with {kills} kills: {} calls, one id and one result each, in {:.0?}",
+        state.calls,
+        began.elapsed()
+    );
+}
+
+#[test]
+fn orders_pay_once_while_workers_and_hosts_are_killed() {
+    orders_pay_once(600, 2, &[]);
+}
+
+#[test]
+fn a_failing_task_is_reported_and_can_be_retried_or_cancelled() {
+    let payments = Payments::start(0, 100);
+    let convention = start_orders(1, &payments, &[]);
+    let h1 = &convention.agents[0];
+    ["probe.order/a", "probe.order/b"].into_iter().for_each(|name| _ = h1.ask(name, "Pay", "{}"));
+    let has_problem = || h1.odeon(&["doctor"]).out.contains("odeon tasks cancel probe.order/a 0");
+    wait_within(Duration::from_secs(60), "the problem", || has_problem().then_some(()));
+    let row = &h1.json(&["tasks", "--type", ORDER])[0];
+    assert!(row["attempts"].as_u64() >= Some(3) && row["error"] == "the payment service is unavailable", "{row}");
+    says(&h1.odeon(&["inspect", "probe.order/a"]), true, row["id"].as_str().unwrap());
+    says(&deploy_orders(h1, &payments, "without-task", &[]), false, "the tasks that wait would never finish");
+
+    h1.json(&["tasks", "cancel", "probe.order/a", "0"]);
+    wait_for("the failure", || {
+        (read(h1, "probe.order/a", "Outcomes") == json!(["an operator has cancelled the task"])).then_some(())
+    });
+    says(&h1.odeon(&["tasks", "cancel", "probe.order/a", "0"]), false, "has no task");
+    wait_for("the problem to end", || (!has_problem()).then_some(()));
+
+    let retry = || h1.odeon(&["tasks", "retry", "probe.order/b", "0"]);
+    says(&deploy_orders(h1, &payments, "without-task", &["--force"]), true, "");
+    wait_for("the task to wait for another build", || {
+        (retry().code == 0 && h1.odeon(&["tasks"]).out.contains("this build has no task")).then_some(())
+    });
+    payments.state().failing_percent = 0;
+    says(&deploy_orders(h1, &payments, "v2", &[]), true, "");
+    wait_for("the task to finish", || retry().err.contains("has no task").then_some(()));
+    assert_eq!(read(h1, "probe.order/b", "Outcomes"), json!(payments.state().ids["probe.order/b"]));
+}
