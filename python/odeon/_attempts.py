@@ -1,6 +1,7 @@
 """Runs the attempts of durable tasks. The runtime decides when one begins, times out or is cancelled."""
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import inspect
@@ -16,9 +17,11 @@ from ._loop import wait
 from ._message import TYPES, is_message
 from ._methods import Method, is_async
 from ._system import System
-from ._task_functions import FUNCTIONS
+from ._task_functions import FUNCTIONS, TaskFunction
 
 T = TypeVar("T")
+
+_LOG = logging.getLogger("odeon")
 
 RUNNERS: dict[System, "AttemptRunner"] = {}
 """The runner of each system that is running."""
@@ -43,15 +46,18 @@ class Task:
     async def shared(self, create: Callable[[], Awaitable[T]]) -> T:
         """Returns the one result of `create` that all tasks of this process share, such as a connection pool.
 
-        It belongs to no actor, so its background tasks keep running. If `create` raises, the next call tries again.
+        It belongs to no actor, so its background tasks keep running. If `create` raises, or the attempt that called it
+        ends before it returns, the next call tries again.
         """
         # A lambda or a partial is a new object in each attempt, and would open a new pool each time.
         if isinstance(create, functools.partial) or "<locals>" in getattr(create, "__qualname__", ""):
             raise TypeError("`shared` takes a function that is defined at the top level of a module or a class")
-        made = self._shared.get(create)
-        if made is None or (made.done() and (made.cancelled() or made.exception())):
+        while (made := self._shared.get(create)) and not made.done():
+            await asyncio.wait([made])
+        if made is None or made.cancelled() or made.exception():
             made = self._shared[create] = _tasks.detach(_result_of(create))
-        value: T = await asyncio.shield(made)
+        # The end of this attempt cancels the call, because one that hangs would otherwise block all later attempts.
+        value: T = await made
         return value
 
     async def sleep(self, duration: Duration) -> None:
@@ -71,6 +77,7 @@ class AttemptRunner:
         self.system = system
         self.shared = dict[object, asyncio.Task[Any]]()
         self.fakes = dict[type, Method]()
+        self._threads = dict[TaskFunction, asyncio.Semaphore]()
         self._variables = contextvars.copy_context()
         self._running = set[asyncio.Task[None]]()
 
@@ -98,14 +105,37 @@ class AttemptRunner:
             running = _tasks.start(scope, _await(call, attempt), is_handler=True)
             running.add_done_callback(lambda _: attempt.fail("the attempt was cancelled", False))
         else:
-            try:
-                threading.Thread(target=_call_on_thread, args=(call, attempt), daemon=True).start()
-            except RuntimeError as error:
-                _fail(attempt, error)
+            running = _tasks.detach(self._start_thread(declared, call, attempt))
         try:
             await wait(attempt.ended())
         finally:
             _tasks.end(scope)
+            if not is_async(function):
+                running.cancel()
+                attempt.fail("the attempt was cancelled", False)
+
+    async def _start_thread(self, declared: TaskFunction, call: Callable[[], object], attempt: _native.Attempt) -> None:
+        """A thread can outlive its attempt. Later attempts wait for it under their timeouts, so a hang is reported."""
+        threads = self._threads.setdefault(declared, asyncio.Semaphore(declared.concurrency))
+        loop, name = asyncio.get_running_loop(), declared.function.__qualname__
+
+        def run() -> None:
+            try:
+                _call_on_thread(call, attempt)
+            finally:
+                with contextlib.suppress(RuntimeError):  # The loop may be closed.
+                    loop.call_soon_threadsafe(threads.release)
+
+        try:
+            await threads.acquire()
+        except asyncio.CancelledError:
+            _LOG.warning("an attempt of %s got no thread, because earlier calls have not returned", name)
+            raise
+        try:
+            threading.Thread(target=run, daemon=True).start()
+        except RuntimeError as error:
+            threads.release()
+            _fail(attempt, error)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -134,12 +164,17 @@ def _call_on_thread(call: Callable[[], object], attempt: _native.Attempt) -> Non
 
 
 def _succeed(attempt: _native.Attempt, result: Any) -> None:
-    attempt.succeed(TYPES[type(result)] if is_message(type(result)) else None, result)
+    declared = FUNCTIONS[attempt.function()].results
+    # Encoding a wrong result as the declared type fails with an error that names both.
+    kind = declared[0] if declared and not isinstance(result, declared) else type(result)
+    attempt.succeed(TYPES[kind] if is_message(kind) else None, result)
 
 
 def _fail(attempt: _native.Attempt, error: BaseException) -> None:
     _, key, actor, number = attempt.parts()
+    # An `asyncio.TaskGroup` wraps its errors. One that can be retried takes precedence.
+    while isinstance(error, BaseExceptionGroup):
+        error = (error.split(Permanent)[1] or error).exceptions[0]
     if number.bit_count() == 1 and not isinstance(error, Permanent):
-        log = logging.getLogger("odeon")
-        log.warning("%s: attempt %d of the task %r failed", actor, number, key, exc_info=error, extra={"actor": actor})
+        _LOG.warning("%s: attempt %d of the task %r failed", actor, number, key, exc_info=error, extra={"actor": actor})
     attempt.fail(f"{type(error).__name__}: {error}".removesuffix(": "), isinstance(error, Permanent))

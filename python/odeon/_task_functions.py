@@ -2,10 +2,10 @@
 
 import inspect
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import Any, ParamSpec, TypeVar, get_args, overload
 
 from ._durations import Duration, period
-from ._hints import hint_of
+from ._hints import hint_of, resolve
 from ._message import TYPES, Message, is_message
 from ._methods import Method
 
@@ -13,6 +13,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _COUNT_MAX = 2**32 - 1
+_DEFAULT_CONCURRENCY = 256
 
 FUNCTIONS: list["TaskFunction"] = []
 """The tasks of all defined classes, by their numbers."""
@@ -40,7 +41,7 @@ def task(
     for name, count in {"attempts": attempts, "concurrency": concurrency}.items():
         if count is not None and not (isinstance(count, int) and 1 <= count <= _COUNT_MAX):
             raise ValueError(f"`{name}` must be a whole number from 1 to {_COUNT_MAX}, not {count!r}")
-    options = (None if timeout is None else period(timeout), attempts, concurrency)
+    options = (None if timeout is None else period(timeout), attempts, concurrency or _DEFAULT_CONCURRENCY)
 
     def mark(function: Method) -> Any:
         vars(_plain(function))["_odeon_task"] = options
@@ -72,7 +73,15 @@ class TaskFunction:
         self.input: type[Message[Any]] = hint_of(function, parameters[0])
         self.function, self.message, self.number = function, TYPES[self.input], len(FUNCTIONS)
         self.timeout, self.attempts, self.concurrency = vars(function)["_odeon_task"]
+        self.results = _declared_results(function)
         FUNCTIONS.append(self)
+
+
+def _declared_results(function: Method) -> tuple[type, ...]:
+    """Returns the types of the return hint if all of them are messages, and otherwise nothing."""
+    hint = resolve(function.__annotations__.get("return"), function, function.__qualname__)
+    members = get_args(hint) or (hint,)
+    return members if all(map(is_message, members)) else ()
 
 
 def tasks_of(cls: type, is_durable: bool) -> list[TaskFunction]:

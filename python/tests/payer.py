@@ -56,6 +56,10 @@ class Payer(odeon.Actor, name="test.payer", durable="always", transactional=True
         CALLS.append(task.id)
         if call.how == "refused":
             raise odeon.Permanent("refused")
+        if call.how == "group":
+            raise ExceptionGroup("", [odeon.Permanent("refused")])
+        if call.how == "mixed group":
+            raise ExceptionGroup("", [odeon.Permanent("refused"), ConnectionError("reset")])
         if call.how == "down" or (call.how == "flaky" and task.attempt < 3):
             raise ConnectionError("reset")
         if call.how == "exits" and task.attempt == 1:
@@ -70,7 +74,7 @@ class Payer(odeon.Actor, name="test.payer", durable="always", transactional=True
 
     @staticmethod
     @odeon.task
-    def block(_: Block):
+    def block(_: Block) -> Answer:
         RELEASED.wait(30)
         return Answer("released")
 

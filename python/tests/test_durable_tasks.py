@@ -31,6 +31,8 @@ async def outcomes(system, *messages, after="10m"):
         ("down", 3, "3 True ConnectionError: reset"),
         ("31", 3, "3 True the attempt has exceeded the task's `timeout` of 30s"),
         ("refused", 1, "1 False Permanent: refused"),
+        ("group", 1, "1 False Permanent: refused"),
+        ("mixed group", 3, "3 True ConnectionError: reset"),
         ("large", 1, "the limit is 524288"),
         ("number", 1, "a task has to return a message or None, not int"),
         ("ill-typed", 1, "1 True the task has run, but its result cannot be used"),
@@ -67,6 +69,12 @@ async def test_a_blocking_task_does_not_block_the_actor(system):
     assert "released" not in await system.named(Payer, 1).ask(Outcomes())
     RELEASED.set()
     assert sorted(await outcomes(system)) == ["piped", "released"]
+
+
+async def test_a_forgotten_return_is_a_failure(system):
+    system.fake_task(Block, lambda _: None)
+    [outcome] = await outcomes(system, Block())
+    assert "its result cannot be used" in outcome and "Answer" in outcome and "None" in outcome
 
 
 async def test_a_fake_replaces_a_task(system):
