@@ -39,7 +39,7 @@ fn deploy_under_requests(convention: &Convention, version: &str, start_ms: u64, 
                 scope.spawn(move || says(&ask(agent, POOL, "Think", reply_ms), true, "v"));
             }
         }
-        deploying.join().unwrap()
+        deploying.join().expect("the deploy has run")
     })
 }
 
