@@ -141,7 +141,9 @@ fn an_operator_finds_a_failing_task_in_the_overview_and_gives_it_up() {
     use crate::workflows::tasks::{Payments, start_orders};
     let (address, payments) = (free_address("127.0.0.1"), Payments::start(0, 100));
     let convention = start_orders(1, &payments, &["--http", &address]);
-    convention.agents[0].ask("probe.order/<b>", "Pay", "{}");
+    let h1 = &convention.agents[0];
+    h1.ask("probe.order/<b>", "Pay", "{}");
+    crate::harness::wait_for("the retries", || (h1.json(&["tasks"])[0]["attempts"].as_u64() > Some(3)).then_some(()));
     let dashboard = Dashboard { browser: Browser::start(), address };
     let browser = &dashboard.browser;
     dashboard.show("");
