@@ -202,7 +202,7 @@ impl TestHandle {
         }
     }
 
-    /// Finds an attempt that can continue while the clock stands still.
+    /// Finds an attempt that can continue while the clock is paused.
     fn busy_task(&self) -> Option<Task> {
         let cells = self.system.inner.registry.all();
         let saves = cells.iter().filter_map(|cell| cell.head().saves.as_ref());
