@@ -75,12 +75,15 @@ const fn recorded_seed(fault: Fault) -> u64 {
         Fault::AnswerBeforeSave => 160,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
+        Fault::DeliverBeforeSave => 35,
         Fault::EpochsNotReserved => 5,
         Fault::FenceBeforeSave => 53,
         Fault::LeaveWithoutHandover => 34,
         Fault::NoCatchUp => 44,
         Fault::NoFence => 6,
+        Fault::ReleaseBeforeSave => 5,
         Fault::ResendToNewerBoot => 164,
+        Fault::TaskBeforeSave => 9,
         _ => 0,
     }
 }

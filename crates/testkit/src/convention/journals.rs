@@ -156,8 +156,10 @@ macro_rules! journal {
                 let due = now(ctx) + remind_after_ms;
                 add(&mut self.entries, Entry::Set { id, due }, ctx);
                 ctx.remind_at(id.to_string(), UNIX_EPOCH + Duration::from_millis(due), Ring(id));
-                add(&mut self.entries, Entry::TaskMade { id }, ctx);
-                ctx.run_task(id.to_string(), CallOut(id));
+                if id.is_multiple_of(3) {
+                    add(&mut self.entries, Entry::TaskMade { id }, ctx);
+                    ctx.run_task(id.to_string(), CallOut(id));
+                }
                 if let Some(id) = cancels {
                     ctx.cancel_task(id.to_string());
                     add(&mut self.entries, Entry::Cancelled { id }, ctx);

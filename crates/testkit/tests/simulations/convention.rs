@@ -242,13 +242,11 @@ fn every_watcher_gets_exactly_one_terminated_and_subscribers_learn_of_every_gap(
 
 #[test]
 fn each_planted_fault_of_workflows_is_found() {
-    // A delivery that is sent before a lost save takes effect twice if the client retries its order.
-    let symptoms: [&[&str]; 3] =
-        [&["has not committed it", "has taken effect twice"], &["has taken effect twice"], &["was never committed"]];
-    for (fault, symptoms) in planted::OF_WORKFLOWS.into_iter().zip(symptoms) {
+    let symptoms = ["has not committed it", "has taken effect twice", "was never committed"];
+    for (fault, symptom) in planted::OF_WORKFLOWS.into_iter().zip(symptoms) {
         let (seed, found) = seeds::first_to_find(fault, convention::workflows);
         println!("{fault:?}: found by seed {seed}: {}", found.what);
-        assert!(symptoms.iter().any(|symptom| found.what.contains(symptom)), "{}", found.what);
+        assert!(found.what.contains(symptom), "{}", found.what);
     }
 }
 
