@@ -29,6 +29,11 @@ fn start() -> Convention {
     convention
 }
 
+/// Only the host of a troupe's address lists it.
+fn members(convention: &Convention) -> Option<usize> {
+    convention.agents.iter().find_map(|agent| agent.json(&["troupes"])[0]["members"].as_array().map(Vec::len))
+}
+
 /// Deploys while quick and slow requests for the pool keep arriving at both hosts, and checks that none of them fails.
 fn deploy_under_requests(convention: &Convention, version: &str, start_ms: u64, reply_ms: u64) -> Ran {
     thread::scope(|scope| {
@@ -57,9 +62,7 @@ fn nothing_is_cut_off(start_ms: u64, reply_ms: u64) {
         says(&deploy_under_requests(&convention, "v2", start_ms, reply_ms), true, "");
     });
     convention.agents.iter().for_each(|agent| says(&ask(agent, POOL, "Think", 0), true, "v2"));
-    // Only the host of a troupe's address lists it.
-    let members = |agent: &Agent| agent.json(&["troupes"])[0]["members"].as_array().map(Vec::len);
-    assert_eq!(convention.agents.iter().find_map(members), Some(2));
+    assert_eq!(members(&convention), Some(2));
     wait_for("the old workers to stop", || {
         convention.agents.iter().all(|agent| agent.children().len() == 1).then_some(())
     });
@@ -103,4 +106,15 @@ fn a_declared_actor_starts_in_each_version_and_an_endless_stream_ends_with_the_g
     says(&deploy(h1, "v2", 0, &["--grace", "1s"]), true, "");
     assert_eq!(items.recv_timeout(Duration::from_secs(30)), Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
     until_started_in("v2");
+}
+
+#[test]
+fn without_a_grace_period_a_quiet_troupe_keeps_its_size_and_a_failed_start_is_reverted() {
+    let convention = start();
+    let h1 = &convention.agents[0];
+    says(&deploy(h1, "v2", 1000, &["--grace", "0s"]), true, "");
+    assert_eq!(members(&convention), Some(2));
+    says(&deploy(h1, "broken", 1000, &["--grace", "0s"]), false, "the model is damaged");
+    wait_for("the failed member to be replaced", || (members(&convention) == Some(2)).then_some(()));
+    says(&ask(h1, POOL, "Think", 0), true, "v2");
 }

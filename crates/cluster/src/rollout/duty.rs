@@ -12,7 +12,6 @@ use std::{sync::Arc, time::Duration};
 const TRIAL_MIN: Duration = Duration::from_millis(500);
 /// The time for an actor to start, unless the rollout has a trial.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);
-const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// What one host has to run.
@@ -63,7 +62,7 @@ impl DeployDuty {
     /// Returns how long a troupe member may take to start. That is longer than for other actors, because its predecessor serves meanwhile.
     pub(super) fn member_start_timeout(&self) -> Duration {
         let of_rollout = self.rollout.as_ref().map(|rollout| rollout.start_timeout);
-        of_rollout.into_iter().chain(self.grace).fold(MEMBER_START_TIMEOUT, Duration::max)
+        of_rollout.into_iter().chain(self.grace).fold(super::MEMBER_START_TIMEOUT, Duration::max)
     }
 
     /// Returns the duty of a host with these capabilities.

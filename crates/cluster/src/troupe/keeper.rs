@@ -9,6 +9,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a troupe adds no member after one has failed to start, because the next one would probably fail too.
 pub const START_BACKOFF: Duration = Duration::from_secs(1);
+/// A troupe replaces its lost idle members after the first delay. That doubles up to the second one while they keep ending.
+const REFILL_DELAYS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
 /// The troupes of one agent, by their serials.
 #[derive(Debug, Default)]
@@ -34,6 +36,15 @@ pub struct KeptTroupe {
     parent: Direct,
     /// After a member has failed to start, the end of the backoff and the cause.
     backoff: Option<(Time, Refusal)>,
+    refill: Refill,
+}
+
+#[derive(Debug, Default)]
+struct Refill {
+    /// Since when idle members have been missing.
+    needed_since: Option<Time>,
+    /// The time of the last refill, and the delay before it.
+    last: Option<(Time, Duration)>,
 }
 
 #[derive(Debug)]
@@ -75,7 +86,18 @@ impl Keeper {
         let (members, early) = (Vec::new(), Vec::new());
         self.kept.insert(
             place.serial,
-            KeptTroupe { spec, name, max, idle, members, creating: 0, early, parent, backoff: None },
+            KeptTroupe {
+                spec,
+                name,
+                max,
+                idle,
+                members,
+                creating: 0,
+                early,
+                parent,
+                backoff: None,
+                refill: Refill::default(),
+            },
         );
     }
 
@@ -168,6 +190,21 @@ impl KeptTroupe {
         self.idle.max(1).saturating_sub(self.members.len() + self.creating)
     }
 
+    /// Returns how many members to add now, because idle ones were lost and no message has caused their replacement.
+    pub fn refill(&mut self, now: Time) -> usize {
+        let missing = self.idle.saturating_sub(self.members.len() + self.creating);
+        let Refill { needed_since, last } = &mut self.refill;
+        let since = needed_since.unwrap_or(now);
+        let recent = last.filter(|(at, _)| since.since(*at) < REFILL_DELAYS.1);
+        let delay = recent.map_or(REFILL_DELAYS.0, |(_, delay)| (2 * delay).min(REFILL_DELAYS.1));
+        *needed_since = (missing > 0).then_some(since);
+        if needed_since.take_if(|since| now.since(*since) >= delay).is_none() {
+            return 0;
+        }
+        *last = Some((now, delay));
+        missing
+    }
+
     /// Returns whether it would add a member now.
     #[must_use]
     pub fn has_room(&self, now: Time) -> bool {
@@ -228,9 +265,15 @@ impl KeptTroupe {
         at.map(|at| self.members.remove(at)).is_some()
     }
 
-    /// Gives a member's place to its successor. Returns whether the member was known.
-    pub fn replace(&mut self, member: Direct, successor: Direct) -> bool {
-        self.members.iter_mut().find(|known| known.place == member).map(|known| known.place = successor).is_some()
+    /// Gives a member's place to its successor. Returns `false` if the member has ended and its place is taken.
+    pub fn replace(&mut self, member: Direct, successor: Direct, now: Time) -> bool {
+        let has_room = self.members.len() + self.creating < self.max;
+        match self.members.iter_mut().find(|known| known.place == member) {
+            Some(known) => known.place = successor,
+            None if has_room => self.members.push(Member { place: successor, used: now }),
+            None => return false,
+        }
+        true
     }
 
     /// Records that these members have had work.
@@ -316,6 +359,27 @@ mod tests {
         troupe.note_used(&[place(2), place(3)], START + idle_for / 2);
         assert_eq!(troupe.retire(idle_for, START + idle_for), [place(1)]);
         assert_eq!((troupe.retire(idle_for, START + idle_for * 2).len(), troupe.places().len()), (1, 1));
+    }
+
+    #[test]
+    fn lost_idle_members_are_replaced_with_a_growing_delay() {
+        let mut troupe = troupe(4, 2);
+        add(&mut troupe, place(1));
+        let refills = |troupe: &mut KeptTroupe, seconds: std::ops::Range<u64>| {
+            Vec::from_iter(seconds.filter(|second| troupe.refill(START + Duration::from_secs(*second)) > 0))
+        };
+        assert_eq!(refills(&mut troupe, 0..40), [5, 16, 37]);
+        add(&mut troupe, place(2));
+        assert!(refills(&mut troupe, 40..400).is_empty());
+        troupe.forget(place(2));
+        assert_eq!(refills(&mut troupe, 400..410), [405]);
+    }
+
+    #[test]
+    fn the_successor_of_a_member_that_has_ended_needs_room() {
+        let mut troupe = troupe(1, 1);
+        assert_eq!([2, 3].map(|successor| troupe.replace(place(1), place(successor), START)), [true, false]);
+        assert!(troupe.replace(place(2), place(4), START) && troupe.places() == [place(4)]);
     }
 
     #[test]

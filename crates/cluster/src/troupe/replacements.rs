@@ -1,6 +1,7 @@
 //! Replaces the troupe members of a retiring version, so that each serves until its successor has started.
 //!
 //! The successor starts on the same host. The troupe's keeper learns of it only afterwards, so it gets no messages while it starts.
+//! Without a grace period, the member stops first, and the keeper learns of the successor at once.
 
 use super::START_BACKOFF;
 use odeon_protocol::{Serial, Time};
@@ -28,6 +29,8 @@ enum Step {
     Pending,
     Starting(Serial, Time),
     Finished,
+    /// A successor is placed when the member has ended.
+    StopsFirst,
 }
 
 /// What to do about one member of a retiring version.
@@ -68,9 +71,21 @@ impl Replacements {
                 self.abandon(successor, now);
                 ReplaceAction::Kill(successor)
             }
-            Step::Finished => ReplaceAction::Stop,
+            Step::Finished | Step::StopsFirst => ReplaceAction::Stop,
             Step::Due(_) | Step::Pending | Step::Starting(..) => ReplaceAction::Wait,
         }
+    }
+
+    /// Records that a member needs a successor once it has ended. Returns `false` if it is being replaced in another way.
+    pub fn stop_first(&mut self, member: Serial, now: Time) -> bool {
+        self.0.entry(member).or_insert(Replacement { step: Step::StopsFirst, began: now, failures: 0 });
+        self.stops_first(member)
+    }
+
+    /// See [`Self::stop_first`].
+    #[must_use]
+    pub fn stops_first(&self, member: Serial) -> bool {
+        self.0.get(&member).is_some_and(|replacement| replacement.step == Step::StopsFirst)
     }
 
     /// Gives up a successor that is still starting, and returns whether the actor was one. It gets no successor of its own.

@@ -107,7 +107,7 @@ impl Controller {
             }
             None => {
                 if let Some(troupe) = record.troupe() {
-                    self.member_ended(serial);
+                    self.member_ended(serial, &record);
                     self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
                 self.release_dedicated(record.worker);
@@ -181,7 +181,7 @@ impl Controller {
                 }
                 (Some(_), _) => self.name_again(&record, RestartCause::Loss),
                 (None, Some(troupe)) => {
-                    self.member_ended(serial);
+                    self.member_ended(serial, &record);
                     self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
                 (None, None) => {}

@@ -106,7 +106,12 @@ impl<R> Drop for ReplyTo<R> {
         if *self.away.get_mut() {
             self.held_if_lazy(slot).note_handed_over();
         } else {
-            drop(ReplyHandle::new(slot).held());
+            let text = format!(
+                "{}: its `ReplyTo` was dropped without replying. That also happens if its actor stops or moves, as at the end of a \
+                 deployment's grace period",
+                slot.facts().message
+            );
+            ReplyHandle::new(slot).held().fail(Error::Handler(text));
         }
     }
 }

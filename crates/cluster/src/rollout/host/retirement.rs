@@ -28,7 +28,7 @@ pub struct Evacuate {
     pub is_abandoned: bool,
     /// How long the version may still finish its requests, streams and tasks.
     pub grace_left: Duration,
-    /// The time for the successor of a troupe member to start, or `None` if members stop without one.
+    /// The time for the successor of a troupe member to start, or `None` if each member stops before its successor starts.
     pub successor_timeout: Option<Duration>,
 }
 
@@ -79,6 +79,8 @@ pub(super) struct Retirement {
     grace: (Duration, Time),
     successor_timeout: Option<Duration>,
     is_replacing: bool,
+    /// Whether names have stayed for a while during the grace period.
+    is_lingering: bool,
 }
 
 impl Retirement {
@@ -100,6 +102,7 @@ impl Retirement {
             grace: (grace, now),
             successor_timeout,
             is_replacing: false,
+            is_lingering: false,
         }
     }
 
@@ -109,6 +112,11 @@ impl Retirement {
 
     pub(super) fn names(&self) -> usize {
         self.names.unwrap_or(0)
+    }
+
+    /// Returns the grace period if names probably stay because of it.
+    pub(super) fn grace_in_use(&self) -> Option<Duration> {
+        self.is_lingering.then_some(self.grace.0)
     }
 
     pub(super) fn has_handed_over(&self) -> bool {
@@ -169,10 +177,11 @@ impl Retirement {
         }
         self.is_replacing = census.is_replacing;
         // The members must not keep the stuck names of a reverted version from being freed (HR-4).
-        if census.is_replacing && (census.names == 0 || !self.is_reverted()) {
+        if census.is_replacing && self.successor_timeout.is_some() && (census.names == 0 || !self.is_reverted()) {
             (self.progressed, self.grace.1) = (now, now);
         }
         let ((within, margin), waited) = (self.patience(), now.since(self.progressed));
+        self.is_lingering = census.names > 0 && waited > 4 * COUNT_INTERVAL && !self.grace_left(now).is_zero();
         let may_stop = match census {
             Census { has_unsaved: true, .. } => false,
             _ if !self.is_running || waited > within + margin => true,
@@ -181,7 +190,7 @@ impl Retirement {
                 starting == names && waited > 2 * margin
             }
             Census { has_open_requests: true, .. } if !self.grace_left(now).is_zero() => false,
-            Census { is_awaited, .. } => !is_awaited && waited >= COUNT_INTERVAL,
+            Census { is_awaited, .. } => !is_awaited && !census.is_replacing && waited >= COUNT_INTERVAL,
         };
         if may_stop && matches!(self.step, Step::Emptying(_)) {
             self.step = Step::MayStop;

@@ -65,13 +65,17 @@ impl HostRollout {
             });
         };
         let names_left: usize = self.retiring.values().map(Retirement::names).sum();
+        let grace = self.retiring.values().find_map(Retirement::grace_in_use);
+        let grace = grace
+            .map(|grace| format!(", with {} s for their replies, streams and tasks", grace.as_secs()))
+            .unwrap_or_default();
         Some(match (&unit.process, &unit.phase) {
             (ProcessState::Crashed(why), _) => ("failed", format!("{it}: {why}")),
             (ProcessState::Starting, _) => ("starting", format!("starting {it}")),
             (_, Phase::Failed(_)) => ("failed", format!("rejected {it}")),
             (_, Phase::Starting | Phase::Checking) => ("checking", format!("checking {it}")),
             (_, Phase::Checked(_)) => ("checked", format!("checked {it}")),
-            _ if names_left > 0 => ("moving", format!("moving actors to {it}: {names_left} left")),
+            _ if names_left > 0 => ("moving", format!("moving actors to {it}: {names_left} left{grace}")),
             (_, Phase::Switching(_)) => ("moving", format!("waiting for the actors of {it} to start")),
             (_, Phase::Trial(_)) => ("trial", format!("monitoring {it}")),
             _ if !self.has_switched() => ("stopping", format!("running {it}, stopping the other version")),

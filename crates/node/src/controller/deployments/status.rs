@@ -40,10 +40,8 @@ impl Deployments {
                 status.detail = format!("{}: {progress}", status.detail);
             } else if let (Some(stuck), "moving" | "stopping") = (metrics.activity.lock().stuck().next(), status.state)
             {
-                status.detail = format!(
-                    "{}. {} is stuck in {}. See `odeon inspect`",
-                    status.detail, stuck.actor, stuck.running.message
-                );
+                status.detail =
+                    format!("{}. In {}, {}. See `odeon inspect`", status.detail, stuck.actor, stuck.running);
             }
             let is_rolling_out = |directory: &Directory| {
                 directory.deployments().get(name).is_some_and(|record| record.rollout.is_some())

@@ -28,6 +28,8 @@ pub(in crate::controller) struct Troupes {
     pub(super) lookups: Lookups,
     /// The members on this host that a deployment replaces, whichever agent keeps their troupes.
     pub(super) replacements: Replacements,
+    /// The successors of ended members that are being placed. That takes a while for a type with its own process.
+    pub(super) placing: usize,
     /// The origin of the clock of `kept` and `lookups`.
     started: Instant,
     /// The actions of the event that is being handled.
@@ -51,6 +53,7 @@ impl Troupes {
             kept: Keeper::default(),
             lookups: Lookups::default(),
             replacements: Replacements::default(),
+            placing: 0,
             started: Instant::now(),
             actions: Vec::new(),
         }
@@ -138,9 +141,10 @@ impl Troupes {
         mem::take(&mut self.actions)
     }
 
-    /// Gives a member's place to its successor. Returns `None` if there is no such member.
+    /// Gives a member's place to its successor. Returns `None` if there is no room for it.
     pub(super) fn swap(&mut self, MemberSwap { troupe, member, successor }: MemberSwap) -> Option<Vec<TroupeAction>> {
-        self.own_mut(troupe)?.replace(member, successor).then(|| self.handle(TroupeEvent::Publish(troupe.serial)))
+        let now = self.now();
+        self.own_mut(troupe)?.replace(member, successor, now).then(|| self.handle(TroupeEvent::Publish(troupe.serial)))
     }
 
     pub(super) fn handle(&mut self, event: TroupeEvent) -> Vec<TroupeAction> {
@@ -183,7 +187,10 @@ impl Troupes {
             TroupeEvent::PeerAsks { troupe, grow, used, reply } => self.answer_peer(troupe, grow, &used, reply),
             TroupeEvent::ListMembers { troupe, reply } => self.list_members(troupe, reply),
             TroupeEvent::CheckGrowth { serial, until, waiter } => self.await_growth(serial, until, waiter),
-            TroupeEvent::Used { serial, used, idle_for } => self.retire(serial, &used, idle_for),
+            TroupeEvent::Used { serial, used, idle_for } => {
+                self.retire(serial, &used, idle_for);
+                self.refill(serial);
+            }
             TroupeEvent::StopRetired(members) => {
                 self.actions.push(TroupeAction::Signal { members, signal: Signal::Stop })
             }
@@ -317,6 +324,12 @@ impl Troupes {
     fn note_used(&mut self, serial: Serial, used: &[Direct]) {
         let now = self.now();
         self.kept.get_mut(serial).into_iter().for_each(|troupe| troupe.note_used(used, now));
+    }
+
+    fn refill(&mut self, serial: Serial) {
+        let now = self.now();
+        let missing = self.kept.get_mut(serial).map_or(0, |troupe| troupe.refill(now));
+        (0..missing).for_each(|_| self.grow(serial, Purpose::Spare));
     }
 
     fn retire(&mut self, serial: Serial, used: &[Direct], idle_for: Duration) {

@@ -113,7 +113,7 @@ impl Controller {
         self.later(RETIRE_AFTER, move |controller| controller.on_troupe(TroupeEvent::Stop { serial, kill: false }));
     }
 
-    /// Retires idle members, and refreshes the member lists of remote troupes.
+    /// Retires idle members, replaces lost ones, and refreshes the member lists of remote troupes.
     pub(super) fn reconcile_troupes(&mut self) {
         for serial in self.troupes.serials() {
             let used = self.parts.router.troupe_used(self.here.place(serial));

@@ -28,14 +28,16 @@ impl Controller {
         };
         let mut members = Vec::from_iter(members.map(|(serial, record)| (*serial, is_replaceable(record))));
         members.sort_unstable();
-        let mut is_replacing = false;
+        let mut is_replacing = self.troupes.placing > 0;
         for (member, is_replaceable) in members {
             let action = self.troupes.replacements.next_action(
                 member,
                 order.successor_timeout.filter(|_| is_replaceable),
                 now(),
             );
-            is_replacing |= action != ReplaceAction::Stop;
+            let stops_first = is_replaceable && order.successor_timeout.is_none();
+            is_replacing |=
+                action != ReplaceAction::Stop || stops_first && self.troupes.replacements.stop_first(member, now());
             match action {
                 ReplaceAction::Wait => {}
                 ReplaceAction::Place => self.place_successor(member),
@@ -60,8 +62,13 @@ impl Controller {
 
     /// Tells the troupe's keeper of a member that has started, if it is a successor.
     pub(in crate::controller) fn member_started(&mut self, serial: Serial) {
+        if let Some(member) = self.troupes.replacements.started(serial) {
+            self.announce_successor(member, serial, Signal::Stop);
+        }
+    }
+
+    fn announce_successor(&self, member: Serial, serial: Serial, if_refused: Signal) {
         let Some(troupe) = self.records.get(&serial).and_then(ActorRecord::troupe) else { return };
-        let Some(member) = self.troupes.replacements.started(serial) else { return };
         let swap = MemberSwap { troupe, member: self.here.place(member), successor: self.here.place(serial) };
         let (convention, query) = (self.parts.convention.clone(), json!(HostQuery::ReplaceMember(swap)).to_string());
         self.begin(
@@ -72,7 +79,7 @@ impl Controller {
                     controller.child_exited(troupe, Address::Direct(swap.successor), ExitCause::Stopped);
                 } else if !answer.is_ok_and(|is_swapped| is_swapped == true) {
                     // A keeper of an earlier release refuses, and adds a member when it needs one.
-                    controller.signal(serial, &Signal::Stop);
+                    controller.signal(serial, &if_refused);
                 }
                 controller.troupes.replacements.finish(member);
                 controller.deployments.broadcast(&[RolloutEvent::MovesFinished]);
@@ -80,8 +87,17 @@ impl Controller {
         );
     }
 
-    /// Forgets the replacement in which an actor that has ended took part.
-    pub(in crate::controller) fn member_ended(&mut self, serial: Serial) {
+    /// Continues or forgets the replacement in which an actor that has ended took part.
+    pub(in crate::controller) fn member_ended(&mut self, serial: Serial, record: &ActorRecord) {
+        if self.troupes.replacements.stops_first(serial) {
+            self.troupes.placing += 1;
+            self.place_here_then(record.spec(), move |controller, placed| {
+                controller.troupes.placing -= 1;
+                placed
+                    .into_iter()
+                    .for_each(|placed| controller.announce_successor(serial, placed.place.serial, Signal::Kill));
+            });
+        }
         if let Some(successor) = self.troupes.replacements.ended(serial, now()) {
             self.signal(successor, &Signal::Kill);
         }

@@ -2,6 +2,7 @@
 
 use super::inspect::{self, Snapshot};
 use crate::{core::AnyCell, live::waits_by_design, system::SystemInner};
+use odeon_cluster::rollout::MEMBER_START_TIMEOUT;
 use odeon_protocol::{
     Serial,
     api::{ActorStatus, RunningHandler, StuckHandler},
@@ -65,7 +66,9 @@ impl BusyActors {
             let same = before.get(&head.serial).filter(|busy| busy.work == work).copied();
             let busy = same.unwrap_or(Busy { work, since: now, logged: Logged::Nothing });
             self.0.insert(head.serial, busy);
-            if now - busy.since >= HANDLER_STUCK {
+            // A member may load a model for as long as a deployment waits for it.
+            let is_loading = seen.status == ActorStatus::Starting && head.with_extra(|extra| extra.troupe.is_some());
+            if now - busy.since >= if is_loading { MEMBER_START_TIMEOUT } else { HANDLER_STUCK } {
                 stuck.push((busy.since, seen, cell));
             }
         }
