@@ -35,7 +35,8 @@ def test_the_programs_pass_their_test_and_the_type_checker(folder):
 
 
 def test_the_programs_run_under_an_agent(folder):
-    with dev_cluster(folder / "counter.py", folder / "shop.py") as cluster:
+    with dev_cluster(folder / "counter.py", folder / "shop.py", folder / "scores.py") as cluster:
+        assert [cluster.odeon("ask", "app.scores/a", "Score", '{"text": "tea"}') for _ in range(2)] == [3, 3]
         assert cluster.odeon("ask", "counter.counter/a", "Add", '{"by": 2}') == 2
         assert cluster.odeon("ask", "shop.cart/grace", "Add", '{"item": "tea", "quantity": 2}') == 2
         assert python(folder, "client.py", ODEON_AGENT=cluster.socket) == "3\n"

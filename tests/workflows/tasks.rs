@@ -86,6 +86,8 @@ fn a_failing_task_is_reported_and_can_be_retried_or_cancelled() {
     wait_within(Duration::from_secs(60), "the problem", || has_problem().then_some(()));
     let row = &h1.json(&["tasks", "--type", ORDER])[0];
     assert!(row["attempts"].as_u64() >= Some(3) && row["error"] == "the payment service is unavailable", "{row}");
+    let notes_more = |limit| h1.odeon(&["tasks", "--limit", limit]).err.contains("Omit --limit");
+    assert_eq!(["1", "2"].map(notes_more), [true, false]);
     says(&h1.odeon(&["inspect", "probe.order/a"]), true, row["id"].as_str().unwrap());
     says(&deploy_orders(h1, &payments, "without-task", &[]), false, "the tasks that wait would never finish");
 
@@ -99,7 +101,7 @@ fn a_failing_task_is_reported_and_can_be_retried_or_cancelled() {
     let retry = || h1.odeon(&["tasks", "retry", "probe.order/b", "0"]);
     says(&deploy_orders(h1, &payments, "without-task", &["--force"]), true, "");
     wait_for("the task to wait for another build", || {
-        (retry().code == 0 && h1.odeon(&["tasks"]).out.contains("this build has no task")).then_some(())
+        (retry().code == 0 && h1.odeon(&["tasks"]).out.contains("had no task for")).then_some(())
     });
     payments.state().failing_percent = 0;
     says(&deploy_orders(h1, &payments, "v2", &[]), true, "");

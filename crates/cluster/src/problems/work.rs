@@ -52,11 +52,19 @@ fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
 fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
     let is_stuck = |task: &StoredTask| wake_error.is_some() || task.delays.max(task.crashes) >= STUCK_TASK_DELAYS;
     let stuck = record.tasks.iter().filter(|(_, task)| is_stuck(task));
-    let (key, task) = stuck.clone().min_by_key(|(_, task)| task.made_at)?;
+    let (key, task) = stuck.clone().min_by_key(|(_, task)| (task.result().is_some(), task.made_at))?;
     let (attempts, others) = (many(task.attempts as usize, "attempt"), and_more(stuck.count() - 1));
     let why = wake_error.or(task.error.as_deref())?;
     let cause = format!("the task {key:?} of {name} is stuck after {attempts}{others}: {why}");
-    let remedy = next_step(name, "tasks cancel", key, wake_error.is_none());
+    // Cancelling a task that has succeeded would discard its result.
+    let remedy = if task.result().is_some() && wake_error.is_none() {
+        format!(
+            "Its result is saved. Read `odeon logs --actor {}`, and deploy a fix. The handler is retried every minute",
+            quoted(name)
+        )
+    } else {
+        next_step(name, "tasks cancel", key, wake_error.is_none())
+    };
     Some(Problem::new(ProblemKind::StuckTask, name, cause, remedy).since(task.made_at))
 }
 
@@ -108,8 +116,8 @@ fn and_more(count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workflow::{DeliveryId, StoredMessage, StoredValue, millis, reminders};
-    use odeon_protocol::{Address, shape::begin_state};
+    use crate::workflow::{DeliveryId, SentMessage, StoredMessage, StoredValue, TaskOutcome, millis, reminders};
+    use odeon_protocol::{Address, shape::begin_state, workflow::TaskId};
 
     #[test]
     fn work_is_reported_with_its_age_and_cause_once_it_is_old_enough() {
@@ -128,6 +136,19 @@ mod tests {
         assert_eq!((delivery.since, &*delivery.cause), (1000, "the delivery of Pay from t/a to t/b is stuck: full"));
         assert!(delivery.remedy.ends_with("return t/a 2-3`") && reminder.remedy.ends_with(r"t/a 'it'\''s'`"));
         assert!(found(Some("no host"), 2000).iter().all(|problem| problem.cause.ends_with("cannot run: no host")));
+    }
+
+    #[test]
+    fn cancelling_is_not_advised_for_a_task_that_has_succeeded() {
+        let value = StoredValue { fingerprint: 1, bytes: vec![0].into() };
+        let message = StoredMessage { name: "Charge".into(), type_id: 1, value };
+        let advises_cancelling = |outcome| {
+            let (mut record, new) = (WorkflowRecord::default(), StoredTask::new(TaskId(1), message.clone(), 0));
+            record.tasks.insert("k".into(), StoredTask { delays: 3, error: Some("no".into()), outcome, ..new });
+            task("t/a", &record, None).unwrap().remedy.contains("tasks cancel")
+        };
+        let result = TaskOutcome::Returned(SentMessage { message: message.clone(), shape: Vec::new().into() });
+        assert_eq!([None, Some(result)].map(advises_cancelling), [true, false]);
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub(crate) mod rebalance;
 pub(crate) mod recent;
 pub(crate) mod recovery;
 pub(crate) mod reminders;
+mod saved_work;
 pub(crate) mod secret;
 pub(crate) mod settings;
 pub(crate) mod state;

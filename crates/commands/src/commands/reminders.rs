@@ -1,6 +1,6 @@
 //! `odeon reminders`: lists the reminders of all durable actors, and retries or cancels one.
 
-use super::deliveries::intervene;
+use super::saved_work::{fetch_rows, intervene};
 use crate::{
     args::{ReminderCommand, RemindersArgs},
     client::AgentClient,
@@ -8,7 +8,7 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{Page, ReminderRow, request},
+    api::{ReminderRow, request},
     workflow::Intervention,
 };
 
@@ -30,21 +30,8 @@ async fn list(
     RemindersArgs { type_name, limit, .. }: RemindersArgs,
     as_json: bool,
 ) -> CommandOutcome {
-    let (mut rows, mut after, limit) = (Vec::<ReminderRow>::new(), None, limit.map_or(usize::MAX, usize::from));
-    loop {
-        let page: Page<_> = client.call(request::Reminders { type_name: type_name.clone(), after }).await?;
-        rows.extend(page.items);
-        after = page.next;
-        if after.is_none() || rows.len() >= limit {
-            break;
-        }
-    }
-    // An actor is listed again if its next work has moved to a later page meanwhile. The later row is the current one.
-    rows.reverse();
-    rows.sort_by(|one, other| (&one.name, &one.key).cmp(&(&other.name, &other.key)));
-    rows.dedup_by(|one, other| (&one.name, &one.key) == (&other.name, &other.key));
-    rows.sort_by_key(|row| row.due);
-    rows.truncate(limit);
+    let page = |after| client.call(request::Reminders { type_name: type_name.clone(), after });
+    let rows = fetch_rows(page, |row: &ReminderRow| (row.name.clone(), row.key.clone()), |row| row.due, limit).await?;
     if as_json {
         output::json(&rows);
     } else if rows.is_empty() {

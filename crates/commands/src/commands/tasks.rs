@@ -1,6 +1,6 @@
 //! `odeon tasks`: lists the unfinished tasks of all durable actors, and retries or cancels one.
 
-use super::deliveries::intervene;
+use super::saved_work::{fetch_rows, intervene};
 use crate::{
     args::{TaskCommand, TasksArgs},
     client::AgentClient,
@@ -8,10 +8,10 @@ use crate::{
     output,
 };
 use odeon_protocol::{
-    api::{Page, TaskRow, request},
+    api::{TaskRow, request},
     workflow::Intervention,
 };
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 pub(crate) async fn run(client: &AgentClient, args: TasksArgs, as_json: bool) -> CommandOutcome {
     let (name, intervention, done) = match &args.command {
@@ -27,26 +27,16 @@ pub(crate) async fn run(client: &AgentClient, args: TasksArgs, as_json: bool) ->
 }
 
 async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArgs, as_json: bool) -> CommandOutcome {
-    // An actor is listed again if a failed attempt has moved it to a later page meanwhile.
-    let (mut rows, mut after, limit) = (BTreeMap::new(), None, limit.map_or(usize::MAX, usize::from));
-    loop {
-        let page: Page<TaskRow> = client.call(request::Tasks { type_name: type_name.clone(), after }).await?;
-        rows.extend(page.items.into_iter().map(|row| ((row.name.clone(), row.key.clone()), row)));
-        after = page.next;
-        if after.is_none() || rows.len() >= limit {
-            break;
-        }
-    }
-    let mut rows = Vec::from_iter(rows.into_values());
-    rows.sort_by_key(|row| Reverse(row.age_ms));
-    rows.truncate(limit);
+    let page = |after| client.call(request::Tasks { type_name: type_name.clone(), after });
+    let id = |row: &TaskRow| (row.name.clone(), row.key.clone());
+    let rows = fetch_rows(page, id, |row| Reverse(row.age_ms), limit).await?;
     if as_json {
         output::json(&rows);
     } else if rows.is_empty() {
         let scope = type_name.map(|name| format!(" in actors of the type {name}"));
         output::line(format!("no unfinished tasks{}", scope.unwrap_or_default()));
     } else {
-        let heads = ["NAME", "KEY", "TASK", "STATUS", "AGE", "ATTEMPTS", "ERROR"];
+        let heads = ["NAME", "KEY", "TASK", "STATUS", "AGE", "ATTEMPTS", "RETRY", "ERROR"];
         output::table(&heads, &Vec::from_iter(rows.into_iter().map(cells)));
     }
     Ok(())
@@ -54,5 +44,6 @@ async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArg
 
 fn cells(row: TaskRow) -> Vec<String> {
     let (age, error) = (output::span(row.age_ms / 1000), row.error.unwrap_or_else(|| "-".to_owned()));
-    vec![row.name, row.key, row.message, row.status.describe().to_owned(), age, row.attempts.to_string(), error]
+    let retry = row.retry_at.map_or_else(|| "-".to_owned(), output::utc);
+    vec![row.name, row.key, row.message, row.status.describe().to_owned(), age, row.attempts.to_string(), retry, error]
 }

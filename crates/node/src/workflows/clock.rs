@@ -6,7 +6,6 @@ use odeon_cluster::{
     workflow::{
         ClusterClock,
         clock::{choose_offset, is_confirmed},
-        millis,
     },
 };
 use odeon_convention::ConventionHandle;
@@ -48,9 +47,10 @@ pub(super) fn boot_millis() -> u64 {
     now().since(Time::ZERO).as_millis() as u64
 }
 
+/// The difference is rounded down, so that a schedule for midnight does not fire while this machine still shows the previous day.
 pub(super) fn own_offset() -> i64 {
-    let wall = wall().duration_since(UNIX_EPOCH).map_or(0, millis);
-    wall.wrapping_sub(boot_millis()).cast_signed()
+    let wall = wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
+    (wall - now().since(Time::ZERO).as_nanos().cast_signed()).div_euclid(1_000_000) as i64
 }
 
 pub(super) async fn run(workflows: &Workflows, on_change: impl Fn()) {

@@ -3,9 +3,8 @@
 use super::{ActorContext, DynamicMessage, DynamicSystem, MessageType, Scope};
 use crate::task::{Task, TaskKind, TaskOptions};
 use odeon_cluster::workflow::tasks::{AttemptError, AttemptResult, ErrorKind};
-use parking_lot::Mutex;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 const QUEUED_MAX: usize = 256;
 
@@ -32,15 +31,12 @@ pub struct DynamicAttempt {
     /// It pauses with the actor, and ends with the attempt.
     pub scope: Scope,
     result: mpsc::Sender<AttemptResult>,
-    /// A function on a thread cannot be cancelled, so it counts towards `concurrency` until it returns.
-    permit: Mutex<Option<Arc<OwnedSemaphorePermit>>>,
 }
 
 impl DynamicAttempt {
     /// Reports that the function has ended. The result is ignored if the attempt has timed out or was cancelled.
     pub fn finish(&self, result: Result<Option<DynamicMessage>, AttemptError>) {
         drop(self.result.try_send(result.map(|message| message.map(DynamicMessage::into_sent))));
-        *self.permit.lock() = None;
     }
 
     /// Waits until the runtime has taken the result, or no longer wants one.
@@ -95,7 +91,7 @@ async fn run(function: usize, input: Vec<u8>, task: Task) -> AttemptResult {
     let abandoned = || AttemptError::new(ErrorKind::Temporary, "the attempt has ended without a result");
     let (result, mut finished) = mpsc::channel(1);
     let context = ScopeEnd(ActorContext::without_state(task.0.cell.upgrade().ok_or_else(abandoned)?));
-    let (scope, permit, system) = (Scope::new(context.0.clone(), None), task.0.permit().into(), task.0.system.clone());
-    drop(system.tasks.for_interpreter.0.send(DynamicAttempt { function, input, task, scope, result, permit }).await);
+    let (scope, system) = (Scope::new(context.0.clone(), None), task.0.system.clone());
+    drop(system.tasks.for_interpreter.0.send(DynamicAttempt { function, input, task, scope, result }).await);
     finished.recv().await.ok_or_else(abandoned)?
 }

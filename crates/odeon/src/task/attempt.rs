@@ -22,7 +22,7 @@ use std::{
     },
     task::Poll,
 };
-use tokio::{sync::OwnedSemaphorePermit, task::AbortHandle};
+use tokio::task::AbortHandle;
 
 /// An attempt, as its actor holds it. Dropping it cancels the attempt, and discards its result.
 pub(crate) struct Attempt {
@@ -39,22 +39,25 @@ pub(crate) struct AttemptState {
     pub(super) key: Arc<str>,
     pub(super) actor: String,
     pub(super) number: u32,
-    /// When it times out, and its permit. It is empty while the attempt is queued, and `None` if it was withdrawn before it began.
-    begun: OnceLock<Option<(u64, Weak<OwnedSemaphorePermit>)>>,
+    /// It is shared by the actor's attempts of this function. See [`ConcurrencyLimit`](super::limit::ConcurrencyLimit).
+    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
+    /// When it times out. It is empty while the attempt is queued, and `None` if it was withdrawn before it began.
+    begun: OnceLock<Option<u64>>,
     /// The end of a running [`Task::sleep`], or 0.
     pub(super) sleeps_until: AtomicU64,
     result: Mutex<Option<AttemptResult>>,
 }
 
 impl Attempt {
-    /// Queues an attempt. The actor is signalled when it has ended.
-    pub(crate) fn begin(
+    /// Queues an attempt. The actor is signalled when it has ended. `others` are the actor's other attempts.
+    pub(crate) fn begin<'a>(
         cell: &Arc<dyn AnyCell>,
         kind: &'static TaskKind,
-        key: Arc<str>,
-        stored: &StoredTask,
+        (key, stored): (Arc<str>, &StoredTask),
         shape: StateBytes,
+        mut others: impl Iterator<Item = &'a Self>,
     ) -> Self {
+        let sibling = others.find(|other| std::ptr::eq(other.task.0.kind, kind));
         let task = Task(Arc::new(AttemptState {
             kind,
             cell: Arc::downgrade(cell),
@@ -63,6 +66,7 @@ impl Attempt {
             key,
             actor: cell.head().label(),
             number: stored.attempts,
+            turn: sibling.map_or_else(Arc::default, |sibling| sibling.task.0.turn.clone()),
             begun: OnceLock::new(),
             sleeps_until: AtomicU64::new(0),
             result: Mutex::new(None),
@@ -94,22 +98,17 @@ impl AttemptState {
 
     /// Returns whether nothing but the actors' clock can let the attempt continue.
     pub(crate) fn is_asleep(&self) -> bool {
-        let Some(Some((deadline, _))) = self.begun.get() else { return false };
+        let Some(Some(deadline)) = self.begun.get() else { return false };
         self.system.clock.monotonic() < self.sleeps_until.load(Ordering::SeqCst).min(*deadline)
-    }
-
-    /// Returns the permit of a running attempt, for code that cannot be cancelled and has to count until it ends.
-    pub(crate) fn permit(&self) -> Option<Arc<OwnedSemaphorePermit>> {
-        self.begun.get()?.as_ref()?.1.upgrade()
     }
 }
 
 async fn run(task: Task, input: StoredValue, shape: StateBytes) {
     let AttemptState { kind, system, begun, result, cell, .. } = &*task.0;
-    let Ok(permit) = system.tasks.permits(kind).acquire_owned().await.map(Arc::new) else { return };
+    let _permit = system.tasks.limit(kind).acquire(&task.0).await;
     let deadline = system.clock.monotonic().saturating_add(clock::nanos(kind.options.timeout));
     let timeout = system.clock.timers.sleep_until(deadline);
-    if begun.set(Some((deadline, Arc::downgrade(&permit)))).is_err() {
+    if begun.set(Some(deadline)).is_err() {
         return;
     }
     let outcome = tokio::select! {

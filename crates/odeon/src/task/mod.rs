@@ -9,6 +9,7 @@
 
 mod attempt;
 mod kind;
+mod limit;
 mod output;
 mod pool;
 

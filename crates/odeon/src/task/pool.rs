@@ -1,25 +1,27 @@
 //! What the attempts of all tasks in one system share.
 
-use super::{TaskBody, TaskKind};
+use super::{TaskBody, TaskKind, limit::ConcurrencyLimit};
 use crate::dynamic::AttemptQueue;
 use odeon_protocol::{simulated, workflow::TaskId};
 use parking_lot::Mutex;
 use std::{
     any::{Any, TypeId},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},
     sync::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
     },
 };
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 
 /// See the module documentation.
 #[derive(Default)]
 pub(crate) struct TaskPool {
-    /// The permits of each task function, by the address of its description.
-    permits: Mutex<BTreeMap<usize, Arc<Semaphore>>>,
+    /// The limit of each task function, by the address of its description.
+    limits: Mutex<BTreeMap<usize, Arc<ConcurrencyLimit>>>,
+    /// The handlers that have added a task, each as its actor type and message type. A full actor refuses only their messages.
+    pub(crate) adding_handlers: Mutex<BTreeSet<(&'static str, u64)>>,
     shared: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     /// The replacements that a test has set, by the name of their input.
     pub(crate) fakes: Mutex<BTreeMap<&'static str, TaskBody>>,
@@ -38,9 +40,9 @@ impl TaskPool {
         TaskId(u128::from(high) << 64 | u128::from(low))
     }
 
-    pub(super) fn permits(&self, kind: &'static TaskKind) -> Arc<Semaphore> {
-        let new = || Arc::new(Semaphore::new(kind.options.concurrency as usize));
-        self.permits.lock().entry(std::ptr::from_ref(kind).addr()).or_insert_with(new).clone()
+    pub(super) fn limit(&self, kind: &'static TaskKind) -> Arc<ConcurrencyLimit> {
+        let new = || Arc::new(ConcurrencyLimit::new(kind.options.concurrency));
+        self.limits.lock().entry(std::ptr::from_ref(kind).addr()).or_insert_with(new).clone()
     }
 
     pub(super) fn body(&self, kind: &TaskKind) -> TaskBody {

@@ -212,6 +212,29 @@ async fn queued_attempts_do_not_time_out_and_a_full_actor_recovers() {
 }
 
 #[tokio::test]
+async fn a_full_actor_takes_the_message_that_cancels_a_task() {
+    let (test, key) = (Fixture::new(), "k".repeat(180_000));
+    test.call(&key, Behaviour::Takes(20)).await;
+    assert!(matches!(test.caller.ask(Call("more".into(), Behaviour::Takes(0))).await, Err(Error::Full(_))));
+    test.caller.ask(Cancel(key)).await.unwrap();
+    test.call("more", Behaviour::Takes(0)).await;
+    assert_eq!(test.outcomes_after(60).await, ["more"]);
+}
+
+#[tokio::test]
+async fn the_backlog_of_one_actor_does_not_starve_another() {
+    let test = Fixture::new();
+    for key in 0..20 {
+        test.call(&key.to_string(), Behaviour::Takes(10)).await;
+    }
+    let other = test.system.named::<Caller>("b");
+    other.ask(Call("k".into(), Behaviour::Takes(10))).await.unwrap();
+    test.system.settle().await;
+    assert_eq!((test.outcomes_after(20).await.len(), other.ask(Outcomes).await.unwrap().len()), (3, 1));
+    assert_eq!(test.outcomes_after(100).await.len(), 20);
+}
+
+#[tokio::test]
 async fn a_deletion_waits_for_the_tasks() {
     let test = Fixture::new();
     test.caller.ask(CallAndDelete).await.unwrap();

@@ -211,7 +211,7 @@ pub fn load(record: &mut WorkflowRecord, now: UnixMillis) {
             let delay = crashes::delay(task.crashes - EXCUSED_CRASHES, RETRY_DELAY_MAX, task.id.0.to_le_bytes());
             task.retry_at = Some(after(now, delay));
             task.error = Some(format!(
-                "the actor has crashed {} times during this task, so the task may be crashing its worker",
+                "the actor has crashed {} times during this task. The cause may be the task, or other code in its worker",
                 task.crashes
             ));
         }
@@ -237,7 +237,12 @@ fn keep(record: &mut WorkflowRecord, EndedTask { key, task, outcome }: EndedTask
     let mut task = StoredTask { outcome: Some(outcome), ..task };
     if let Some(size) = task.result().map(size_of_result) {
         let stored: usize = record.tasks.values().filter_map(StoredTask::result).map(size_of_result).sum();
-        task.outcome.take_if(|_| stored + size > TASK_RESULT_BYTES_MAX);
+        if task.outcome.take_if(|_| stored + size > TASK_RESULT_BYTES_MAX).is_some() {
+            let cause = task.error.map(|error| format!(": {error}")).unwrap_or_default();
+            task.error = Some(WorkflowRecord::shorten(&format!(
+                "it runs again, because the actor has no room to save its result{cause}"
+            )));
+        }
         task.may_have_run = true;
     }
     record.tasks.insert(key, task);
@@ -273,7 +278,7 @@ pub fn size(record: &WorkflowRecord) -> usize {
     record.tasks.iter().map(|(key, task)| TASK_BYTES + 2 * key.len() + task.input.value.bytes.0.len()).sum()
 }
 
-/// Returns whether the actor has to refuse the messages that could add tasks.
+/// Returns whether the actor has to refuse the messages that add tasks.
 #[must_use]
 pub fn is_full(record: &WorkflowRecord) -> bool {
     !record.tasks.is_empty() && (record.tasks.len() >= TASKS_PER_ACTOR || size(record) >= TASK_INPUTS_BYTES)

@@ -59,7 +59,7 @@ export function actorPage(page, target) {
   }, action);
   const workButton = ({ action, path, text, done }, parameters) => h('button', {
     type: 'button',
-    class: `work-${action.toLowerCase()}`,
+    class: `work-${action.toLowerCase().replace(' ', '-')}`,
     onclick: async () => {
       if (text && !await confirmAction(page, { title: `${action} ${parameters.id ?? parameters.key}?`, text, action })) return;
       patch(outcome, await request(withQuery(path, { actor: name, ...parameters }), { method: 'POST' }).then(

@@ -475,7 +475,7 @@ impl RunningCell<'_> {
                     self.head.note_failure(table.name, &text.0);
                     self.give_failed_back(table, &text.0);
                     self.settle(table);
-                    self.end_workflow_step(Some(&text.0));
+                    self.end_workflow_step(Some(table), Some(&text.0));
                     self.save_if_due();
                     NextStep::Go
                 }

@@ -19,7 +19,7 @@ impl RunningCell<'_> {
     #[cold]
     pub(super) fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
         if saves.workflow.is_present() {
-            self.end_workflow_step(None);
+            self.end_workflow_step(handler, None);
         }
         let is_quick_change = |next: &Envelope| !next.table().is_builtin && !next.table().awaits && !next.table().reads;
         let shares = handler.is_some_and(|handler| handler.is_ask)

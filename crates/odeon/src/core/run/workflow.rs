@@ -3,7 +3,7 @@
 use super::{NextStep, RunningCell};
 use crate::{
     core::{
-        envelope::Envelope,
+        envelope::{Envelope, MessageTable},
         saves::{ActorSaves, SAVE_DUE, WAITS_FOR_SAVES},
         workflow::{self, Builtin, DueWork, Request, Workflow},
     },
@@ -30,9 +30,11 @@ impl RunningCell<'_> {
     }
 
     /// Applies what a handler or hook has done to the workflow. `failure` is the error that a tell's handler has returned.
-    pub(super) fn end_workflow_step(&self, failure: Option<&str>) {
+    pub(super) fn end_workflow_step(&self, handler: Option<&MessageTable>, failure: Option<&str>) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return };
-        let needs_poll = Workflow::open(self.task, saves).end_step(failure);
+        let mut workflow = Workflow::open(self.task, saves);
+        handler.into_iter().for_each(|handler| workflow.note_added_tasks(handler));
+        let needs_poll = workflow.end_step(failure);
         self.body().checks |= if needs_poll { SAVE_DUE | WAITS_FOR_SAVES } else { WAITS_FOR_SAVES };
     }
 

@@ -94,7 +94,7 @@ impl Workflow<'_> {
         let message_hash = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
         match replies::admit(&mut self.state.record, key, message_hash, head.system.clock.now()) {
             KeyAdmission::New if entry.ask.reads => self.check_not_deleting()?,
-            KeyAdmission::New => self.check_room()?,
+            KeyAdmission::New => self.check_room(entry.ask.type_id)?,
             KeyAdmission::Repeat(outcome) => return self.repeat(key, outcome, askers).map(|()| None),
             KeyAdmission::Conflict => {
                 let text = format!(

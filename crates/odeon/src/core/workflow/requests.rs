@@ -14,7 +14,6 @@ use odeon_cluster::workflow::{
     DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
     outbox::{Pressure, returned_by_operator},
     receipts::Admission,
-    tasks,
 };
 use odeon_protocol::Reason;
 use parking_lot::Mutex;
@@ -107,7 +106,7 @@ impl Workflow<'_> {
         }
         if let Err(error) = self
             .refuse_unless(self.state.outbox.has_room_for_delivery(senders_fill))
-            .and_then(|()| self.check_task_room())
+            .and_then(|()| self.check_task_room(message.type_id))
         {
             asker.fail(error);
             return None;
@@ -148,19 +147,8 @@ impl Workflow<'_> {
     }
 
     /// Refuses a message if the actor is being deleted, if its outbox is full, or if it has too many tasks.
-    pub(super) fn check_room(&self) -> Result {
-        self.check_outbox_room().and_then(|()| self.check_task_room())
-    }
-
-    fn check_task_room(&self) -> Result {
-        if !tasks::is_full(&self.state.record) {
-            return Ok(());
-        }
-        let (name, count, size) =
-            (self.head.label(), self.state.record.tasks.len(), tasks::size(&self.state.record) >> 10);
-        Err(Error::Full(format!(
-            "{name} has reached its limit of unfinished tasks: {count} with {size} KiB. See `odeon inspect {name}`"
-        )))
+    pub(super) fn check_room(&self, message_type: u64) -> Result {
+        self.check_outbox_room().and_then(|()| self.check_task_room(message_type))
     }
 
     pub(super) fn check_outbox_room(&self) -> Result {

@@ -110,7 +110,7 @@ impl Workflow<'_> {
             true => self.check_not_deleting(),
             // The message may come from a task that cannot finish without it.
             false if is_own => self.check_outbox_room(),
-            false => self.check_room(),
+            false => self.check_room(envelope.table().type_id),
         };
         room.map_err(|error| match error {
             // The sender would take `ActorStopped` for a move, and send the tell again until the deletion has finished.

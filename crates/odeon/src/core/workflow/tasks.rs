@@ -2,11 +2,12 @@
 
 use super::{
     Workflow, WorkflowSlot, WorkflowState,
+    changes::Change,
     message::{self, Unreported, sent_message},
     steps::Job,
 };
 use crate::{
-    core::Envelope,
+    core::{Envelope, envelope::MessageTable},
     error::{Error, Result},
     message::Message,
     task::{Attempt, Task, TaskFailed},
@@ -50,6 +51,29 @@ impl WorkflowState {
 }
 
 impl Workflow<'_> {
+    /// Remembers a handler that has just added a task.
+    pub(crate) fn note_added_tasks(&self, handler: &MessageTable) {
+        if self.state.staged.iter().any(|change| matches!(change, Change::RunTask { .. })) {
+            self.head.system.tasks.adding_handlers.lock().insert((self.head.kind.name, handler.type_id));
+        }
+    }
+
+    /// Refuses a message that is known to add tasks, if the actor has too many. The other messages may be needed to cancel some.
+    pub(super) fn check_task_room(&self, message_type: u64) -> Result {
+        let (kind, adding) = (self.head.kind, &self.head.system.tasks.adding_handlers);
+        // A delivery may have a former name of its message.
+        let adds_tasks =
+            || kind.find(message_type).is_some_and(|entry| adding.lock().contains(&(kind.name, entry.tell.type_id)));
+        if !tasks::is_full(&self.state.record) || !adds_tasks() {
+            return Ok(());
+        }
+        let (name, count, size) =
+            (self.head.label(), self.state.record.tasks.len(), tasks::size(&self.state.record) >> 10);
+        Err(Error::Full(format!(
+            "{name} has reached its limit of unfinished tasks: {count} with {size} KiB. See `odeon inspect {name}`"
+        )))
+    }
+
     /// Takes the results that have come, and begins the attempts that are committed.
     pub(super) fn poll_tasks(&mut self, committed: u64) {
         if self.state.record.tasks.is_empty() {
@@ -81,11 +105,15 @@ impl Workflow<'_> {
         let state = &mut *self.state;
         let Some(task) = state.record.tasks.get(&key) else { return };
         let Some(kind) = self.head.kind.find_task(task.input.type_id) else {
-            let text = format!("this build has no task that takes {}. Deploy one that has it", task.input.name);
+            let text = format!(
+                "the build that tried it last had no task for {}. It is retried until a build has one",
+                task.input.name
+            );
             return self.end_attempt(key, Err(AttemptError::new(ErrorKind::Unsupported, &text)), u32::MAX);
         };
         let shape = state.record.shape_of(&task.input).cloned().unwrap_or_default();
-        state.task_attempts.insert(key.clone(), Attempt::begin(self.cell, kind, key, task, shape));
+        let attempt = Attempt::begin(self.cell, kind, (key.clone(), task), shape, state.task_attempts.values());
+        state.task_attempts.insert(key, attempt);
     }
 
     fn take_task_results(&mut self) {
