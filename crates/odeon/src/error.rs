@@ -415,6 +415,18 @@ impl From<(Reason, String)> for Error {
     }
 }
 
+/// Its name is the hint that the compiler prints for `?` on a foreign error, where it ignores `diagnostic::on_unimplemented`.
+pub trait UseMapErrWithErrorOther: StdError + Send + Sync + 'static {}
+
+impl UseMapErrWithErrorOther for std::convert::Infallible {}
+
+#[doc(hidden)]
+impl<E: UseMapErrWithErrorOther> From<E> for Error {
+    fn from(error: E) -> Self {
+        Self::other(error)
+    }
+}
+
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Self {
         Self::other(error)

@@ -284,6 +284,7 @@ mod tests {
     #[test]
     fn types_with_the_same_encoding_share_a_fingerprint() {
         assert_eq!(Vec::<u8>::FINGERPRINT, <Box<[u8]>>::FINGERPRINT);
+        assert_eq!(Vec::<u32>::FINGERPRINT, std::collections::BinaryHeap::<std::cmp::Reverse<u32>>::FINGERPRINT);
         assert_eq!(String::FINGERPRINT, <Arc<str>>::FINGERPRINT);
         assert_eq!(HashMap::<String, u8>::FINGERPRINT, BTreeMap::<String, u8>::FINGERPRINT);
     }
