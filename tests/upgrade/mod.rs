@@ -3,7 +3,8 @@
 mod flows;
 
 use crate::{
-    harness::{Agent, Convention, executable},
+    deployments::says,
+    harness::{Agent, Convention, executable, wait_for},
     store::{
         counter,
         load::{self, Load},
@@ -19,6 +20,7 @@ use std::{
 
 const RELEASE_0_1_1: &str = "5030ccd";
 const RELEASE_0_1_2: &str = "2a2c64c";
+const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../python");
 /// The earlier programs are not optimized, so a higher rate would leave no processor time for the upgrade.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -93,12 +95,18 @@ fn wipe_second_replica(agent: &Agent) {
 /// Deploys the probe's workflows, and the Python ledger with the `odeon` package that is in the folder `python`.
 fn deploy_workflows(agent: &Agent, probe: &Path, python: &Path) {
     agent.json(&["deploy", "probe", text(probe), "--", "workflows", "v1"]);
-    let (script, bundle) =
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/data/3/ledger.py"), agent.data.with_extension("bundle"));
-    let packed =
-        Command::new("python3").args(["-m", "odeon.bundle", script, text(&bundle)]).env("PYTHONPATH", python).status();
+    agent.json(&["deploy", "ledger", text(&bundle(agent, "data/3/ledger.py", python))]);
+}
+
+/// Packs a script with the `odeon` package that is in the folder `python`.
+fn bundle(agent: &Agent, script: &str, python: &Path) -> PathBuf {
+    let (script, bundle) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(script), agent.data.with_extension("bundle"));
+    let packed = Command::new("python3")
+        .args(["-m", "odeon.bundle", text(&script), text(&bundle)])
+        .env("PYTHONPATH", python)
+        .status();
     assert!(packed.expect("python3 starts").success());
-    agent.json(&["deploy", "ledger", text(&bundle)]);
+    bundle
 }
 
 /// Upgrades the agents first, which then run the earlier worker, and afterwards the worker.
@@ -140,8 +148,7 @@ fn from_0_1_2_with_rust_and_python_deployments() {
     deploy_workflows(&convention.agents[0], &old("probe"), &old("python"));
     let mut upgrade = Upgrade::begin(convention, &["probe.payer", "ledger.payer"]);
     upgrade.restart_hosts(&args, wipe_second_replica);
-    let python = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../python"));
-    deploy_workflows(&upgrade.convention.agents[0], &executable("probe"), python);
+    deploy_workflows(&upgrade.convention.agents[0], &executable("probe"), Path::new(PYTHON));
     upgrade.work_continues();
     upgrade.convention.agents[0].json(&["rollback", "probe"]);
     upgrade.work_continues();
@@ -179,4 +186,28 @@ fn from_0_1_2_a_rollback_is_refused_while_a_state_needs_the_additional_room() {
 #[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
 fn from_0_1_2_with_workers() {
     upgrade_hosts_with_workers(RELEASE_0_1_2, "workflows v1", &["probe.payer"]);
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_2_a_worker_keeps_the_tasks_and_schedules_of_a_later_one() {
+    let convention = Convention::one(&["--python", "python3"]);
+    let (h1, old) = (&convention.agents[0], previous(RELEASE_0_1_2, "python"));
+    let deploy = |python: &Path, options: &[&str]| {
+        h1.odeon(&[&["deploy", "app", text(&bundle(h1, "../python/tests/subscription.py", python))], options].concat())
+    };
+    let note = |text: &str| h1.ask("subscription/a", "Note", &format!(r#"{{"text": "{text}"}}"#)).to_string();
+    says(&deploy(Path::new(PYTHON), &[]), true, "");
+    h1.ask("subscription/a", "Subscribe", "{}");
+    let id = h1.json(&["tasks"])[0]["id"].to_string();
+    says(&deploy(&old, &[]), false, "tasks");
+    says(&deploy(&old, &["--force"]), true, "");
+    wait_for("the old worker to try the schedule", || (h1.json(&["reminders"])[0]["failures"] != 0).then_some(()));
+    note("saved by the old worker");
+    assert_eq!(h1.json(&["tasks"])[0]["id"].to_string(), id);
+    says(&deploy(Path::new(PYTHON), &["--env", "IS_OPEN=1"]), true, "");
+    let notes = wait_for("the result and two ticks", || {
+        Some(note("")).filter(|notes| notes.contains(&id) && notes.matches("tick").count() >= 2)
+    });
+    assert!(notes.contains("saved by the old worker") && notes.matches(&id).count() == 1, "{notes}");
 }

@@ -4,6 +4,7 @@ use crate::{
     actor::{Actor, Handler},
     core::{
         AnyCell, Envelope, MailboxEntry, MessageOrigin, ReplyHandle, cell, clock, current,
+        deadlocks::{self, SLOW_AFTER},
         envelope::{AskPath, TellPath},
         reply::{self, AnySlot, AskFacts, SlotOf},
         timers::{Alarm, Expire},
@@ -22,7 +23,7 @@ use std::{
     future::{Future, IntoFuture},
     marker::PhantomData,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
     time::Duration,
 };
@@ -238,14 +239,15 @@ impl<A, M: Message> Ask<A, M> {
     /// Creates the reply slot and sends the message or waits for capacity. Fails if the ask would wait for itself.
     fn begin(&mut self, cx: &Context<'_>) -> Result<(), Box<Error>> {
         let Some(system) = self.to.system() else { return Err(unbound(&self.to)) };
-        let facts = current::ask_facts(system, self.timeout.map(clock::nanos), self.name());
+        let now = clock::coarse();
+        let facts = current::ask_facts(system, now, self.timeout.map(clock::nanos), self.name());
         // The condition is a constant. A keyed ask is a `Builtin`.
         let may_be_dynamic = Value::is::<M::Reply>() || M::TYPE_ID == Builtin::TYPE_ID;
         let facts = if may_be_dynamic { dynamic::as_handler(system, facts) } else { facts };
         if self.to.waits_for(&facts) {
             return Err(cycle(system, facts, &self.to));
         }
-        let deadline = facts.deadline;
+        let (deadline, is_from_handler) = (facts.deadline, facts.asker.some().is_some());
         let slot = self.slot.insert(SlotOf::<M>::new(
             facts,
             system.restless() && !Value::is::<M::Reply>(),
@@ -260,7 +262,13 @@ impl<A, M: Message> Ask<A, M> {
             let envelope = self.by.envelope(take_unsent(&mut self.message), handle, origin(&self.to));
             send_ask(&self.to, envelope, &mut self.unsent, cx)?;
         }
-        system.timers.arm(deadline, slot.clone());
+        let slow_at = now + const { SLOW_AFTER.as_nanos() as u64 };
+        if is_from_handler && slow_at < deadline {
+            slot.is_timer_early.store(true, Ordering::Relaxed);
+            system.timers.arm_short(slow_at, slot.clone());
+        } else {
+            system.timers.arm(deadline, slot.clone());
+        }
         Ok(())
     }
 
@@ -277,8 +285,25 @@ impl<A, M: Message> Ask<A, M> {
         let reply = self.slot.as_ref().map_or(Poll::Pending, |slot| slot.poll(cx));
         if reply.is_pending() {
             answer_probe(&self.to, self.name());
+            if let Some(slot) = self.slot.as_ref().filter(|slot| slot.became_slow.swap(false, Ordering::SeqCst)) {
+                continue_slow_ask(&self.to, slot.clone(), slot.clone());
+            }
         }
         reply
+    }
+}
+
+/// Sets the timer of a slow ask for its deadline, and begins to look for a deadlock.
+#[cold]
+fn continue_slow_ask(to: &RawRef, slot: Arc<dyn AnySlot>, timeout: Arc<dyn Expire>) {
+    let Some(system) = to.system() else { return };
+    system.timers.arm(slot.facts().deadline, timeout.clone());
+    let is_awaited_by_handler =
+        || dynamic::as_handler(system, current::ask_facts(system, 0, None, "")).asker == slot.facts().asker;
+    if system.timers.is_stopped() {
+        timeout.expire();
+    } else if is_awaited_by_handler() {
+        deadlocks::watch(system, slot, to.address());
     }
 }
 
@@ -391,6 +416,9 @@ where
     R: crate::Schema + Send + 'static,
 {
     fn expire(self: Arc<Self>) {
+        if self.is_timer_early.swap(false, Ordering::Relaxed) {
+            return self.note_slow();
+        }
         self.fail(Error::Deadline { text: String::new(), may_have_run: true });
     }
 

@@ -147,10 +147,15 @@ pub(crate) fn is_anonymous(system: &Arc<SystemInner>, serial: Serial) -> bool {
     head().is_some_and(|head| head.serial == serial && head.identity.is_none() && Arc::ptr_eq(&head.system, system))
 }
 
-/// Returns the asker, the chain of waiting actors and the deadline for an ask that is created now.
+/// Returns the asker, the chain of waiting actors and the deadline for an ask that is created at `now`.
 #[inline(always)]
-pub(crate) fn ask_facts(system: &Arc<SystemInner>, span_nanos: Option<u64>, message: &'static str) -> AskFacts {
-    let deadline = clock::coarse().saturating_add(span_nanos.unwrap_or(ASK_WAIT_NANOS));
+pub(crate) fn ask_facts(
+    system: &Arc<SystemInner>,
+    now: u64,
+    span_nanos: Option<u64>,
+    message: &'static str,
+) -> AskFacts {
+    let deadline = now.saturating_add(span_nanos.unwrap_or(ASK_WAIT_NANOS));
     // An ask from a spawned task does not block the actor, so the actor does not count as waiting.
     let Some(head) = head().filter(|head| RUNNING.get().handler && Arc::ptr_eq(&head.system, system)) else {
         return AskFacts { asker: Direct::NONE, deadline, chain: None, message };

@@ -8,6 +8,7 @@
 //! | `cell` | one actor with its mailbox, its state and its current activity |
 //! | `envelope` | a message in a mailbox, stored as a value with a function table rather than as a closure |
 //! | `reply` | delivers the reply to an ask |
+//! | `deadlocks` | breaks cycles of asks between unrelated handlers |
 //! | `scratch` | memory for the futures of handlers |
 //! | `run` | the message loop and the lifecycle of an actor |
 //! | `scheduler` | runner threads, run queues, wakeups and the monitor |
@@ -39,6 +40,7 @@ pub(crate) mod clock;
 pub(crate) mod condvar;
 pub(crate) mod current;
 mod deadlines;
+pub(crate) mod deadlocks;
 pub(crate) mod envelope;
 pub(crate) mod gate;
 pub(crate) mod grace;

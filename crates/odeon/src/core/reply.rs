@@ -232,6 +232,10 @@ pub(crate) struct LocalSlot<R> {
     restless: bool,
     /// Whether `state` is `Waiting`. The timers check many slots, and can read this flag without taking the lock.
     waits: AtomicBool,
+    /// Whether the timer has fired before the deadline, and the asker has not reacted to that yet.
+    pub(crate) became_slow: AtomicBool,
+    /// Whether the timer is set for the check for [deadlocks](super::deadlocks), and not for the deadline.
+    pub(crate) is_timer_early: AtomicBool,
     state: SpinLock<ReplyState<R>>,
 }
 
@@ -248,7 +252,14 @@ impl<R: Send + 'static> LocalSlot<R> {
     #[inline(always)]
     pub(crate) fn new(facts: AskFacts, restless: bool, asker: Waker) -> Arc<Self> {
         let state = SpinLock::new(ReplyState::Waiting(asker));
-        Arc::new(Self { facts, restless, waits: AtomicBool::new(true), state })
+        Arc::new(Self {
+            facts,
+            restless,
+            waits: true.into(),
+            became_slow: false.into(),
+            is_timer_early: false.into(),
+            state,
+        })
     }
 
     /// Takes the outcome if there is one, and registers the waker otherwise.
@@ -264,6 +275,13 @@ impl<R: Send + 'static> LocalSlot<R> {
             ReplyState::Failed(error) => Poll::Ready(Err(error)),
             ReplyState::Waiting(_) | ReplyState::Closed => Poll::Pending,
         }
+    }
+
+    /// Lets the asker poll again, because only it knows the receiver.
+    pub(crate) fn note_slow(&self) {
+        self.became_slow.store(true, Ordering::SeqCst);
+        let asker = if let ReplyState::Waiting(asker) = &*self.state.lock() { Some(asker.clone()) } else { None };
+        asker.into_iter().for_each(Waker::wake);
     }
 
     /// Closes the slot because the asker has stopped waiting.

@@ -36,7 +36,8 @@ struct TimerShard(SpinLock<Deadlines>);
 
 /// The timers of a system.
 pub(crate) struct Timers {
-    shards: [TimerShard; SHARDS],
+    /// The second half is for [`Self::arm_short`].
+    shards: [TimerShard; 2 * SHARDS],
     /// When the thread wakes up, or [`clock::NEVER`] if no timer is armed.
     next: AtomicU64,
     asleep: Mutex<()>,
@@ -78,7 +79,21 @@ impl Timers {
 
     /// Schedules an action for a time of the monotonic clock.
     pub(crate) fn arm(&self, at: u64, what: Arc<dyn Expire>) {
-        let shard = SHARD.try_with(|shard| *shard).unwrap_or(0);
+        self.arm_in(0, at, what);
+    }
+
+    /// Like [`Self::arm`], for the check of a handler's ask. It has other queues, because a queue is fast only if its delays are equal.
+    pub(crate) fn arm_short(&self, at: u64, what: Arc<dyn Expire>) {
+        self.arm_in(SHARDS, at, what);
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::SeqCst)
+    }
+
+    #[inline(always)]
+    fn arm_in(&self, first_shard: usize, at: u64, what: Arc<dyn Expire>) {
+        let shard = first_shard + SHARD.try_with(|shard| *shard).unwrap_or(0);
         let mut deadlines = self.shards[shard].0.lock();
         let over = deadlines.add(at, what);
         if deadlines.wants_sweep() {

@@ -57,7 +57,7 @@ impl Turn {
             message,
             sender: current::sender(head),
             deadline: current::deadline(head),
-            inherited: current::ask_facts(&head.system, Some(clock::NEVER), ""),
+            inherited: current::ask_facts(&head.system, clock::coarse(), Some(clock::NEVER), ""),
             handover: Mutex::default(),
             is_finished: AtomicBool::new(false),
         })

@@ -10,6 +10,7 @@ use crate::{
         AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin,
         activity::span::OpenSpan,
         cell, clock, current,
+        deadlocks::{DeadlockQuery, QUERY_ENTRY},
         envelope::{RemoteFlow, RemoteOrigin},
         handler_names::find_external,
         reply::{AnySlot, AskFacts, ReplyHandle},
@@ -365,8 +366,12 @@ fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a Han
             .ok_or_else(|| Error::new(Reason::Protocol, "the frame does not specify a message type"))?;
         return if name == Builtin::NAME { Ok(&BUILTIN) } else { find_external(head, name) };
     }
-    let watch = || (header.type_id == WatchRequest::TYPE_ID).then(|| &*WATCH_ENTRY);
-    head.kind.find(header.type_id).or_else(watch).ok_or_else(|| {
+    let of_runtime = || match header.type_id {
+        WatchRequest::TYPE_ID => Some(&*WATCH_ENTRY),
+        DeadlockQuery::TYPE_ID => Some(&*QUERY_ENTRY),
+        _ => None,
+    };
+    head.kind.find(header.type_id).or_else(of_runtime).ok_or_else(|| {
         let text = format!("{} has no handler for message type {:x}", head.label(), header.type_id);
         Error::new(Reason::Unsupported, text)
     })

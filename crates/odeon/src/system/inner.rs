@@ -4,14 +4,15 @@ use super::{Stats, blocks::OwnBlocks, hosts::SeenHosts, letters::LetterListeners
 use crate::{
     backend::{Backend, OutgoingAnswer},
     core::{
-        ActorType, AnyCell,
+        ActorType,
         activity::ActivityLog,
-        cell, clock,
+        clock,
+        deadlocks::SlowAsks,
         gate::Gate,
         grace::Grace,
         registry::Registry,
         replies::Replies,
-        reply::{AskFacts, ReplyRoute, chain_places},
+        reply::{AskFacts, chain_places},
         scheduler::Scheduler,
         system_clock::SystemClock,
         timers::Timers,
@@ -25,8 +26,6 @@ use crate::{
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
     control::{Value, Welcome},
-    erase::boxed,
-    limits::{MOVE_OWED_WAIT, STOP_GRACE},
     warnings::StateWarnings,
 };
 use parking_lot::{Mutex, RwLock};
@@ -39,7 +38,7 @@ use std::{
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     task::Waker,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 use tokio::sync::{Notify, watch};
 
@@ -123,6 +122,7 @@ pub(crate) struct SystemInner {
     pub(crate) timers: Arc<Timers>,
     pub(crate) clock: SystemClock,
     pub(crate) replies: Replies,
+    pub(crate) slow_asks: SlowAsks,
     pub(crate) gate: Gate,
     pub(crate) counters: Counters,
     pub(crate) activity: ActivityLog,
@@ -153,13 +153,13 @@ pub(crate) struct SystemInner {
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
     /// The fingerprints of the reply types of the known actor types.
     replied: RwLock<HashMap<TypeId, u64>>,
-    backend: OnceLock<Arc<dyn Backend>>,
+    pub(super) backend: OnceLock<Arc<dyn Backend>>,
     blocks: OwnBlocks,
     serials: Mutex<Serials>,
-    runtime: Mutex<Option<tokio::runtime::Runtime>>,
-    emptied: Notify,
+    pub(super) runtime: Mutex<Option<tokio::runtime::Runtime>>,
+    pub(super) emptied: Notify,
     /// During shutdown, the number of actors that may remain when the next step begins.
-    staying: AtomicUsize,
+    pub(super) staying: AtomicUsize,
     has_rejoined: AtomicBool,
     /// Held for writing while a reconnection changes this process's addresses.
     pub(crate) readdressing: RwLock<()>,
@@ -244,6 +244,7 @@ impl SystemInner {
             clock: if config.is_clock_paused { SystemClock::paused() } else { SystemClock::running(timers.clone()) },
             timers,
             replies: Replies::default(),
+            slow_asks: SlowAsks::default(),
             gate: Gate::default(),
             counters: Counters::default(),
             activity: ActivityLog::default(),
@@ -485,119 +486,4 @@ impl SystemInner {
             blocking: load(&self.scheduler.blocking_seen),
         }
     }
-
-    /// Stops the ordinary actors, then the actors that stop last, and then the threads.
-    pub(crate) async fn stop(self: &Arc<Self>) {
-        self.say_stopping();
-        self.backend().close().await;
-        let waves = [(Wave::Most, STOP_GRACE / 4 * 3), (Wave::All, STOP_GRACE / 4), (Wave::Killed, STOP_GRACE / 10)];
-        for (wave, span) in waves {
-            within(span, self.end_wave(wave), &self.tokio).await;
-            if self.registry.len() == 0 {
-                break;
-            }
-        }
-        self.await_relayed_replies().await;
-        self.end_threads();
-        if let Some(sent) = self.backend().sent() {
-            // A program may end right after this.
-            within(STOP_GRACE / 10, sent, &self.tokio).await;
-        }
-        if let Some(flushed) = self.backend().flushed() {
-            within(STOP_GRACE / 2, flushed, &self.tokio).await;
-        }
-        self.end_rest();
-    }
-
-    /// Waits for replies that other processes relay to their callers through this process. The actor that forwarded such an ask may
-    /// already have moved, so only the process has to keep running.
-    async fn await_relayed_replies(&self) {
-        const POLL_INTERVAL: Duration = Duration::from_millis(10);
-        let mut slots = [self.backend().pending_asks(), self.replies.slots()].concat();
-        slots.retain(|slot| matches!(slot.route(), ReplyRoute::Relayed(_)) && slot.is_open());
-        for _ in 0..MOVE_OWED_WAIT.as_millis() / POLL_INTERVAL.as_millis() {
-            if slots.is_empty() {
-                return;
-            }
-            slots.retain(|slot| slot.is_open());
-            // Also wait after the last slot has closed, because a slot closes just before its reply is queued.
-            within(POLL_INTERVAL, std::future::pending(), &self.tokio).await;
-        }
-    }
-
-    async fn end_wave(&self, wave: Wave) {
-        loop {
-            let ended = self.emptied.notified();
-            tokio::pin!(ended);
-            ended.as_mut().enable();
-            let stays = |cell: &Arc<dyn AnyCell>| wave == Wave::Most && cell.head().kind.options.stops_last;
-            let (staying, going): (Vec<_>, Vec<_>) = self.registry.all().into_iter().partition(stays);
-            self.staying.store(staying.len(), Ordering::SeqCst);
-            if going.is_empty() {
-                return;
-            }
-            going.iter().for_each(|cell| cell::end(cell, wave == Wave::Killed));
-            ended.await;
-        }
-    }
-
-    /// Stops the threads and abandons any actors that are still alive.
-    pub(crate) fn shut_down(&self) {
-        self.end_threads();
-        self.end_rest();
-    }
-
-    fn end_threads(&self) {
-        self.scheduler.stop();
-        self.timers.stop();
-        if let Some(backend) = self.backend.get() {
-            backend.closed();
-        }
-    }
-
-    fn end_rest(&self) {
-        self.returns.close();
-        self.letters.close();
-        self.hosts.close();
-        self.topics.close();
-        if let Some(runtime) = self.runtime.lock().take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-/// The steps in which a system stops its actors.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Wave {
-    /// Stop all actors except those that stop last.
-    Most,
-    All,
-    /// Kill the actors that have not stopped.
-    Killed,
-}
-
-impl Drop for SystemInner {
-    fn drop(&mut self) {
-        // No handle remains through which the system could be stopped.
-        self.end_threads();
-        // Dropping a runtime blocks until its threads exit, which is not allowed on a thread of another runtime.
-        if let Some(runtime) = self.runtime.get_mut().take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-/// Waits for a future on any runtime, using the `tokio` handle for the timeout.
-async fn within(span: Duration, future: impl Future<Output = ()>, tokio: &tokio::runtime::Handle) -> bool {
-    let (done, over) = tokio::sync::oneshot::channel();
-    let alarm = tokio.spawn(boxed(async move {
-        tokio::time::sleep(span).await;
-        let _ = done.send(());
-    }));
-    let in_time = tokio::select! {
-        () = future => true,
-        _ = over => false,
-    };
-    alarm.abort();
-    in_time
 }

@@ -8,6 +8,7 @@ mod inner;
 mod letters;
 mod life_cycle;
 mod returns;
+mod shutdown;
 
 pub use creation::{Create, Creation};
 pub use deploy::{Deploy, Deployed, Rollout};

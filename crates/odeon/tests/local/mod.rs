@@ -2,6 +2,7 @@
 
 mod creations;
 mod data;
+mod deadlocks;
 mod deliveries;
 mod durable;
 mod families;

@@ -3,7 +3,7 @@
 use crate::{
     core::{
         AnyCell, MessageOrigin,
-        cell::{CellBody, CellPhase, CellState, Head, Mailbox},
+        cell::{CellPhase, CellState, Head},
         clock, scheduler,
     },
     system::SystemInner,
@@ -39,18 +39,9 @@ pub(super) struct Snapshot {
     pub(super) mailbox: u64,
 }
 
-/// Calls `read` with the locked mailbox, and with the body unless a runner has it.
-fn locked<T>(head: &Head, read: impl FnOnce(&Mailbox, Option<&CellBody>) -> T) -> T {
-    let inbox = head.inbox.lock();
-    let is_free = matches!(inbox.state, CellState::Idle | CellState::Queued | CellState::Suspended);
-    // SAFETY: C-1: no runner accesses the body in these states, and none can set `Running` while the lock is held. A stuck actor cannot
-    // be asked for this data, and a copy outside the body would cost every actor memory.
-    read(&inbox, is_free.then(|| unsafe { &*head.body.get() }))
-}
-
 pub(super) fn snapshot(head: &Head) -> Snapshot {
-    let (state, mailbox, body) = locked(head, |inbox, body| {
-        let mailbox = inbox.queue.len() + body.map_or(0, |body| body.batch.len());
+    let (state, mailbox, body) = head.with_mailbox_and_body(|inbox, body| {
+        let mailbox = inbox.queue.len() + body.as_ref().map_or(0, |body| body.batch.len());
         (inbox.state, mailbox as u64, body.map(|body| (body.phase, body.parked.is_some(), body.doing)))
     });
     let Some((phase, is_parked, doing)) = body else {
@@ -135,7 +126,7 @@ pub(crate) fn detail(cell: &Arc<dyn AnyCell>, busy_for: Duration) -> ActorDetail
 }
 
 fn senders(head: &Head) -> Vec<QueuedMessages> {
-    let queued: Vec<_> = locked(head, |inbox, body| {
+    let queued: Vec<_> = head.with_mailbox_and_body(|inbox, body| {
         let entries = body.into_iter().flat_map(|body| body.batch.iter()).chain(inbox.queue.iter());
         let messages =
             entries.take(MESSAGES_EXAMINED).filter_map(|entry| entry.envelope()).filter(|one| !one.is_fence());

@@ -4,6 +4,7 @@ use super::{AnyCell, CellState, Entries, Head, KILLED, entries::VacantEntry};
 use crate::{
     core::{
         clock,
+        deadlocks::{self, DeadlockQuery},
         envelope::{Envelope, MailboxEntry, MessageTable},
         scheduler,
         spin::SpinGuard,
@@ -152,12 +153,16 @@ pub(crate) fn push_or_wait(
     Ok(())
 }
 
-/// Refuses a message that the actor cannot handle, unless it is a watch request, which the runtime handles.
+/// Refuses a message that the actor cannot handle, unless the runtime handles it.
 #[cold]
 fn without_handler(cell: &Arc<dyn AnyCell>, entry: MailboxEntry, error: Error) -> Result<(), NotTaken> {
     match entry {
         MailboxEntry::Message(envelope) if envelope.is::<WatchRequest>() => {
             watch::accept(cell, envelope).map_err(|envelope| NotTaken::Closed(MailboxEntry::Message(envelope)))
+        }
+        MailboxEntry::Message(envelope) if envelope.is::<DeadlockQuery>() => {
+            deadlocks::answer(cell.head(), envelope);
+            Ok(())
         }
         entry => Err(NotTaken::Refused(Box::new((entry, error)))),
     }

@@ -291,6 +291,15 @@ impl Head {
         change(self.extra.lock().get_or_insert_default())
     }
 
+    /// Calls `access` with the locked mailbox, and with the body unless a runner has it.
+    pub(crate) fn with_mailbox_and_body<T>(&self, access: impl FnOnce(&mut Mailbox, Option<&mut CellBody>) -> T) -> T {
+        let mut inbox = self.inbox.lock();
+        let is_free = matches!(inbox.state, CellState::Idle | CellState::Queued | CellState::Suspended);
+        // SAFETY: C-1: no runner accesses the body in these states, and none can set `Running` while the lock is held. A stuck actor
+        // cannot be asked for this data, and a copy outside the body would cost every actor memory.
+        access(&mut inbox, is_free.then(|| unsafe { &mut *self.body.get() }))
+    }
+
     /// Returns the number of queued messages, and whether the actor is busy.
     pub(crate) fn load(&self) -> (usize, bool) {
         let inbox = self.inbox.lock();
