@@ -311,6 +311,8 @@ pub const LANE_BYTES_MAX: usize = 2 * (LANE_KEPT_BYTES + LANE_QUEUE_BYTES);
 
 /// A handler that has run for this long is logged and reported as stuck.
 pub const HANDLER_STUCK: Duration = Duration::from_secs(10);
+/// The time for a troupe member to start, unless the grace period of its deployment is longer.
+pub const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// A delivery, a due reminder, a failing task or a deletion that has not finished after this long is reported as stuck.
 pub const WORK_STUCK: Duration = Duration::from_secs(15);
 /// The list of problems has at most this many of each kind.
@@ -338,7 +340,7 @@ pub const RECEIPTS_BYTES_MAX: usize = 1 << 20;
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.
 pub const DELIVERY_LINGERS: Duration = Duration::from_secs(120);
-/// An actor with this many tasks, or with [`TASK_INPUTS_BYTES`] of their inputs, takes no messages that could add more.
+/// An actor with this many tasks, or with [`TASK_INPUTS_BYTES`] of their inputs, refuses the messages whose handlers are known to add tasks.
 pub const TASKS_PER_ACTOR: usize = 1024;
 /// See [`TASKS_PER_ACTOR`].
 pub const TASK_INPUTS_BYTES: usize = WORKFLOW_BYTES_MAX / 2;

@@ -4,6 +4,7 @@ use crate::{Directory, Requirement, capability::Map, directory::all_are};
 use odeon_protocol::{
     NodeId,
     deployment::{RolloutRecord, RolloutStage, WorkerVersion},
+    limits::MEMBER_START_TIMEOUT,
     rollout::RolloutTerms,
 };
 use std::{sync::Arc, time::Duration};
@@ -62,7 +63,7 @@ impl DeployDuty {
     /// Returns how long a troupe member may take to start. That is longer than for other actors, because its predecessor serves meanwhile.
     pub(super) fn member_start_timeout(&self) -> Duration {
         let of_rollout = self.rollout.as_ref().map(|rollout| rollout.start_timeout);
-        of_rollout.into_iter().chain(self.grace).fold(super::MEMBER_START_TIMEOUT, Duration::max)
+        of_rollout.into_iter().chain(self.grace).fold(MEMBER_START_TIMEOUT, Duration::max)
     }
 
     /// Returns the duty of a host with these capabilities.

@@ -57,6 +57,3 @@ pub use renames::RenameRule;
 pub use request::{Announcement, Request, Response, Target, respond};
 pub use scan::StateScan;
 pub use schema::WorkerSchema;
-
-/// The time for a troupe member to start, unless the grace period is longer.
-pub const MEMBER_START_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);

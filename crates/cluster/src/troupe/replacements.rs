@@ -12,7 +12,11 @@ const PATIENCE: (u32, Duration) = (4, Duration::from_secs(30));
 
 /// The members of one host that are being replaced.
 #[derive(Debug, Default)]
-pub struct Replacements(BTreeMap<Serial, Replacement>);
+pub struct Replacements {
+    members: BTreeMap<Serial, Replacement>,
+    /// The successors of ended members that are being placed. That takes a while for a type with its own process.
+    refills: usize,
+}
 
 #[derive(Debug)]
 struct Replacement {
@@ -61,7 +65,8 @@ impl Replacements {
             return ReplaceAction::Kill(member);
         }
         let Some(timeout) = start_timeout else { return ReplaceAction::Stop };
-        let replacement = self.0.entry(member).or_insert(Replacement { step: Step::Due(now), began: now, failures: 0 });
+        let replacement =
+            self.members.entry(member).or_insert(Replacement { step: Step::Due(now), began: now, failures: 0 });
         match replacement.step {
             Step::Due(at) if at <= now => {
                 replacement.step = Step::Pending;
@@ -78,27 +83,43 @@ impl Replacements {
 
     /// Records that a member needs a successor once it has ended. Returns `false` if it is being replaced in another way.
     pub fn stop_first(&mut self, member: Serial, now: Time) -> bool {
-        self.0.entry(member).or_insert(Replacement { step: Step::StopsFirst, began: now, failures: 0 });
+        self.members.entry(member).or_insert(Replacement { step: Step::StopsFirst, began: now, failures: 0 });
         self.stops_first(member)
     }
 
-    /// See [`Self::stop_first`].
+    /// Returns whether a member that has just ended needs a successor. If so, place one, and then call [`Self::finish_refill`].
+    pub fn begin_refill(&mut self, member: Serial) -> bool {
+        let is_needed = self.stops_first(member);
+        self.refills += usize::from(is_needed);
+        is_needed
+    }
+
+    /// Records that a placement after [`Self::begin_refill`] has succeeded or failed.
+    pub fn finish_refill(&mut self) {
+        self.refills -= 1;
+    }
+
+    /// Returns whether the successor of an ended member is being placed.
     #[must_use]
-    pub fn stops_first(&self, member: Serial) -> bool {
-        self.0.get(&member).is_some_and(|replacement| replacement.step == Step::StopsFirst)
+    pub fn is_refilling(&self) -> bool {
+        self.refills > 0
+    }
+
+    fn stops_first(&self, member: Serial) -> bool {
+        self.members.get(&member).is_some_and(|replacement| replacement.step == Step::StopsFirst)
     }
 
     /// Gives up a successor that is still starting, and returns whether the actor was one. It gets no successor of its own.
     fn abandon(&mut self, successor: Serial, now: Time) -> bool {
         let Some((_, replacement)) = self.waiting_for(successor) else { return false };
         replacement.fail(now);
-        self.0.insert(successor, Replacement { step: Step::Finished, began: now, failures: 0 });
+        self.members.insert(successor, Replacement { step: Step::Finished, began: now, failures: 0 });
         true
     }
 
     /// Takes the result of [`ReplaceAction::Place`]. Returns the successor if it has to be killed, because the member has ended.
     pub fn placed(&mut self, member: Serial, successor: Option<Serial>, now: Time) -> Option<Serial> {
-        match (self.0.get_mut(&member), successor) {
+        match (self.members.get_mut(&member), successor) {
             (None, _) => return successor,
             (Some(replacement), Some(successor)) => replacement.step = Step::Starting(successor, now),
             (Some(replacement), None) => replacement.fail(now),
@@ -115,17 +136,17 @@ impl Replacements {
 
     /// Lets a member stop.
     pub fn finish(&mut self, member: Serial) {
-        self.0.entry(member).and_modify(|replacement| replacement.step = Step::Finished);
+        self.members.entry(member).and_modify(|replacement| replacement.step = Step::Finished);
     }
 
     /// Records that a member or a successor has ended. Returns a successor that has to be killed, because the keeper now fills that place.
     pub fn ended(&mut self, actor: Serial, now: Time) -> Option<Serial> {
         self.abandon(actor, now);
-        if let Step::Starting(successor, _) = self.0.remove(&actor)?.step { Some(successor) } else { None }
+        if let Step::Starting(successor, _) = self.members.remove(&actor)?.step { Some(successor) } else { None }
     }
 
     fn waiting_for(&mut self, successor: Serial) -> Option<(&Serial, &mut Replacement)> {
-        self.0.iter_mut().find(|(_, of)| matches!(of.step, Step::Starting(starting, _) if starting == successor))
+        self.members.iter_mut().find(|(_, of)| matches!(of.step, Step::Starting(starting, _) if starting == successor))
     }
 }
 
@@ -151,7 +172,18 @@ mod tests {
         assert_eq!((all.started(NEW), all.next_action(OLD, TIMEOUT, second(25))), (Some(OLD), Wait));
         all.finish(OLD);
         assert_eq!((all.next_action(OLD, TIMEOUT, second(25)), all.ended(OLD, second(26))), (Stop, None));
-        assert!(all.0.is_empty());
+        assert!(all.members.is_empty());
+    }
+
+    #[test]
+    fn only_a_member_that_stopped_first_is_refilled() {
+        let mut all = starting();
+        assert!(!all.stop_first(OLD, second(1)) && !all.begin_refill(OLD) && !all.is_refilling());
+        let mut all = Replacements::default();
+        assert!(all.stop_first(OLD, second(1)) && all.begin_refill(OLD));
+        assert_eq!((all.ended(OLD, second(1)), all.is_refilling()), (None, true));
+        all.finish_refill();
+        assert!(!all.is_refilling());
     }
 
     #[test]
@@ -172,6 +204,6 @@ mod tests {
             assert_eq!(all.next_action(OLD, TIMEOUT, now), Place);
             assert_eq!((all.placed(OLD, Some(NEW), now), all.ended(NEW, now)), (None, None));
         }
-        assert_eq!((all.next_action(OLD, TIMEOUT, second(31)), all.0.len()), (Stop, 1));
+        assert_eq!((all.next_action(OLD, TIMEOUT, second(31)), all.members.len()), (Stop, 1));
     }
 }

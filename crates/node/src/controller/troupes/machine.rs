@@ -28,8 +28,6 @@ pub(in crate::controller) struct Troupes {
     pub(super) lookups: Lookups,
     /// The members on this host that a deployment replaces, whichever agent keeps their troupes.
     pub(super) replacements: Replacements,
-    /// The successors of ended members that are being placed. That takes a while for a type with its own process.
-    pub(super) placing: usize,
     /// The origin of the clock of `kept` and `lookups`.
     started: Instant,
     /// The actions of the event that is being handled.
@@ -53,7 +51,6 @@ impl Troupes {
             kept: Keeper::default(),
             lookups: Lookups::default(),
             replacements: Replacements::default(),
-            placing: 0,
             started: Instant::now(),
             actions: Vec::new(),
         }

@@ -28,7 +28,7 @@ impl Controller {
         };
         let mut members = Vec::from_iter(members.map(|(serial, record)| (*serial, is_replaceable(record))));
         members.sort_unstable();
-        let mut is_replacing = self.troupes.placing > 0;
+        let mut is_replacing = self.troupes.replacements.is_refilling();
         for (member, is_replaceable) in members {
             let action = self.troupes.replacements.next_action(
                 member,
@@ -89,10 +89,9 @@ impl Controller {
 
     /// Continues or forgets the replacement in which an actor that has ended took part.
     pub(in crate::controller) fn member_ended(&mut self, serial: Serial, record: &ActorRecord) {
-        if self.troupes.replacements.stops_first(serial) {
-            self.troupes.placing += 1;
+        if self.troupes.replacements.begin_refill(serial) {
             self.place_here_then(record.spec(), move |controller, placed| {
-                controller.troupes.placing -= 1;
+                controller.troupes.replacements.finish_refill();
                 placed
                     .into_iter()
                     .for_each(|placed| controller.announce_successor(serial, placed.place.serial, Signal::Kill));

@@ -2,11 +2,10 @@
 
 use super::inspect::{self, Snapshot};
 use crate::{core::AnyCell, live::waits_by_design, system::SystemInner};
-use odeon_cluster::rollout::MEMBER_START_TIMEOUT;
 use odeon_protocol::{
     Serial,
     api::{ActorStatus, RunningHandler, StuckHandler},
-    limits::HANDLER_STUCK,
+    limits::{HANDLER_STUCK, MEMBER_START_TIMEOUT},
 };
 use std::{
     collections::BTreeMap,
