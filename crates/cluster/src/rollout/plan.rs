@@ -226,13 +226,7 @@ impl TypeComparison<'_> {
         for message in
             after.messages.iter().filter(|sent| !before.messages.iter().any(|handler| accepts(&handler, sent)))
         {
-            let (severity, text) = match message.is_task() {
-                true => (
-                    Severity::RollbackCondition,
-                    "it is added. A rollback is possible while no such task is unfinished",
-                ),
-                false => (Severity::Note, "it is added. Hosts that have not switched yet return it"),
-            };
+            let (severity, text) = describe_added(message, after);
             self.plan.add(severity, message.subject(name), text);
         }
     }
@@ -382,6 +376,21 @@ impl TypeComparison<'_> {
                 format!("a rollback is possible until an actor stores {value}"),
             );
         }
+    }
+}
+
+/// Only a task is certain to be saved. Most messages never are, so they do not make every plan's rollback conditional.
+fn describe_added(message: &MessageSchema, receiver: &TypeSchema) -> (Severity, &'static str) {
+    match (message.is_task(), receiver.state.is_some()) {
+        (true, _) => {
+            (Severity::RollbackCondition, "it is added. A rollback is possible while no such task is unfinished")
+        }
+        (false, true) => (
+            Severity::Note,
+            "it is added. Hosts that have not switched yet return it. A rollback is refused while one is saved as a reminder, a delivery \
+             or a task's result",
+        ),
+        (false, false) => (Severity::Note, "it is added. Hosts that have not switched yet return it"),
     }
 }
 

@@ -7,7 +7,10 @@ use odeon_protocol::{
     limits::STATE_BYTES_MAX,
     rollout::{RolloutTerms, Severity},
     shape::{Plain, SavedField, Shape, ShapeField, StateSchema, append_field, begin_state},
-    workflow::{Delivery, DeliveryId, Receipt, StoredMessage, StoredValue, WorkflowRecord},
+    workflow::{
+        Delivery, DeliveryId, Receipt, SentMessage, StoredMessage, StoredTask, StoredValue, TaskId, TaskOutcome,
+        WorkflowRecord,
+    },
 };
 
 /// Parses `name:type name>alias:type`. A type is a number, `?type`, `{name:type,…}` or `A|B`.
@@ -258,11 +261,22 @@ fn changed_messages_are_listed() {
 }
 
 #[test]
-fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
+fn a_message_that_is_added_to_a_durable_type_names_its_effect_on_a_rollback() {
+    let state = StateDescription { own: of("a"), upgrades: Vec::new(), purged: Vec::new() };
+    let added = MessageDescription { name: "m1".into(), type_ids: vec![1], shape: of(""), reply: of("") };
+    let plan = Plan::compare(&with_state("a"), &worker(Some(state), vec![added]));
+    assert_worst(&plan, Severity::Note, &["rollback is refused while", "a task's result"]);
+}
+
+#[test]
+fn removing_a_message_is_refused_while_a_state_holds_it() {
     let message =
         StoredMessage { name: "m1".into(), type_id: 1, value: StoredValue { fingerprint: 1, bytes: vec![].into() } };
     let (mut reminding, mut delivering) = (WorkflowRecord::default(), WorkflowRecord::default());
     crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
+    let mut task = StoredTask::new(TaskId(1), StoredMessage { type_id: 9, ..message.clone() }, 0);
+    task.outcome = Some(TaskOutcome::Returned(SentMessage { message: message.clone(), shape: vec![].into() }));
+    let with_result = WorkflowRecord { tasks: [("k".into(), task)].into(), ..WorkflowRecord::default() };
     let delivery = Delivery::new(Address::named("t/b", true), true, message, 0);
     delivering.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
     let plan = |record: &WorkflowRecord, type_name, new_id| {
@@ -277,6 +291,7 @@ fn removing_a_message_is_refused_while_a_reminder_or_a_delivery_holds_it() {
     };
     assert_worst(&plan(&reminding, "t", 2), Severity::DataLoss, &["reminders", "was = \"m1\"", "some/key"]);
     assert_worst(&plan(&delivering, "other", 2), Severity::DataLoss, &["deliveries", "some/key"]);
+    assert_worst(&plan(&with_result, "t", 2), Severity::DataLoss, &["tasks", "some/key"]);
     for harmless in [plan(&reminding, "other", 2), plan(&delivering, "t", 1), plan(&WorkflowRecord::default(), "t", 2)]
     {
         assert_eq!(harmless.items().next(), None);
