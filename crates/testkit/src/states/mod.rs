@@ -8,6 +8,7 @@
 //! - **ST-2.** Once an instance has loaded its state, no save of an earlier instance is committed.
 //! - **ST-3.** After the faults end, the replicas become quiescent and every state is present.
 
+pub(crate) mod store;
 mod world;
 
 /// The statistics of a successful run.
