@@ -28,6 +28,7 @@ pub const TARGETS: &[Target] = &[
     ("delta", again::<Delta>),
     ("address", address),
     ("value", value),
+    ("table", crate::table::fuzz),
 ];
 
 /// Checks that a decoded value survives another round of encoding and decoding.

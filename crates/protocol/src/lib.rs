@@ -21,6 +21,7 @@
 //! | [`host`] | host descriptions for processes that watch hosts |
 //! | [`peer`] | messages between agents |
 //! | [`state`] | the persisted states of named actors |
+//! | [`table`] | the stored form of tables: keys, pages and roots |
 //! | [`warnings`] | the fields of states that will not survive a restart |
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
@@ -78,6 +79,7 @@ pub mod shape;
 pub mod simulated;
 pub mod state;
 pub mod stream;
+pub mod table;
 pub mod time;
 pub mod topic;
 pub mod trace;

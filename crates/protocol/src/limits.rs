@@ -56,6 +56,21 @@ pub const STATE_PAGE_BYTES: usize = 1 << 20;
 /// The total size of the saves that one process may have in flight. Further saves wait.
 pub const STATES_SAVING_BYTES: usize = 32 << 20;
 
+/// The maximum size of a table's encoded key.
+pub const TABLE_KEY_BYTES_MAX: usize = 4 << 10;
+/// The maximum size of a row's serialized value.
+pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
+/// A leaf is split when its rows exceed this size.
+pub const TABLE_LEAF_BYTES: usize = 8 << 10;
+/// The same for a branch. It is smaller, because a change to a very large table rewrites one branch for each leaf.
+pub const TABLE_BRANCH_BYTES: usize = 4 << 10;
+/// A table is flushed when its buffered changes exceed this size.
+pub const TABLE_FLUSH_BYTES: usize = 4 << 10;
+/// An actor takes no more changes while the buffers of all its tables have this size.
+pub const TABLE_BUFFERS_BYTES: usize = 256 << 10;
+/// The maximum number of pages that one flush, or one step of a count, reads on each level of the tree.
+pub const TABLE_PAGES_AT_ONCE: usize = 256;
+
 /// The maximum size of a frame's body.
 pub const BODY_BYTES_MAX: usize = 64 << 20;
 /// The maximum total size of a frame's extensions.
