@@ -17,6 +17,7 @@
 //! | [`host`], [`placement`] | the view of other hosts, and the choice of a host for an actor |
 //! | [`troupe`] | routing messages to the members of a troupe (pool), and resizing it |
 //! | [`states`] | replicating the states of durable actors |
+//! | [`table`] | reading, flushing and sweeping the pages of tables |
 //! | [`tiers`] | deactivating and archiving durable actors |
 //! | [`workflow`] | reminders, exactly-once delivery, idempotency keys and expiry |
 //! | [`voters`] | choosing the voters and standbys of the directory |
@@ -29,7 +30,7 @@
 //! | [`rate`] | rate limiting |
 //!
 //! Without the feature `agent`, only the modules that a worker also needs are compiled: capabilities, requirements, hosts, placement,
-//! troupes, workflows, load shedding, rate limits and the review of schemas.
+//! troupes, workflows, tables, load shedding, rate limits and the review of schemas.
 
 #[cfg(feature = "agent")]
 pub mod anti_entropy;
@@ -67,6 +68,7 @@ pub mod siblings;
 pub mod slow_disks;
 #[cfg(feature = "agent")]
 pub mod states;
+pub mod table;
 #[cfg(all(test, feature = "agent"))]
 mod testing;
 #[cfg(feature = "agent")]

@@ -75,6 +75,22 @@ pub enum Fault {
     EveryReceiptLingers,
     /// Only Raft confirms a leader and times elections, although it stops during each write.
     LeadershipWaitsForDisk,
+    /// An instance starts with a state that has not been saved again under its epoch.
+    LoadWithoutWriteBack,
+    /// A table's new tree is installed before its pages are committed.
+    RootBeforePages,
+    /// A flush starts before the result of the previous one is committed.
+    FlushBeforeRoot,
+    /// The retry of a flush uses the save id of the failed attempt.
+    FlushReusesId,
+    /// A flush also drops the buffered rows that have changed since it began.
+    FlushDropsByKey,
+    /// A table's first pages are written before its id is committed.
+    PagesBeforeTableId,
+    /// A sweep trusts a state that may not be committed.
+    SweepWithoutWriteBack,
+    /// A sweep deletes the pages of an import that is still running.
+    SweepDuringImport,
 }
 
 /// The faults in the path of a message.
@@ -114,6 +130,18 @@ pub const OF_PROGRESS: [Fault; 3] =
 /// The faults in the state store.
 pub const OF_STATES: [Fault; 3] = [Fault::LoadShutsOutNobody, Fault::SavedByOne, Fault::CopyCountsUnfilled];
 
+/// The faults that damage tables.
+pub const OF_TABLES: [Fault; 8] = [
+    Fault::LoadWithoutWriteBack,
+    Fault::RootBeforePages,
+    Fault::FlushBeforeRoot,
+    Fault::FlushReusesId,
+    Fault::FlushDropsByKey,
+    Fault::PagesBeforeTableId,
+    Fault::SweepWithoutWriteBack,
+    Fault::SweepDuringImport,
+];
+
 /// The faults that only an operator's actions reveal.
 pub const OF_OPERATIONS: [Fault; 4] =
     [Fault::LeaveWithoutHandover, Fault::JoiningReplicaErases, Fault::NoCatchUp, Fault::OldDiskIsTrusted];
@@ -128,7 +156,7 @@ mod chosen {
         static DIVISOR: Cell<usize> = const { Cell::new(1) };
     }
 
-    /// Divides the limits of outboxes and receipts for everything that runs on this thread.
+    /// Divides the limits of outboxes, receipts and tables for everything that runs on this thread.
     pub fn divide_limits(divisor: usize) {
         DIVISOR.set(divisor);
     }

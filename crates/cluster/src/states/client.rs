@@ -15,6 +15,7 @@ use odeon_protocol::{
     NodeId, Reason, Time,
     control::Refusal,
     limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_WAITING_BYTES},
+    planted::{self, Fault},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -381,7 +382,9 @@ impl<R> ClientTurn<'_, R> {
         let Some(asked) = self.client.requests.get_mut(&id) else { return };
         if asked.reply.is_some() && is_agreed(self.copies, &asked.answered) {
             self.client.progressed = Some(self.now);
-            if let StateRequest::Load { name, epoch } = &asked.request {
+            if planted::is(Fault::LoadWithoutWriteBack) && matches!(asked.request, StateRequest::Load { .. }) {
+                asked.outcome = StateOutcome::Loaded(asked.latest.take().and_then(|save| save.state));
+            } else if let StateRequest::Load { name, epoch } = &asked.request {
                 // Save the state again under this instance's epoch, so that no later instance can load a different one.
                 let id_now = SaveId { epoch: *epoch, number: 0 };
                 let nothing = || StateSave { name: name.clone(), id: id_now, type_name: "".into(), at: 0, state: None };

@@ -1,0 +1,70 @@
+//! Reads a range in order, one leaf at a time.
+
+use super::{
+    Key, KeyRange, Page, PageSource, Row, TableError, TableRoot, merge,
+    paths::{Subtree, read_pages},
+};
+use std::{mem, ops::RangeBounds, slice};
+
+/// The order in which a [`Cursor`] returns rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The least key comes first.
+    Ascending,
+    /// The greatest key comes first.
+    Descending,
+}
+
+/// A position in a range. It borrows the root, so no flush can be installed while it exists (TB-5).
+#[derive(Debug)]
+pub struct Cursor<'a> {
+    root: &'a TableRoot,
+    range: KeyRange,
+    order: Order,
+    /// The subtrees that overlap the rest of the range. The last one is read next.
+    pending: Vec<Subtree>,
+    /// It is set until the rows of a table without pages have been returned.
+    has_only_buffer: bool,
+}
+
+impl<'a> Cursor<'a> {
+    /// Creates a cursor at one end of a range.
+    #[must_use]
+    pub fn new(root: &'a TableRoot, range: KeyRange, order: Order) -> Self {
+        let pending = Vec::from_iter(root.tree.as_ref().and_then(Subtree::top).filter(|_| !range.is_empty()));
+        Self { root, range, order, has_only_buffer: pending.is_empty(), pending }
+    }
+
+    /// Returns the next rows, which may be none. Returns `None` at the end of the range.
+    ///
+    /// # Errors
+    /// Fails if a page cannot be read. The next call tries the same page again, unless [`Self::skip_page`] is called.
+    pub async fn next_rows(&mut self, source: &impl PageSource) -> Result<Option<Vec<(Key, Row)>>, TableError> {
+        while let Some((table, subtree)) = self.root.id().zip(self.pending.last().cloned()) {
+            let pages = read_pages(source, table, slice::from_ref(&subtree)).await?;
+            self.pending.pop();
+            let Page::Branch(children) = &*pages[0] else { return Ok(Some(self.rows(&subtree.keys, pages[0].rows()))) };
+            let (start, all) = (self.pending.len(), (0..children.len()).map(|index| subtree.child(children, index)));
+            self.pending.extend(all.filter(|child| !child.keys.intersection(&self.range).is_empty()));
+            if self.order == Order::Ascending {
+                self.pending[start..].reverse();
+            }
+        }
+        Ok(mem::take(&mut self.has_only_buffer).then(|| self.rows(&self.range, &[])))
+    }
+
+    /// Moves past the page that could not be read, for the recovery of a damaged table. Returns the buffered rows that belong to it.
+    pub fn skip_page(&mut self) -> Vec<(Key, Row)> {
+        self.pending.pop().map(|subtree| self.rows(&subtree.keys, &[])).unwrap_or_default()
+    }
+
+    fn rows(&self, keys: &KeyRange, stored: &[(Key, Row)]) -> Vec<(Key, Row)> {
+        let keys = keys.intersection(&self.range);
+        let mut rows =
+            merge(stored.iter().filter(|(key, _)| keys.contains(key)), self.root.buffer().range(keys.clone()));
+        if self.order == Order::Descending {
+            rows.reverse();
+        }
+        rows
+    }
+}
