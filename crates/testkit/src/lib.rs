@@ -5,6 +5,7 @@
 //! | [`convention`] | complete agents and their workers, under faults and an operator's actions |
 //! | [`links`] | the path of a message: the workers' links, the routers and the lanes between hosts |
 //! | [`states`] | durable actors and the state replicas, without agents |
+//! | [`tables`] | tables on those replicas, with former holders and an operator |
 //! | [`forming`] | the decisions of seeds that form a cluster, without agents |
 //! | [`crowd`] | gossip between up to a thousand agents |
 //! | [`balance`] | that the message counters of all processes add up |
@@ -23,5 +24,6 @@ mod random;
 pub mod seeds;
 mod sleepers;
 pub mod states;
+pub mod tables;
 
 pub use random::Random;

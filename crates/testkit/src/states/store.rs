@@ -26,6 +26,9 @@ const TICK: Duration = Duration::from_millis(20);
 const FAULTS_FOR: Duration = Duration::from_secs(40);
 const REST_AFTER: Duration = Duration::from_secs(70);
 
+/// The latest saves of some replicas, without tombstones.
+pub(crate) type Backup = BTreeMap<Arc<str>, StateSave>;
+
 /// The disk of a replica.
 #[derive(Clone, Debug, Default)]
 struct Disk {
@@ -108,6 +111,8 @@ pub(crate) struct SimulatedStore {
     /// The messages in flight, by arrival time.
     messages: BTreeMap<(Time, u64), (usize, usize, Message)>,
     sent: u64,
+    /// Until when the messages from one host to another are lost.
+    partitions: BTreeMap<(usize, usize), Time>,
     pub(crate) events: Vec<StoreEvent>,
     pub(crate) report: StatesReport,
     story: Vec<String>,
@@ -154,6 +159,7 @@ impl SimulatedStore {
             hosts: (0..HOSTS).map(|_| Host { is_up: true, ..Host::default() }).collect(),
             messages: BTreeMap::new(),
             sent: 0,
+            partitions: BTreeMap::new(),
             events: Vec::new(),
             report: StatesReport::default(),
             story: Vec::new(),
@@ -233,7 +239,8 @@ impl SimulatedStore {
     /// Sends a message, which may be lost or delayed.
     fn send(&mut self, (from, to): (usize, usize), message: Message) {
         let has_faults = self.has_faults();
-        if has_faults && self.random.chance(3) {
+        let is_partitioned = self.partitions.get(&(from, to)).is_some_and(|until| self.now < *until);
+        if has_faults && (is_partitioned || self.random.chance(3)) {
             return;
         }
         let millis = if has_faults && self.random.chance(5) { self.random.below(2000) } else { self.random.below(15) };
@@ -406,6 +413,59 @@ impl SimulatedStore {
                     self.propose(view.filled(me));
                 }
             }
+        }
+    }
+}
+
+/// Direct access to the disks and the network.
+impl SimulatedStore {
+    /// Lets a host reach only one replica for a while, so that its saves stay uncommitted.
+    pub(crate) fn isolate(&mut self, host: usize, duration: Duration) {
+        let reached = self.random.one(&self.directory.state_copies().now).map(host_of);
+        let others = (0..HOSTS as usize).filter(|other| Some(*other) != reached);
+        self.partitions.extend(others.map(|other| ((host, other), self.now + duration)));
+        self.story(|| format!("h{host} reaches only {reached:?} for {duration:?}"));
+    }
+
+    /// Returns the save that a host's disk has of a name, however old it is.
+    pub(crate) fn local(&self, host: usize, name: &str) -> Option<&StateSave> {
+        self.hosts[host].disk.records.get(name)?.save.as_ref()
+    }
+
+    /// Takes a consistent cut from a random quorum, if there is one.
+    pub(crate) fn cut(&mut self) -> Option<Backup> {
+        let StateCopies { number, now, .. } = self.directory.state_copies();
+        let is_source =
+            |host: &usize| self.is_up(*host) && self.hosts[*host].admits(node(*host), *number) == Some(true);
+        let mut sources = Vec::from_iter(now.iter().copied().map(host_of).filter(is_source));
+        sources.sort_by_cached_key(|_| self.random.number());
+        Some(self.merge(sources.get(..sources_needed(now.len()).max(1))?))
+    }
+
+    /// Returns the records that every replica would have after catching up, which includes the uncommitted saves of a minority.
+    pub(crate) fn converged(&self) -> Backup {
+        self.merge(&Vec::from_iter(self.replica_set().now.iter().copied().map(host_of)))
+    }
+
+    /// Merges the disks of these hosts.
+    pub(crate) fn merge(&self, hosts: &[usize]) -> Backup {
+        let records = hosts.iter().flat_map(|host| self.hosts[*host].disk.records.values());
+        let saves = records.filter_map(|record| record.save.as_ref()).filter(|save| save.state.is_some());
+        let is_latest = |save: &&StateSave| {
+            hosts.iter().filter_map(|host| self.local(*host, &save.name)).all(|other| other.id <= save.id)
+        };
+        saves.filter(is_latest).map(|save| (save.name.clone(), save.clone())).collect()
+    }
+
+    /// Restarts all hosts with only the records of a backup.
+    pub(crate) fn restore(&mut self, backup: &Backup) {
+        let record =
+            |save: &StateSave| (save.name.clone(), StateRecord { save: Some(save.clone()), ..StateRecord::default() });
+        self.messages.clear();
+        for host in 0..HOSTS as usize {
+            self.end(host);
+            (self.hosts[host].disk.records, self.hosts[host].old_disk) = (backup.values().map(record).collect(), None);
+            self.start(host);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Runs one seed of each simulation, which is quick enough without optimization. The target `simulations` runs more.
 
-use odeon_testkit::{convention, crowd::Crowd, links, seeds, states};
+use odeon_testkit::{convention, crowd::Crowd, links, seeds, states, tables};
 use std::fmt::Display;
 
 /// Runs seed 0. Unlike a direct call, `run_all` also notices a panic in a spawned task.
@@ -36,6 +36,11 @@ fn a_rollout_with_siblings_under_faults() {
 #[test]
 fn state_replicas_under_faults() {
     assert!(first_seed(states::run).saves > 0);
+}
+
+#[test]
+fn tables_under_faults() {
+    assert!(first_seed(tables::run)["flush"] > 0);
 }
 
 #[test]

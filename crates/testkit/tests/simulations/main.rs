@@ -8,3 +8,4 @@ mod convention;
 mod crowd;
 mod links;
 mod states;
+mod tables;
