@@ -9,9 +9,9 @@ cat >schemathesis.toml <<'END'
 # An unknown host gets 503, and a timeout of zero gets 504.
 checks.not_a_server_error.expected-statuses = ["2xx", "4xx", 503, 504]
 
-# OpenAPI can express neither which parameters exclude each other, nor which values of `after` are valid.
+# OpenAPI cannot express which parameters exclude each other.
 [[operations]]
-include-name-regex = "^(DELETE |POST /v1/tell/|GET /v1/(actors|deliveries|reminders)$)"
+include-name-regex = "^(DELETE |POST /v1/tell/|GET /v1/actors$)"
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 404, 503, 504]
 
 # The generator reuses idempotency keys for other messages. The tell of the same message shows that valid bodies are accepted.

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 /// The only parameter that is a header.
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 pub(super) const DURATION: &str = r"^([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)(ms|s|m|h|d)$";
+/// The lists whose `after` is a due time and a name. In the others it is a name, so any string is valid.
+const ORDERED_BY_DUE_TIME: [&str; 3] = ["/v1/reminders", "/v1/tasks", "/v1/deliveries"];
 
 /// Describes the placeholders of a path and the other parameters of its route.
 pub(super) fn describe(path: &str, others: &[&str]) -> Value {
@@ -17,8 +19,11 @@ pub(super) fn describe(path: &str, others: &[&str]) -> Value {
         let name = marked.trim_end_matches('!');
         let (place, (schema, description)) = (if name == IDEMPOTENCY_KEY { "header" } else { "query" }, meaning(name));
         let mut parameter = json!({ "name": name, "in": place, "required": name != *marked, "schema": schema, "description": description });
+        if name == "after" && ORDERED_BY_DUE_TIME.contains(&path) {
+            parameter["schema"]["pattern"] = "^[0-9]{1,19} ".into();
+        }
         // A form sends its empty fields too.
-        if matches!(name, "level" | "limit" | "since" | "sort" | "stuck") {
+        if matches!(name, "after" | "level" | "limit" | "since" | "sort" | "stuck") {
             parameter["allowEmptyValue"] = true.into();
         }
         parameter
