@@ -33,5 +33,6 @@ mod recovery;
 mod seeds;
 mod states;
 mod store;
+mod tables;
 mod upgrade;
 mod workflows;

@@ -52,6 +52,7 @@ from ._loop import block
 from ._message import Message
 from ._reference import Ref
 from ._system import System
+from ._table import Table
 from ._task_functions import task
 from ._tasks import detach
 from ._worker import run
@@ -94,6 +95,7 @@ __all__ = [
     "Returned",
     "StartFailed",
     "System",
+    "Table",
     "Task",
     "TaskFailed",
     "Terminated",

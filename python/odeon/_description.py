@@ -148,3 +148,5 @@ SIMPLE: dict[type, Description] = {
     UUID: replace(converted(_BYTES, UUID, lambda uuid: uuid.bytes, lambda raw: UUID(bytes=raw)), kind="uuid"),
 }
 """The classes without parameters. `Ref` and `ExitCause` add themselves."""
+GENERIC: dict[type, Callable[[list[Description], str], Description]] = {}
+"""The classes that describe themselves, given their parameters and the name of their field. `Table` adds itself."""

@@ -13,7 +13,7 @@ from types import NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Any, Literal, TypeAlias, get_args, get_origin
 
 from . import _attributes, _native
-from ._description import JSON, SIMPLE, Description, Label, Loaded, converted
+from ._description import GENERIC, JSON, SIMPLE, Description, Label, Loaded, converted
 from ._methods import Method, assigned_attributes
 
 
@@ -110,6 +110,8 @@ def describe(hint: Any, where: str, outer: tuple[type, ...] = (), is_key: bool =
         return describe(hint.__value__, where, (*outer, hint), is_key)
     if isinstance(origin, type) and origin in SIMPLE:
         return SIMPLE[origin]
+    if isinstance(origin, type) and origin in GENERIC:
+        return GENERIC[origin]([*map(inner, arguments)], where)
     if origin in (typing.Union, UnionType):
         return _union(hint, where, inner)
     if origin is Literal and all(type(choice) is str for choice in arguments):

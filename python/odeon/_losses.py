@@ -9,6 +9,7 @@ from typing import Any
 from . import _native
 from ._actor import Actor
 from ._description import Loss
+from ._table import Table
 
 _log = logging.getLogger("odeon")
 
@@ -30,6 +31,8 @@ def is_equal(one: Any, other: Any) -> bool:
     """Compares like `==`, except that NaN equals itself and that dataclasses are compared by all their fields."""
     if type(one) is not type(other):
         return bool(one == other)
+    if isinstance(one, Table):
+        return bool(one._raw.root() == other._raw.root())
     if dataclasses.is_dataclass(one):
         return all(is_equal(getattr(one, field.name), getattr(other, field.name)) for field in dataclasses.fields(one))
     if isinstance(one, list | tuple | deque):

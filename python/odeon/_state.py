@@ -7,12 +7,13 @@ import weakref
 from collections import defaultdict
 from collections.abc import Callable
 from types import SimpleNamespace
+from typing import Any
 
 from . import _attributes, _hints, _losses, _native
 from ._actor import Actor
 from ._description import Loss, fields_of
 from ._methods import assigned_attributes, methods
-from ._upgrade import Upgrade
+from ._upgrade import Upgrade, field_of
 
 
 def declared_attributes(cls: type[Actor]) -> list[str]:
@@ -64,6 +65,8 @@ class State:
         self.earlier = [upgrade.codec for upgrade in self._upgrades]
         self._read_only = [name for name in self.saved if getattr(getattr(cls, name, None), "fset", True) is None]
         self._failed_upgrades = weakref.WeakSet[object]()
+        fields = [(label.name, of) for label, of in fields_of(self.description)] or [("", self.description)]
+        self._tables: dict[str, Any] = {name: of.objects[-1] for name, of in fields if of.kind == "table"}
 
     def check(self, actor: Actor) -> None:
         """Refuses a new actor that could not be saved, or that would behave differently after it was loaded."""
@@ -79,6 +82,11 @@ class State:
 
     def get(self, actor: Actor) -> object:
         return actor if self.attribute is None else getattr(actor, self.attribute)
+
+    def tables(self, actor: Actor) -> list[_native.Table]:
+        """Returns the tables in the state, and gives a new one the types of its field."""
+        state = self.get(actor)
+        return [adopt(field_of(state, name) if name else state) for name, adopt in self._tables.items()]
 
     def load(self, actor: Actor, state: object, upgrade: int | None) -> None:
         # The runtime tries other types after a failure. That would give defaults to the fields that the upgrade sets.

@@ -10,6 +10,7 @@ from collections import deque
 from typing import Any
 
 from ._definition import Definition
+from ._table import Table
 
 _IMMUTABLE = {type(None), bool, int, float, str, bytes}
 
@@ -38,6 +39,7 @@ class Remembered:
     def __init__(self, actor: object, path: list[str]) -> None:
         self._attributes: list[tuple[object, str, object]] = []
         self._collections: list[tuple[Any, Any]] = []
+        self._tables: list[tuple[Table[Any, Any], bytes]] = []
         value = actor
         for name in path:
             value = self._remember_attribute(value, name)
@@ -50,6 +52,9 @@ class Remembered:
 
     def _remember(self, value: Any) -> None:
         """The value has just been serialized, so it does not contain itself."""
+        if isinstance(value, Table):
+            self._tables.append((value, value._raw.root()))
+            return
         if isinstance(value, dict):
             self._collections.append((value, dict(value)))
             parts: Any = value.values()
@@ -69,6 +74,8 @@ class Remembered:
     def restore(self) -> None:
         for owner, name, value in self._attributes:
             object.__setattr__(owner, name, value)
+        for table, root in self._tables:
+            table._raw.load(root)
         for collection, contents in self._collections:
             if _holds(collection, contents):
                 continue  # A task may be iterating over it.

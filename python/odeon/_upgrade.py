@@ -11,13 +11,19 @@ from ._actor import Actor, options_of
 from ._description import Description, Label, fields_of
 from ._losses import report
 from ._methods import Method, parameters
+from ._table import Table
 
 if TYPE_CHECKING:
     from ._state import State
 
 
-def _get(record: Any, name: str) -> object:
+def field_of(record: Any, name: str) -> object:
     return record[name] if isinstance(record, dict) else getattr(record, name)
+
+
+def _is_empty(record: Any, name: str) -> bool:
+    value = field_of(record, name)
+    return not (isinstance(value, Table) or value)
 
 
 def _watchable(record: object) -> object:
@@ -61,13 +67,13 @@ class _CommonField:
 
     def encode(self, state: object) -> bytes | None:
         try:
-            return self.codec.encode(_get(state, self.name))
+            return self.codec.encode(field_of(state, self.name))
         except (TypeError, ValueError, AttributeError, KeyError):
             return None  # `started` may still correct it, and otherwise the save reports it.
 
     def stored_values(self, records: list[object]) -> dict[str, list[bytes]]:
         """Returns the values of this field in earlier records, and those of the fields within it, by path."""
-        values = [_get(record, self.old_name) for record in records]
+        values = [field_of(record, self.old_name) for record in records]
         found = {self.path: [*map(self.old_codec.encode, values)]}
         for part in self.parts:
             found.update(part.stored_values(_unwrap(self.old_type, values)[1]))
@@ -75,7 +81,7 @@ class _CommonField:
 
     def reset_parts(self, records: list[object], stored: dict[str, list[bytes]]) -> Iterator["_CommonField"]:
         """Yields the fields within this one that have only defaults in place of their stored values."""
-        _, inner = _unwrap(self.type, [_get(record, self.name) for record in records])
+        _, inner = _unwrap(self.type, [field_of(record, self.name) for record in records])
         for part in self.parts:
             now, before = {*map(part.encode, inner)}, {*stored[part.path]}
             if now and not before <= now:
@@ -132,7 +138,7 @@ class Upgrade:
         # An upgrade that does not touch the new state has not kept what it has read, unless that was empty.
         is_touched = {*used, *assigned} & {*self._names} or state is not initial
         self._report_dropped(
-            actor, [name for name in self._old_names if name in read and (is_touched or not _get(old, name))]
+            actor, [name for name in self._old_names if name in read and (is_touched or _is_empty(old, name))]
         )
         for field, parts, default in before:
             stored, now = parts[field.path][0], field.encode(state)

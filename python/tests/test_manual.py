@@ -13,7 +13,7 @@ from hosts import ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, runni
 
 @pytest.fixture
 def folder(tmp_path):
-    for page in ("README.md", "docs/python.md", "docs/tasks.md"):
+    for page in ("README.md", "docs/python.md", "docs/tasks.md", "docs/tables.md"):
         for code in re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL):
             (tmp_path / re.match(r"# (\w+\.py)\n", code)[1]).write_text(code)
     return tmp_path
@@ -35,7 +35,12 @@ def test_the_programs_pass_their_test_and_the_type_checker(folder):
 
 
 def test_the_programs_run_under_an_agent(folder):
-    with dev_cluster(folder / "counter.py", folder / "shop.py", folder / "scores.py") as cluster:
+    with dev_cluster(folder / "counter.py", folder / "shop.py", folder / "scores.py", folder / "room.py") as cluster:
+        line = {"sender": "ann", "text": "hi" * 30_000}
+        for _ in range(9):
+            cluster.odeon("ask", "app.room/a", "Say", json.dumps({"line": line}))
+        assert cluster.odeon("ask", "app.room/a", "History", '{"before": 2}') == [[1, line], [0, line]]
+        assert cluster.odeon("state", "rows", "app.room/a", "--limit", "1")["rows"] == [{"key": 0, "value": line}]
         assert [cluster.odeon("ask", "app.scores/a", "Score", '{"text": "tea"}') for _ in range(2)] == [3, 3]
         assert cluster.odeon("ask", "counter.counter/a", "Add", '{"by": 2}') == 2
         assert cluster.odeon("ask", "shop.cart/grace", "Add", '{"item": "tea", "quantity": 2}') == 2

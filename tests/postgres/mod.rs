@@ -8,6 +8,7 @@ mod pooler;
 pub(crate) mod server;
 mod slow;
 mod storing;
+mod tables;
 mod tls;
 
 use crate::{

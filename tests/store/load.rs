@@ -27,7 +27,7 @@ pub(crate) struct Load {
     _runtime: Runtime,
 }
 
-fn runtime() -> Runtime {
+pub(crate) fn runtime() -> Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime")
 }
 

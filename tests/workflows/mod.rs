@@ -28,7 +28,7 @@ fn deploy(agent: &Agent, name: &str, version: &str) {
 }
 
 /// Kills a host's workers or its agent, depending on the round.
-fn crash(agent: &mut Agent, round: usize, agent_args: &[&str]) {
+pub(crate) fn crash(agent: &mut Agent, round: usize, agent_args: &[&str]) {
     if round % 4 < 2 {
         let workers = wait_for("a worker", || Some(agent.children()).filter(|workers| !workers.is_empty()));
         workers.into_iter().for_each(kill);

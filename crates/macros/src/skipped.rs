@@ -1,4 +1,4 @@
-//! Implements `#[data(skip)]`, which leaves a field out of the saved state.
+//! Implements `#[data(skip)]`, which leaves a field out of the saved state. It also lists the tables among the other fields.
 
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
@@ -6,11 +6,12 @@ use syn::{Field, parse_quote, spanned::Spanned};
 
 pub(crate) const SKIP_MISPLACED: &str = "`skip` must be on a named field of a struct";
 
-/// Collects the statements of `Schema::SKIPS` and `Schema::swap_skipped` for one struct.
+/// Collects the statements of `Schema::SKIPS`, `Schema::swap_skipped` and `Schema::list_tables` for one struct.
 #[derive(Default)]
 pub(crate) struct SkippedFields {
     skips: TokenStream,
     swaps: TokenStream,
+    tables: TokenStream,
 }
 
 fn conditions(field: &Field) -> TokenStream {
@@ -27,17 +28,18 @@ impl SkippedFields {
         self.swaps.extend(quote! { #conditions ::core::mem::swap(&mut self.#name, &mut other.#name); });
     }
 
-    /// Includes the skipped fields of a field's own type.
+    /// Includes the skipped fields and the tables of a field's own type.
     pub(crate) fn look_into(&mut self, field: &Field) {
         let (conditions, name, ty) = (conditions(field), &field.ident, &field.ty);
         let schema = quote_spanned!(ty.span()=> <#ty as ::odeon::Schema>);
         self.skips.extend(quote! { #conditions let skips = skips | #schema::SKIPS; });
         self.swaps.extend(quote! { #conditions #schema::swap_skipped(&mut self.#name, &mut other.#name); });
+        self.tables.extend(quote! { #conditions #schema::list_tables(&self.#name, found); });
     }
 
     /// Returns the items for `impl Schema`.
     pub(crate) fn into_items(self) -> Option<TokenStream> {
-        let Self { skips, swaps } = self;
+        let Self { skips, swaps, tables } = self;
         (!swaps.is_empty()).then(|| {
             quote! {
                 const SKIPS: bool = {
@@ -48,6 +50,11 @@ impl SkippedFields {
                 #[allow(unused_variables, deprecated, reason = "all fields may be conditional")]
                 fn swap_skipped(&mut self, other: &mut Self) {
                     #swaps
+                }
+                #[inline]
+                #[allow(unused_variables, deprecated, reason = "all fields may be conditional")]
+                fn list_tables(&self, found: &mut ::std::vec::Vec<::odeon::hidden::RawTable>) {
+                    #tables
                 }
             }
         })

@@ -52,6 +52,7 @@ pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use end::AgentEnd;
 pub use http::CredentialError;
 pub use observe::{OtlpEndpoint, OtlpEndpointError, RecentLog};
+pub use odeon_cluster::table;
 pub use odeon_cluster::{capability, problems, requirement};
 pub use odeon_convention::{self as convention, identity};
 pub use odeon_store::{PostgresUrl, ReplicaStatus, StoreError, StoreStatus, UrlError};

@@ -37,6 +37,7 @@ use odeon_protocol::{
     frame::{Codec, Frame},
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave},
+    table::{PageReply, PageRequest},
 };
 use std::{path::Path, sync::Arc, task::Waker};
 
@@ -210,6 +211,9 @@ pub(crate) trait States {
 
     /// Persists a state and completes the receipt.
     fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+
+    /// Reads or writes the pages of a table.
+    fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply>;
 
     /// Reports that an actor was deactivated. Only a backend that has given the actor spare epochs is called.
     fn deactivated(&self, serial: Serial);

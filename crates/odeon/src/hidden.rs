@@ -8,6 +8,7 @@ pub use crate::{
     reference::RawRef,
     schema::Fingerprint,
     shape::{FieldDefault, ShapeParts, ShapeWriter},
+    table::RawTable,
     task::{TaskOptions, TaskOutput, TaskValue},
 };
 pub use odeon_cluster::workflow::tasks::AttemptResult;

@@ -43,6 +43,7 @@
 //! | Create an actor | [`Context::create`] and [`System::create`]. [`Creation`] lists the options. |
 //! | Run actors | [`worker!`] runs them standalone or under an agent on each host. |
 //! | Make changes reliable | [`Context::remind`], [`Context::deliver`] and [`Ask::idempotency_key`] |
+//! | Store more than 1 MiB in an actor | [`Table`] |
 //! | Call other services | [`Context::run_task`] and [`Context::pipe`] |
 //! | Test actors | [`testing`] |
 //! | Call actors from another program | [`System::connect`] |
@@ -89,6 +90,7 @@ pub mod simulation;
 mod state;
 mod supervision;
 mod system;
+mod table;
 mod task;
 pub mod testing;
 #[cfg(feature = "axum")]
@@ -120,6 +122,7 @@ pub use system::{
     Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
     Rollout, Stats, System,
 };
+pub use table::{Rows, Table, TableKey};
 pub use task::{Task, TaskFailed, TaskHandler};
 pub use worker::Worker;
 
@@ -140,6 +143,8 @@ mod book {
     struct Troupes;
     #[doc = include_str!("../../../docs/state.md")]
     struct State;
+    #[doc = include_str!("../../../docs/tables.md")]
+    struct Tables;
     #[doc = include_str!("../../../docs/versions.md")]
     struct Versions;
     #[doc = include_str!("../../../docs/deploying.md")]

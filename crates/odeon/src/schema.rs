@@ -7,7 +7,7 @@
 //! - **S-1.** The fingerprint covers field names, field order, field types and variants. It does not cover type names.
 //! - **S-2.** Types with the same wire format have the same fingerprint, for example `Vec<u8>` and `Box<[u8]>`, or `T` and `Box<T>`.
 
-use crate::shape::ShapeWriter;
+use crate::{shape::ShapeWriter, table::RawTable};
 use odeon_protocol::hash::fnv1a_from;
 use odeon_protocol::shape::details::{NONZERO, SET};
 use serde::{Serialize, de::DeserializeOwned};
@@ -48,6 +48,10 @@ pub trait Schema: Serialize + DeserializeOwned {
     /// Exchanges those fields with another value, so that loading a state does not reset them.
     #[doc(hidden)]
     fn swap_skipped(&mut self, _other: &mut Self) {}
+
+    /// Appends the value if it is a table, or else the tables among its fields.
+    #[doc(hidden)]
+    fn list_tables(&self, _found: &mut Vec<RawTable>) {}
 
     /// Describes the type's schema, so that later versions of the type can read the values that this version writes.
     ///

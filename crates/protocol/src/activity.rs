@@ -34,6 +34,8 @@ pub struct Activity {
     pub large: BTreeSet<String>,
     /// Some overloaded actors, each with the number of asks that it has refused.
     pub refused: BTreeMap<String, u64>,
+    /// Some actors that have failed to write a table or have found it damaged, each with the error.
+    pub table_errors: BTreeMap<String, String>,
     /// The log lines of an attached worker, whose output the agent cannot read. Each can begin with a level such as `<4>`.
     pub log: Vec<String>,
 }

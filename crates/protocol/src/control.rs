@@ -28,6 +28,7 @@ use crate::{
     reason::{ExitCause, Reason},
     shape::NamedShape,
     state::{SaveId, StateBytes, StateSave, UnsavedStates},
+    table::{PageReply, PageRequest},
     time::Time,
     workflow::ClusterClock,
 };
@@ -251,6 +252,13 @@ pub enum ToAgent {
     },
     /// The process no longer has a subscriber to this topic.
     Unsubscribe(Arc<str>),
+    /// Reads or writes pages. Answered by [`FromAgent::Pages`]. It needs [`TABLES`](crate::frame::flags::TABLES).
+    Pages {
+        /// Echoed in the reply.
+        request: u64,
+        /// The pages.
+        pages: Box<PageRequest>,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -446,6 +454,13 @@ pub enum FromAgent {
         request: u64,
         /// Whether the process is subscribed.
         result: Result<(), Refusal>,
+    },
+    /// The answer to [`ToAgent::Pages`].
+    Pages {
+        /// Copied from the request.
+        request: u64,
+        /// The pages that were read.
+        result: PageReply,
     },
 }
 

@@ -13,7 +13,7 @@ use crate::{
     address::Direct,
     deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
-    level::{FIRST_LEVEL, REPLICAS_LEVEL, ROLLOUTS_LEVEL, STATES_LEVEL, TIERS_LEVEL},
+    level::{FIRST_LEVEL, REPLICAS_LEVEL, ROLLOUTS_LEVEL, STATES_LEVEL, TABLES_LEVEL, TIERS_LEVEL},
     replica::{ReplicaCommand, ReplicaRecord},
     rollout::{DeploymentHistory, RolloutStep},
     state::{StateCopies, StateDatabase},
@@ -247,6 +247,7 @@ impl Command {
             | Self::KeepStatesIn { .. }
             | Self::Deploy { .. }
             | Self::HandOver { .. } => STATES_LEVEL,
+            Self::Replicas(ReplicaCommand::UseTables) => TABLES_LEVEL,
             Self::Replicas(_) => REPLICAS_LEVEL,
             Self::Rollout { .. } => ROLLOUTS_LEVEL,
             Self::ClaimEpochs(_) | Self::Archive { .. } => TIERS_LEVEL,

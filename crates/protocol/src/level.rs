@@ -20,7 +20,7 @@ pub const FIRST_LEVEL: u16 = 1;
 ///
 /// The Cargo feature `next-level` raises it by one, for tests that run two levels side by side.
 pub const FEATURE_LEVEL: u16 = LEVEL + if cfg!(feature = "next-level") { 1 } else { 0 };
-const LEVEL: u16 = PULSES_LEVEL;
+const LEVEL: u16 = TABLES_LEVEL;
 /// The level since which the directory records the hosts that store the states of durable actors.
 pub const STATES_LEVEL: u16 = 2;
 /// The level that added [`crate::replica`].
@@ -44,6 +44,8 @@ pub const LIVE_LEVEL: u16 = 9;
 pub const BUNDLES_LEVEL: u16 = 10;
 /// The level since which voters confirm a leader without waiting for their disks, and hosts report their problems.
 pub const PULSES_LEVEL: u16 = 11;
+/// The level since which the state store may contain the pages of [tables](crate::table).
+pub const TABLES_LEVEL: u16 = 12;
 
 /// The `details` of a join request, which a host sends in addition to its name and address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

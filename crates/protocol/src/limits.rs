@@ -70,6 +70,22 @@ pub const TABLE_FLUSH_BYTES: usize = 4 << 10;
 pub const TABLE_BUFFERS_BYTES: usize = 256 << 10;
 /// The maximum number of pages that one flush, or one step of a count, reads on each level of the tree.
 pub const TABLE_PAGES_AT_ONCE: usize = 256;
+/// The maximum number of pages in one request to an agent. The saves of states can pass between two requests.
+pub const TABLE_PAGES_PER_REQUEST: usize = 64;
+/// A table refuses changes while its buffer has this size. That is enough to convert any map that fits into a state.
+pub const TABLE_CHANGES_BYTES_MAX: usize = 3 << 20;
+/// The room that a saved state has for the roots of its tables, beside that for its other fields.
+pub const TABLE_ROOTS_BYTES_MAX: usize = 4 << 20;
+/// A long range is read in batches of this size.
+pub const TABLE_BATCH_BYTES: usize = 64 << 10;
+/// The maximum size of a range that is collected into one list.
+pub const TABLE_RANGE_BYTES_MAX: usize = 32 << 20;
+/// How often a reader outside of a handler starts again, because a flush has replaced the page that it needs.
+pub const TABLE_READ_ATTEMPTS: u32 = 100;
+/// The memory in which one process caches pages.
+pub const TABLE_CACHE_BYTES: usize = 32 << 20;
+/// The number of flushes that one process runs at a time.
+pub const TABLE_FLUSHES_AT_ONCE: usize = 32;
 
 /// The maximum size of a frame's body.
 pub const BODY_BYTES_MAX: usize = 64 << 20;

@@ -335,7 +335,30 @@ pub enum OperatorCommand {
         /// Include the states themselves, in hexadecimal.
         #[serde(default)]
         whole: bool,
+        /// Whether the caller also reads the rows of tables. Otherwise a whole state with a table is refused.
+        #[serde(default)]
+        reads_tables: bool,
     },
+    /// Read or write the pages of a table. The reply has the contents of each page in hexadecimal.
+    #[serde(rename = "state pages")]
+    Pages {
+        /// A [`PageRequest`](crate::table::PageRequest) in hexadecimal.
+        request: String,
+        /// Read from this cut, instead of the latest saves.
+        cut: Option<u64>,
+    },
+    /// Keep all states and pages of this moment readable, and return the id of that cut.
+    #[serde(rename = "state cut")]
+    OpenCut,
+    /// Release a cut. One that is not used expires.
+    #[serde(rename = "state cut end")]
+    CloseCut {
+        /// Its id.
+        cut: u64,
+    },
+    /// Check that a state can be imported, and return the epoch under which its tables have to be written.
+    #[serde(rename = "state import begin")]
+    BeginImport(ImportedState),
     /// One persisted state, in hexadecimal.
     #[serde(rename = "state show")]
     ShowState {
@@ -379,6 +402,9 @@ pub struct ImportedState {
     /// Kill a running actor, so that it restarts with this state.
     #[serde(default)]
     pub replace: bool,
+    /// The result of [`OperatorCommand::BeginImport`], if the state has tables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
 }
 
 #[cfg(test)]

@@ -108,6 +108,8 @@ pub enum ReplicaCommand {
     },
     /// Lets durable actors start again after a recovery without the states.
     EndImport,
+    /// Precedes the first page of a table. It only raises the level, because older agents would take pages for actors.
+    UseTables,
 }
 
 /// How much of the store a replica has.
@@ -199,6 +201,13 @@ pub enum ReplicaRequest {
         after: Option<DueEntry>,
         /// The page ends with the first entry that is due later than this.
         until: UnixMillis,
+    },
+    /// Reads those of some records that a snapshot has. Answered by [`ReplicaReply::Page`].
+    SnapshotRecords {
+        /// The snapshot.
+        id: u64,
+        /// The names of the records.
+        names: Vec<Arc<str>>,
     },
 }
 

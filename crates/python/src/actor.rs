@@ -12,9 +12,10 @@ use crate::{
     fork::ProcessLocal,
     hosting::running_host,
     reference::Ref,
+    table::Table,
 };
 use odeon::dynamic::{
-    self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, Restore, ReturnedMessage, Scope,
+    self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, RawTable, Restore, ReturnedMessage, Scope,
 };
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, exceptions::PyTypeError, intern, prelude::*, types::PyString};
@@ -144,6 +145,13 @@ impl Instance for PythonInstance {
                 upgrade.map_or(state.codec, |index| state.earlier[index]).decode(py, bytes, Some(&self.connection))?;
             self.run.call1(py, (&state.load, &self.actor, value, upgrade)).map(drop)
         })
+    }
+
+    /// Errors are ignored, because the save of the same attributes reports them.
+    fn tables(&self) -> Vec<RawTable> {
+        let Ok(state) = self.state() else { return Vec::new() };
+        let tables = attached(|py| state.tables.call1(py, (&self.actor,))?.extract::<Vec<Table>>(py));
+        tables.unwrap_or_default().into_iter().map(|table| table.0).collect()
     }
 
     fn field_name(&self, field: usize) -> String {

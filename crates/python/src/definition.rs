@@ -45,7 +45,8 @@ struct MessageOptions {
 #[pymethods]
 impl MessageType {
     #[new]
-    fn new(options: MessageOptions, body: Codec, reply: Codec) -> Self {
+    fn new(options: MessageOptions, body: Codec, reply: Codec) -> PyResult<Self> {
+        body.check_sendable().and(reply.check_sendable())?;
         let kind = dynamic::MessageType::new(MessageDefinition {
             name: options.name.leak(),
             former_names: leak_all(options.was).leak(),
@@ -55,7 +56,7 @@ impl MessageType {
             is_idempotent: options.idempotent,
             is_internal: options.internal,
         });
-        Self { kind, body, reply }
+        Ok(Self { kind, body, reply })
     }
 }
 
@@ -126,6 +127,7 @@ pub(crate) struct State {
     has_unsaved_fields: bool,
     pub(crate) get: Py<PyAny>,
     pub(crate) load: Py<PyAny>,
+    pub(crate) tables: Py<PyAny>,
     report: Py<PyAny>,
 }
 
@@ -151,6 +153,7 @@ impl ActorType {
     #[new]
     fn new(definition: Definition) -> PyResult<Self> {
         let Definition { options, args, handlers, tasks, state, instantiate } = definition;
+        args.check_sendable()?;
         let class: &'static Class = Box::leak(Box::new(Class { args, handlers, state, instantiate }));
         let handler =
             |of: &Handler| DynamicHandler { message: of.message.kind, reads: of.reads, awaits: !of.is_inline };

@@ -20,6 +20,7 @@ mod receiver;
 mod reference;
 mod scope;
 mod system;
+mod table;
 
 #[pyo3::pymodule(gil_used = true)]
 mod _native {
@@ -38,5 +39,6 @@ mod _native {
         reference::{Members, Ref},
         scope::{Scope, TaskGuard},
         system::System,
+        table::{Rows, Table, TableType},
     };
 }

@@ -10,8 +10,8 @@ use crate::StoreError;
 use odeon_cluster::{
     Liveness,
     states::{
-        ListedState, ReplicaReply, ReplicaRequest, StateAnswers, StateCopies, StateRequest, StateSave, merged,
-        sources_needed,
+        ListedState, ReplicaReply, ReplicaRequest, StateAnswers, StateBytes, StateCopies, StateRequest, StateSave,
+        merged, sources_needed,
     },
     workflow::{DueEntry, UnixMillis, wakes::DuePage},
 };
@@ -186,6 +186,16 @@ impl StateCut {
             Self::Replicas(cut) => Some(cut.states),
             Self::Postgres(_) => None,
         }
+    }
+
+    /// Returns the contents of some records.
+    pub(crate) async fn read(&mut self, names: &[Arc<str>]) -> Result<Vec<Option<StateBytes>>, StoreError> {
+        let saves = match self {
+            Self::Replicas(cut) => cut.saves_of(names).await?,
+            Self::Postgres(snapshot) => snapshot.saves_of(names).await?,
+        };
+        let latest = |name| saves.iter().filter(|save| &save.name == name).max_by_key(|save| save.id)?.state.clone();
+        Ok(names.iter().map(latest).collect())
     }
 
     /// Returns the next states in the order of their names, and an empty page at the end.

@@ -1,6 +1,6 @@
 //! A consistent cut of the built-in store, for a backup: snapshots of several replicas, merged page by page.
 
-use super::observe;
+use super::{engine::StatePage, observe};
 use crate::StoreError;
 use odeon_cluster::states::{
     ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateSave, merged, sources_needed,
@@ -100,15 +100,25 @@ impl ReplicaCut {
         async move { observe::gather(&sources, ask, |_| false).await }
     }
 
+    async fn read_all(&self, request: ReplicaRequest) -> Result<Vec<StatePage>, StoreError> {
+        let mut replies = self.ask_all(&request).await;
+        let page_of = |node: &NodeId| match replies.remove(node) {
+            Some(ReplicaReply::Page(page)) => Ok(page),
+            _ => Err(StoreError::SourceLost(self.convention.host_name(*node))),
+        };
+        self.sources.iter().map(page_of).collect()
+    }
+
+    /// Returns the saves that any of the snapshots has of these names.
+    pub(crate) async fn saves_of(&self, names: &[Arc<str>]) -> Result<Vec<StateSave>, StoreError> {
+        let pages = self.read_all(ReplicaRequest::SnapshotRecords { id: self.id, names: names.to_vec() }).await?;
+        Ok(pages.into_iter().flatten().filter_map(|(_, record)| record.save).collect())
+    }
+
     /// Returns the next states in the order of their names, and an empty page at the end.
     pub(crate) async fn next_page(&mut self) -> Result<Vec<StateSave>, StoreError> {
         while let Some(after) = self.position.clone() {
-            let mut replies = self.ask_all(&ReplicaRequest::SnapshotPage { id: self.id, after }).await;
-            let page_of = |node: &NodeId| match replies.remove(node) {
-                Some(ReplicaReply::Page(page)) => Ok(page),
-                _ => Err(StoreError::SourceLost(self.convention.host_name(*node))),
-            };
-            let (states, next) = merged(self.sources.iter().map(page_of).collect::<Result<_, _>>()?);
+            let (states, next) = merged(self.read_all(ReplicaRequest::SnapshotPage { id: self.id, after }).await?);
             self.position = next.map(Some);
             if !states.is_empty() {
                 return Ok(states.into_iter().map(|state| state.save).collect());

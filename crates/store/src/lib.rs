@@ -8,7 +8,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `keeper` | the agent's interface: saves and loads, archiving, handovers and operators' commands |
+//! | `keeper` | the agent's interface: saves and loads, tables, archiving, handovers and operators' commands |
 //! | `backend` | one interface to both stores |
 //! | `replica`, `engine` | this host's replica and its files |
 //! | `postgres` | the other store |
@@ -35,7 +35,7 @@ mod replica;
 pub use backend::StateCut;
 pub use engine::EngineError;
 pub use error::StoreError;
-pub use keeper::{Import, KnownName, StateKeeper};
+pub use keeper::{Import, KnownName, OpenCuts, StateKeeper};
 pub use metrics::{KeptStates, StoreMetrics};
 pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
 pub use postgres::{PostgresRestore, PostgresSnapshot, PostgresUrl, UrlError};

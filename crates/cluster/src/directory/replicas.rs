@@ -69,6 +69,7 @@ impl Directory {
                 return self.reserve_epoch(name, declaration.as_ref());
             }
             ReplicaCommand::EndImport => view.record.awaits_import = false,
+            ReplicaCommand::UseTables => {}
         }
         // A former replica keeps its watermark as long as its host can return, because `History` compares it.
         let members = view.members();

@@ -77,6 +77,13 @@ pub fn overloaded(host: &str, actor: &str, refused: u64) -> Problem {
     Problem::new(ProblemKind::Overloaded, actor, cause, remedy)
 }
 
+/// Describes an actor that has failed to read or write a table in the last seconds.
+#[must_use]
+pub fn failing_table(host: &str, actor: &str, why: &str) -> Problem {
+    let remedy = "Remove the cause, because the actor will refuse changes. `odeon state check` lists lost rows";
+    Problem::new(ProblemKind::TableFailing, actor, format!("a table of {actor} on {host} is failing: {why}"), remedy)
+}
+
 /// Describes a field that will not survive a restart.
 #[must_use]
 pub fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Problem {

@@ -24,12 +24,12 @@ const MERGED: &str = "the new version would keep only one of several stored entr
 pub(super) type TypeDetails = BTreeMap<ValueRole, Details>;
 
 /// A finding of the scan as its severity, subject and text, and the actor that it affects.
-type Found = ((Severity, String, String), String);
+pub(super) type Found = ((Severity, String, String), String);
 
 #[derive(Clone, Debug)]
 pub(super) struct Details {
     pub(super) described: DescribedShape,
-    shape: Shape,
+    pub(super) shape: Shape,
     /// The type of each string and list, by its path.
     kinds: BTreeMap<String, String>,
     defaults: BTreeMap<String, String>,
@@ -73,7 +73,7 @@ fn list_kinds(shape: &Shape, path: &str, kinds: &mut BTreeMap<String, String>) {
             mark
         }
         Shape::Plain(Plain::Text) => "string",
-        _ => return,
+        _ => return shape.table().into_iter().for_each(|(_, row)| within("[*]", row)),
     };
     kinds.insert(path.to_owned(), kind.to_owned());
 }
@@ -138,10 +138,14 @@ impl<'a> DetailScan<'a> {
         self.changed.iter().any(|(_, role)| *role != ValueRole::Args)
     }
 
+    pub(super) fn has_changed_state(&self, type_name: &str) -> bool {
+        self.changed.contains(&(type_name, ValueRole::State))
+    }
+
     /// Checks the fields of a state, and the messages that wait in it.
     pub(super) fn check_state(&self, name: &str, type_name: &str, state: &[u8]) -> Vec<Found> {
         let mut found = self.check_messages(name, type_name, state).unwrap_or_default();
-        if self.changed.contains(&(type_name, ValueRole::State))
+        if self.has_changed_state(type_name)
             && let Ok(fields) = read_fields(state)
         {
             let check = |worker: &WorkerSchema| check_fields(worker, type_name, &fields);
@@ -175,7 +179,12 @@ impl<'a> DetailScan<'a> {
         Some(found.collect::<BTreeMap<_, _>>().into_iter().collect())
     }
 
-    fn judge(&self, name: &str, subject: String, check: impl Fn(&WorkerSchema) -> Option<Findings>) -> Option<Found> {
+    pub(super) fn judge(
+        &self,
+        name: &str,
+        subject: String,
+        check: impl Fn(&WorkerSchema) -> Option<Findings>,
+    ) -> Option<Found> {
         let after = check(self.new).filter(|found| *found != Findings::default())?;
         let before = self.old.and_then(check).unwrap_or_default();
         let (severity, text, why) = match after.unparsed {

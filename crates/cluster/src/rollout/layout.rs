@@ -14,6 +14,9 @@ use odeon_protocol::{
     },
 };
 
+/// A version, and the type as which it reads a value.
+pub(super) type Reader<'a> = (&'a WorkerSchema, &'a Shape);
+
 /// The analysis of one layout.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
@@ -165,17 +168,25 @@ impl Layout {
     }
 
     pub(super) fn of_args(old: Option<&WorkerSchema>, new: &WorkerSchema, type_name: &str, written: &Shape) -> Self {
-        let args = |worker: &WorkerSchema| worker.types.get(type_name).map(|of| of.args.clone());
-        let compare = |worker: &WorkerSchema| Some(Comparison::of_whole(&worker.view(written.clone()), &args(worker)?));
-        let mut layout =
-            Self { old: old.and_then(compare).and_then(Result::ok).into_iter().collect(), ..Self::default() };
-        match compare(new) {
+        let [old, new] = [old, Some(new)].map(|worker| Some((worker?, &worker?.types.get(type_name)?.args)));
+        Self::of_value(old, new, written)
+    }
+
+    pub(super) fn of_row(old: Option<Reader<'_>>, new: Reader<'_>, written: &Shape) -> Self {
+        let is_covered = old.is_some_and(|(_, shape)| shape.to_bytes() == written.to_bytes());
+        Self { is_covered, ..Self::of_value(old, Some(new), written) }
+    }
+
+    fn of_value(old: Option<Reader<'_>>, new: Option<Reader<'_>>, written: &Shape) -> Self {
+        let compare = |(worker, own): Reader<'_>| Comparison::of_whole(&worker.view(written.clone()), own);
+        let mut layout = Self { old: old.map(compare).and_then(Result::ok).into_iter().collect(), ..Self::default() };
+        match new.map(compare) {
             Some(Ok(found)) => layout.new.push(found),
             found => layout.incompatible = found.and_then(Result::err),
         }
         layout.find_new_changes(|_| false);
-        if let Some((old, new)) = old.and_then(args).zip(args(new)) {
-            layout.list_misplaced([written, &old, &new]);
+        if let Some(((_, old), (_, new))) = old.zip(new) {
+            layout.list_misplaced([written, old, new]);
         }
         layout
     }

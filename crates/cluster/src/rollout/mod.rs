@@ -10,6 +10,7 @@
 //! | `health` | which failures count against a new version |
 //! | `schema`, `plan`, `scan`, `layout`, `removed`, `renames`, `waiting` | what the new version will do to messages and to the stored states |
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
+//! | `rows` | the same for the rows of tables |
 //! | `stored_messages` | the same for waiting reminders and deliveries, if no running version can be compared |
 //! | `downgrade` | the stored states that a worker of an earlier release cannot handle |
 
@@ -30,6 +31,7 @@ mod removed;
 mod renames;
 #[cfg(feature = "agent")]
 mod request;
+mod rows;
 mod scan;
 mod schema;
 pub mod start;

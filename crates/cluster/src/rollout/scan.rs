@@ -9,14 +9,17 @@ use super::{
     layout::Layout,
     plan::{Direction, Plan, Question},
     renames::RenameRule,
+    rows::{RowFindings, RowReader, RowScan},
     schema::WorkerSchema,
     stored_messages::{MessageLoss, MessageScan},
     waiting::RemovedMessages,
 };
+use crate::table::{Pages, StoredTable};
 use odeon_protocol::{
+    control::Refusal,
     deployment::{SampleKind, ShapeSample},
     rollout::Severity,
-    shape::{SavedField, read_fields, split_args},
+    shape::{SavedField, SuspectedRename, read_fields, split_args},
     workflow::{UnixMillis, WorkflowRecord},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +158,27 @@ impl<'a> StateScan<'a> {
         if let Some(text) = self.downgrade.as_ref().and_then(|downgrade| downgrade.check(type_name, state)) {
             self.add((Severity::DataLoss, format!("the state of {type_name}"), text.to_owned()), name.to_owned());
         }
+    }
+
+    /// Checks the rows of a stored state's tables. Returns the renames that only rows of earlier versions show.
+    ///
+    /// # Errors
+    /// Fails if the store fails.
+    pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<Vec<SuspectedRename>, Refusal> {
+        let (type_name, mut findings) = (&*pages.type_name, RowFindings::default());
+        if !self.state_types.contains(type_name) && !self.details.has_changed_state(type_name) {
+            return Ok(Vec::new());
+        }
+        let saved = Vec::from_iter(read_fields(state).unwrap_or_default().iter().map(SavedField::parsed));
+        for table in &StoredTable::all(state).unwrap_or_default() {
+            let readers =
+                [self.old, Some(self.new)].map(|worker| RowReader::new(worker?, type_name, &saved, &table.name));
+            if let [old, Some(new)] = readers {
+                RowScan { pages, table, old, new, details: &self.details, rule: self.rule }.run(&mut findings).await?;
+            }
+        }
+        findings.found.into_iter().for_each(|(finding, example)| self.add(finding, example));
+        Ok(findings.renames)
     }
 
     /// Checks the arguments with which a global name starts its actor.

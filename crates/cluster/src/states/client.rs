@@ -5,7 +5,7 @@
 //! - **CL-2.** Each replica has at most one batch in flight, and later requests form the next batch. Saves go before loads, so that
 //!   waking many actors does not delay those that are running. Small saves go before large ones, which is safe because a replica keeps
 //!   the save with the highest id. The size of a load is unknown, so the newest load goes before the oldest ones. An actor that wakes during
-//!   a backlog of large states therefore does not wait for all of them.
+//!   a backlog of large states therefore does not wait for all of them. The pages of tables count as large saves.
 //! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
@@ -16,6 +16,7 @@ use odeon_protocol::{
     control::Refusal,
     limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_WAITING_BYTES},
     planted::{self, Fault},
+    table::PageName,
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -158,9 +159,10 @@ struct CopyWay {
 }
 
 impl CopyWay {
-    const fn queue_of(&mut self, request: &StateRequest) -> &mut VecDeque<u64> {
+    fn queue_of(&mut self, request: &StateRequest) -> &mut VecDeque<u64> {
         match request {
             StateRequest::Save(_) if bytes_of(request) >= LARGE_SAVE_BYTES => &mut self.large_saves,
+            StateRequest::Save(save) if PageName::is_page(&save.name) => &mut self.large_saves,
             StateRequest::Save(_) => &mut self.saves,
             _ => &mut self.loads,
         }

@@ -4,7 +4,12 @@ use super::{
     Key, KeyRange, Page, PageSource, Row, TableError, TableRoot, merge,
     paths::{Subtree, read_pages},
 };
-use std::{mem, ops::RangeBounds, slice};
+use odeon_protocol::limits::TABLE_BATCH_BYTES;
+use std::{
+    mem,
+    ops::{Bound, RangeBounds},
+    slice,
+};
 
 /// The order in which a [`Cursor`] returns rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,4 +72,37 @@ impl<'a> Cursor<'a> {
         }
         rows
     }
+}
+
+/// Returns up to `most` rows from one end of `rest`, and removes their keys from it. Returns none only if no rows are left or wanted.
+///
+/// Unlike a cursor, the rest of the range stays valid when the root changes.
+///
+/// # Errors
+/// Fails if the page with the first of these rows cannot be read.
+pub async fn read_batch(
+    source: &impl PageSource,
+    root: &TableRoot,
+    rest: &mut KeyRange,
+    order: Order,
+    most: usize,
+) -> Result<Vec<(Key, Row)>, TableError> {
+    let (mut cursor, mut batch, mut bytes) = (Cursor::new(root, rest.clone(), order), Vec::new(), 0);
+    while batch.len() < most && bytes < TABLE_BATCH_BYTES {
+        let rows = match cursor.next_rows(source).await {
+            Ok(Some(rows)) => rows,
+            Err(error) if batch.is_empty() => return Err(error),
+            // The next call meets the same page again.
+            Ok(None) | Err(_) => break,
+        };
+        bytes += rows.iter().map(|(key, row)| Row::stored_size(key, Some(row))).sum::<usize>();
+        batch.extend(rows);
+    }
+    batch.truncate(most);
+    match (batch.last(), order) {
+        (Some((last, _)), Order::Ascending) => *rest = KeyRange::new((Bound::Excluded(last), rest.end_bound())),
+        (Some((last, _)), Order::Descending) => rest.end = Some(last.clone()),
+        (None, _) => {}
+    }
+    Ok(batch)
 }

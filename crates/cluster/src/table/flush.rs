@@ -29,9 +29,9 @@ impl Flush {
         Some(Self { id, tree: root.tree.clone()?, changes: changes.collect() })
     }
 
-    /// Lets the flush only delete the dead pages.
-    pub(super) fn without_changes(self) -> Self {
-        Self { changes: Vec::new(), ..self }
+    /// Does the same for a flush that only deletes the dead pages.
+    pub(super) fn without_changes(root: &TableRoot, id: SaveId) -> Option<Self> {
+        Some(Self { id, tree: root.tree.clone()?, changes: Vec::new() })
     }
 
     /// Writes the changed pages, and deletes the dead ones. Changes that would need too many pages are left for the next flush.
@@ -57,6 +57,12 @@ impl Flush {
 }
 
 impl FlushOutcome {
+    /// Returns why the flush has failed, if it has.
+    #[must_use]
+    pub fn error(&self) -> Option<&TableError> {
+        self.result.as_ref().err()
+    }
+
     pub(super) const fn table(&self) -> TableId {
         self.flush.tree.id
     }

@@ -107,12 +107,13 @@ impl Flusher {
         if !(planted::is(Fault::FlushReusesId) && self.failure(root).is_some()) {
             self.last_id.number += 1;
         }
-        let Some(flush) = Flush::new(root, self.last_id) else {
+        let begin = if root.buffered_bytes() > threshold { Flush::new } else { Flush::without_changes };
+        let Some(flush) = begin(root, self.last_id) else {
             root.tree = Some(Tree::new(TableId { epoch: self.last_id.epoch, number: self.last_id.number }));
             return self.save(versions, Fault::PagesBeforeTableId);
         };
         self.is_running = true;
-        FlushStep::Run(if root.buffered_bytes() > threshold { flush } else { flush.without_changes() })
+        FlushStep::Run(flush)
     }
 
     /// Returns whether the actor may change its tables further.

@@ -16,9 +16,11 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `pages` | turns reads and writes into requests to a store |
 //! | `paths` | reads the pages that lead to some keys |
 //! | `read` | gets a row, and counts a range |
 //! | `cursor` | reads a range in order, and finds its damaged parts |
+//! | `walk` | reads a stored table while its actor may change it |
 //! | `rewrite` | computes the pages that some changes produce |
 //! | `flush` | writes those pages, and installs their tree |
 //! | `flusher` | decides when an actor flushes, and when it has to wait |
@@ -29,31 +31,30 @@ mod builder;
 mod cursor;
 mod flush;
 mod flusher;
+mod pages;
 mod paths;
 mod read;
 mod rewrite;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod walk;
 
 pub use builder::TableBuilder;
-pub use cursor::{Cursor, Order};
+pub use cursor::{Cursor, Order, read_batch};
 pub use flush::{Flush, FlushOutcome};
 pub use flusher::{FlushStep, Flusher, Pressure, Versions};
 pub use odeon_protocol::table::*;
+pub use pages::{PageFuture, Pages};
 pub use read::{count, get};
 pub use sweep::{SweepStore, Swept, sweep};
+pub use walk::TableWalk;
 
-use odeon_protocol::{
-    control::Refusal,
-    state::{SaveId, StateBytes},
-};
+use odeon_protocol::{Reason, control::Refusal, state::SaveId};
 use std::sync::Arc;
 
 /// The result of [`Page::open`].
 pub type OpenedPage = Result<Arc<Page>, Unreadable>;
-/// The new contents of a slot. `None` deletes it.
-pub type PageWrite = (Slot, Option<StateBytes>);
 /// A new row, or its removal.
 type Change = (Key, Option<Row>);
 
@@ -93,6 +94,16 @@ pub enum TableError {
     /// A row was refused.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
+}
+
+impl From<TableError> for Refusal {
+    fn from(error: TableError) -> Self {
+        match error {
+            TableError::Store(refusal) => refusal,
+            TableError::Damaged(damage) => Self::new(Reason::Decode, format!("a table is damaged: {damage}")),
+            TableError::TooLarge(why) => Self::new(Reason::TooBig, why.to_string()),
+        }
+    }
 }
 
 /// Applies changes to rows. Both are in the order of their keys, and so is the result.

@@ -48,7 +48,8 @@ pub async fn sweep(store: &impl SweepStore, owner: &str, listed: &[Arc<str>], un
     let is_garbage =
         |page: PageName<'_>| page.owner == owner && page.table.epoch <= epoch && !live.contains(&page.table);
     // No later holder has these tables, so this id is above that of every flush that may still arrive.
-    let id = SaveId { epoch, number: u64::MAX };
+    // Postgres compares the numbers as signed ones.
+    let id = SaveId { epoch, number: i64::MAX.cast_unsigned() };
     let tombstone =
         |name: &Arc<str>| StateSave { name: name.clone(), id, type_name: "".into(), at: unix_now, state: None };
     let tombstones =

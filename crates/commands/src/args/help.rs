@@ -115,6 +115,7 @@ const EXAMPLES: &[&str] = &[
     "events --since 2h",
     "move shop.cart/ann h3",
     "state show shop.cart/ann",
+    "state rows chat.room/lobby --after 100",
     "state export states.jsonl",
     "state import states.jsonl --replace",
     "backup odeon.backup",

@@ -15,7 +15,9 @@ impl Command {
             Self::Stop { target, .. }
             | Self::Inspect { target }
             | Self::Move { target, .. }
-            | Self::State(StateCommand::Show { target } | StateCommand::Forget { target }) => vec![target],
+            | Self::State(
+                StateCommand::Show { target } | StateCommand::Rows { target, .. } | StateCommand::Forget { target },
+            ) => vec![target],
             Self::Names(list) | Self::Actors(list) | Self::Troupes(list) => list.type_name.iter_mut().collect(),
             Self::Logs { recent, .. } | Self::Events(recent) => recent.actor.iter_mut().collect(),
             Self::Types { name } => name.iter_mut().collect(),

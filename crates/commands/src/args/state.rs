@@ -13,7 +13,24 @@ pub(crate) enum StateCommand {
         /// The actor's global name.
         target: String,
     },
-    /// Write all states to a file, as one line of JSON each.
+    /// Print some rows of an actor's table, without waking the actor.
+    Rows {
+        /// The actor's global name.
+        target: String,
+        /// The field that holds the table. It can be omitted if the actor has only one.
+        table: Option<String>,
+        /// Begin after this key, which is a string or JSON.
+        #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+        after: Option<String>,
+        /// The maximum number of rows.
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+        limit: u32,
+    },
+    /// Read every table, and list the ranges of keys that are lost.
+    ///
+    /// Run it after a recovery from a single replica.
+    Check,
+    /// Write all states and the rows of their tables to a file, as one line of JSON each.
     ///
     /// It is not a snapshot, because actors continue to save during the export.
     Export {
@@ -22,6 +39,9 @@ pub(crate) enum StateCommand {
         /// Omit the last line, which has the number of states. An import then cannot detect missing lines.
         #[arg(long)]
         no_count: bool,
+        /// Leave out the rows of tables that are lost, instead of failing.
+        #[arg(long)]
+        skip_lost_rows: bool,
     },
     /// Store the states of an exported file.
     ///

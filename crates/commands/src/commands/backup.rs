@@ -2,7 +2,7 @@
 
 use super::{
     backup_pipes::{self, PIPE, TemporaryFile},
-    recovery::{NOT_EXACTLY_ONCE, ago},
+    recovery::{CHECK_TABLES, NOT_EXACTLY_ONCE, ago},
     settings::join_address,
 };
 use crate::{
@@ -136,7 +136,9 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
     })?;
     let are_restored = matches!(done.states, RestoredStates::BuiltIn | RestoredStates::Database(_));
     if are_restored && !done.contents.is_consistent {
-        output::note(format!("warning: the backup was taken without a quorum of the replicas. {NOT_EXACTLY_ONCE}"));
+        output::note(format!(
+            "warning: the backup was taken without a quorum of the replicas. {NOT_EXACTLY_ONCE}\n{CHECK_TABLES}"
+        ));
     }
     if as_json {
         output::json(&json!({

@@ -34,6 +34,7 @@ mod state_file;
 pub(crate) mod status;
 pub(crate) mod stop;
 pub(crate) mod subscribe;
+mod tables;
 pub(crate) mod tasks;
 pub(crate) mod token;
 pub(crate) mod top;

@@ -128,12 +128,14 @@ fn consequence_for_states(kept: &SurvivingData) -> Option<String> {
         2 => "It acknowledged every save while it was connected. Saves after it lost contact are lost.".to_owned(),
         _ => format!("Saves that only the other replicas received are lost. The replicas were on {replicas}."),
     };
-    Some(format!("Durable actors will continue from this host's replica. {loss}\n{NOT_EXACTLY_ONCE}"))
+    Some(format!("Durable actors will continue from this host's replica. {loss}\n{NOT_EXACTLY_ONCE}\n{CHECK_TABLES}"))
 }
 
 /// The warning for states that are not a consistent cut.
 pub(super) const NOT_EXACTLY_ONCE: &str = "The states of different actors may be from different moments, so the \
     effect of a message may be missing or repeated.";
+/// Replicas are repaired name by name, so one alone may have a root without its pages.
+pub(super) const CHECK_TABLES: &str = "If your actors have tables, run `odeon state check` once the agent is ready.";
 
 fn states_json(kept: &SurvivingData) -> Value {
     match &kept.store {

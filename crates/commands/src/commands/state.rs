@@ -1,6 +1,10 @@
-//! `odeon state list | show | export | import | forget | adopt`: manages the persisted states of durable actors.
+//! `odeon state list | show | rows | check | export | import | forget | adopt`: manages the persisted states of durable actors.
 
-use super::{recovery::NOT_EXACTLY_ONCE, state_file};
+use super::{
+    recovery::NOT_EXACTLY_ONCE,
+    state_file::{self, ExportOptions},
+    tables,
+};
 use crate::{
     args::StateCommand,
     client::AgentClient,
@@ -30,7 +34,13 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             output::json(&fields);
             Ok(())
         }
-        StateCommand::Export { file, no_count } => state_file::export(client, &file, !no_count, as_json).await,
+        StateCommand::Rows { target, table, after, limit } => {
+            tables::print_rows(client, (&target, table.as_deref()), after.as_deref(), limit as usize, as_json).await
+        }
+        StateCommand::Check => tables::check(client, as_json).await,
+        StateCommand::Export { file, no_count, skip_lost_rows } => {
+            state_file::export(client, &file, ExportOptions { is_counted: !no_count, skip_lost_rows }, as_json).await
+        }
         StateCommand::Import { file, replace, partial } => {
             state_file::import(client, &file, replace, partial, as_json).await
         }
@@ -64,6 +74,9 @@ async fn adopt_replica(client: &AgentClient, host: &str, as_json: bool) -> Comma
         ),
     };
     print_done(&done, as_json, &text);
+    if adopted.states.is_some() {
+        tables::warn_of_lost_rows(client).await;
+    }
     Ok(())
 }
 
@@ -85,7 +98,7 @@ pub(super) async fn each(
 ) -> CommandOutcome {
     let mut after = None;
     loop {
-        let page: StoredStates = client.call(request::States { after, whole }).await?;
+        let page: StoredStates = client.call(request::States { after, whole, reads_tables: true }).await?;
         page.states.into_iter().try_for_each(&mut take)?;
         after = page.next;
         if after.is_none() {

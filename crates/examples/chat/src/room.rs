@@ -1,9 +1,9 @@
-//! A chat room. It saves its recent lines, and it knows who is present by watching each member's connection.
+//! A chat room. It saves all its lines, and it knows who is present by watching each member's connection.
 
-use odeon::{Address, Reachable, Terminated, Topic, Unreachable, prelude::*};
+use odeon::{Address, Reachable, Table, Terminated, Topic, Unreachable, prelude::*};
 use std::collections::{BTreeSet, VecDeque};
 
-const HISTORY_LINES: usize = 50;
+const HISTORY_LINES: u64 = 50;
 const LINE_BYTES_MAX: usize = 2000;
 const MEMBERS_MAX: usize = 2000;
 
@@ -31,6 +31,12 @@ pub(crate) struct Join {
     pub(crate) inbox: Recipient<Event>,
 }
 
+/// Asks for the lines just before the one with this number.
+#[message(reply = VecDeque<Line>, idempotent)]
+pub(crate) struct Earlier {
+    before: u64,
+}
+
 /// Says a line to the room, or to one member if it begins with `@name`.
 #[message]
 pub(crate) struct Say(pub(crate) Line);
@@ -51,7 +57,8 @@ struct Member {
 #[data]
 #[derive(Default)]
 pub(crate) struct Room {
-    history: VecDeque<Line>,
+    next: u64,
+    lines: Table<u64, Line>,
     /// Not saved, because every connection joins the room's next instance again.
     #[data(skip)]
     members: HashMap<Address, Member>,
@@ -59,20 +66,37 @@ pub(crate) struct Room {
     will_announce: bool,
 }
 
-#[actor("chat.room", durable, idle = "10m")]
+/// The state of the first version, which kept only the recent lines.
+#[data]
+struct RecentLines {
+    history: VecDeque<Line>,
+}
+
+impl From<RecentLines> for Room {
+    fn from(old: RecentLines) -> Self {
+        Self { next: old.history.len() as u64, lines: (0..).zip(old.history).collect(), ..Self::default() }
+    }
+}
+
+#[actor("chat.room", durable, idle = "10m", upgrade_from = RecentLines)]
 impl Room {
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.announce_soon(ctx);
     }
 
-    fn join(&mut self, Join { name, inbox }: Join, ctx: &mut Context<Self>) -> Result<VecDeque<Line>, &'static str> {
+    async fn join(&mut self, Join { name, inbox }: Join, ctx: &mut Context<Self>) -> odeon::Result<VecDeque<Line>> {
         if self.members.len() >= MEMBERS_MAX {
-            return Err("the room is full");
+            return Err(Error::other("the room is full"));
         }
         ctx.watch(&inbox);
         self.members.insert(inbox.address(), Member { name, inbox, is_reachable: true });
         self.announce_soon(ctx);
-        Ok(self.history.clone())
+        self.earlier(Earlier { before: self.next }).await
+    }
+
+    async fn earlier(&self, Earlier { before }: Earlier) -> odeon::Result<VecDeque<Line>> {
+        let lines = self.lines.range(before.saturating_sub(HISTORY_LINES)..before).await?;
+        Ok(lines.into_iter().map(|(_, line)| line).collect())
     }
 
     fn say(&mut self, Say(line): Say, ctx: &mut Context<Self>) -> odeon::Result {
@@ -86,8 +110,8 @@ impl Room {
             let mut pair = self.members.values().filter(|member| member.name == to || member.name == line.from);
             return Ok(pair.try_for_each(|member| member.inbox.try_tell(Event::Whispered(line.clone())))?);
         }
-        self.history.push_back(line.clone());
-        self.history.drain(..self.history.len().saturating_sub(HISTORY_LINES));
+        self.lines.try_insert(self.next, line.clone())?;
+        self.next += 1;
         publish(ctx, Event::Said(line))
     }
 

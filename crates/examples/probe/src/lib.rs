@@ -10,6 +10,7 @@
 //! | `probe.account` | a balance in many versions, for schema changes |
 //! | `probe.payer`, `probe.alarm` | deliveries and reminders: the worker `probe workflows` |
 //! | `probe.speaker`, `probe.audience`, `probe.shard` | topics, streams and routing by key: the worker `probe live` |
+//! | `probe.journal` | numbered rows in a table, in several versions: the worker `probe journal` |
 //! | `probe.desk` | gets stuck, floods other actors and fails on request: the worker `probe incidents` |
 //! | `probe.players` | sends scores to boards and tracks the outcome of each |
 //! | `probe.crasher` | exits or crashes in every possible way |
@@ -34,6 +35,7 @@ mod diary;
 mod echo;
 pub mod flawed;
 pub mod incident;
+pub mod journal;
 pub mod live;
 mod namer;
 pub mod orders;

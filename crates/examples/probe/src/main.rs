@@ -10,6 +10,7 @@ fn main() -> odeon::Result {
         Some("board-flawed") => probe::flawed::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("account") => probe::account::run(&std::env::args().nth(2).unwrap_or_default(), std::env::args().nth(3)),
         Some("incidents") => probe::incident::worker().run(),
+        Some("journal") => probe::journal::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("live") => probe::live::worker().run(),
         Some("orders") => probe::orders::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("slow") => probe::slow::worker().run(),

@@ -215,8 +215,15 @@ impl Controller {
             }
             OperatorCommand::ReadBackup { stream } => self.answer(reply, service.backup_streams.read(stream)),
             OperatorCommand::Progress => reply(Ok(json!(service.operations.list()))),
-            OperatorCommand::States { after, whole } => {
-                self.answer(reply, async move { states.list(after, whole).await })
+            OperatorCommand::States { after, whole, reads_tables } => {
+                self.answer(reply, async move { states.list(after, whole, reads_tables).await })
+            }
+            OperatorCommand::Pages { request, cut } => self.answer(reply, service.pages(request, cut)),
+            OperatorCommand::OpenCut => self.answer(reply, async move { states.cuts.open(states.cut().await?) }),
+            OperatorCommand::CloseCut { cut } => reply(Ok(json!(states.cuts.close(cut)))),
+            OperatorCommand::BeginImport(imported) => {
+                let import = self.prepare_import(imported);
+                self.answer(reply, async move { states.begin_import(import?).await });
             }
             OperatorCommand::AdoptStore { host } => self.answer(reply, service.adopt_store(host)),
             OperatorCommand::ShowState { name } => self.answer(reply, async move { states.show(&name).await }),

@@ -386,6 +386,7 @@ impl Controller {
             ToAgent::Leaving => self.on_leaving(process),
             ToAgent::LoadState { request, name, epoch } => self.on_load_state(process, request, (name, epoch)),
             ToAgent::SaveState { request, save } => self.on_save_state(process, request, *save),
+            ToAgent::Pages { request, pages } => self.on_pages(process, request, *pages),
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
             ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
             ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),

@@ -13,9 +13,11 @@ use odeon_protocol::{
     control::{FromAgent, Refusal, Spec, decode},
     operator::ImportedState,
     state::unhex,
+    table::{PageAction, PageRequest},
 };
 use odeon_router::WorkerSave;
 use odeon_store::Import;
+use odeon_sys::task::boxed;
 use std::{sync::Arc, time::Duration};
 
 const REVIEW_POLL: Duration = Duration::from_millis(20);
@@ -80,19 +82,31 @@ impl Controller {
         }
     }
 
-    pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
-        let ImportedState { name, type_name, state, declaration, replace } = imported;
-        let Some(state) = unhex(&state) else {
-            return reply(Err(Refusal::new(
-                Reason::Protocol,
-                format!("{name}: the state is not a hexadecimal string"),
-            )));
-        };
+    pub(super) fn on_pages(&self, process: WorkerId, request: u64, pages: PageRequest) {
+        let router = self.parts.router.clone();
+        let reply = move |result| router.control(process, &FromAgent::Pages { request, result });
+        if let PageAction::Write { id, .. } = &pages.action
+            && let Err(why) = self.records.check_holder(process, &pages.owner, id.epoch)
+        {
+            return reply(Err(why));
+        }
+        let answer = self.parts.states.clone().answer_pages(pages, None);
+        tokio::spawn(boxed(async move { reply(answer.await) }));
+    }
+
+    pub(super) fn prepare_import(&self, imported: ImportedState) -> Result<Import, Refusal> {
+        let ImportedState { name, type_name, state, declaration, replace, epoch } = imported;
+        let invalid = || Refusal::new(Reason::Protocol, format!("{name}: the state is not a hexadecimal string"));
+        let state = unhex(&state).ok_or_else(invalid)?.into();
         let declaration = declaration_of(&name, &type_name, declaration.as_deref(), &self.processes.types);
-        let warning = self.parts.schemas.records().warning_for(&type_name, &state).map(|why| format!("{name}: {why}"));
-        let import =
-            Import { name: name.into(), type_name: type_name.into(), state: state.into(), declaration, replace };
-        let states = self.parts.states.clone();
-        self.answer(reply, async move { Ok(ImportReply { warning, ..states.import(import).await? }) });
+        Ok(Import { name: name.into(), type_name: type_name.into(), state, declaration, replace, epoch })
+    }
+
+    pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
+        let (import, states) = (self.prepare_import(imported), self.parts.states.clone());
+        let warning = import.as_ref().ok().and_then(|Import { name, type_name, state, .. }| {
+            self.parts.schemas.records().warning_for(type_name, &state.0).map(|why| format!("{name}: {why}"))
+        });
+        self.answer(reply, async move { Ok(ImportReply { warning, ..states.import(import?).await? }) });
     }
 }

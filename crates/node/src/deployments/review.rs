@@ -238,6 +238,13 @@ impl Review {
         loop {
             let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
             check_page(&states, |save, state| scan.check_state(&save.name, &save.type_name, state)).await;
+            for ListedState { save, .. } in &states {
+                if let Some((pages, state)) = self.states.pages_of(save) {
+                    self.state.lock().progress =
+                        Some(format!("{}, and the tables of {}", progress(count, total), save.name));
+                    scan.check_tables(&pages, state).await.map_err(ReviewError::StatesUnreadable)?;
+                }
+            }
             (after, count) = (next, count + states.len() as u64);
             let is_running = |directory: &Directory| {
                 directory

@@ -104,16 +104,18 @@ impl HostActivity {
         self.stuck.values().flatten()
     }
 
-    /// Returns the stuck handlers, the overloaded actors and the warnings of the host with this name.
+    /// Returns the stuck handlers, the overloaded actors, the failing tables and the warnings of the host with this name.
     pub(crate) fn problems(&self, name: &str, now: u64) -> Vec<Problem> {
         let mut refused = BTreeMap::<&str, u64>::new();
         let recent = self.window.iter().filter(|(at, _)| at.abs_diff(now) < WINDOW_MS);
+        let tables = BTreeMap::from_iter(recent.clone().flat_map(|(_, report)| &report.table_errors));
+        let tables = tables.into_iter().map(|(actor, why)| host::failing_table(name, actor, why));
         for (actor, count) in recent.flat_map(|(_, report)| &report.refused) {
             refused.entry(actor).and_modify(|sum| *sum = sum.saturating_add(*count)).or_insert(*count);
         }
         let overloaded = refused.into_iter().map(|(actor, count)| host::overloaded(name, actor, count));
         let stuck = self.stuck().map(|stuck| host::stuck_handler(stuck, now));
-        stuck.chain(overloaded).chain(self.warnings().list().iter().map(host::state_field)).collect()
+        stuck.chain(overloaded).chain(tables).chain(self.warnings().list().iter().map(host::state_field)).collect()
     }
 
     /// Returns an actor's failures, the newest first.

@@ -40,7 +40,7 @@ pub(crate) fn event_of(command: &Command, here: &str) -> Option<Event> {
         Command::RevokeToken { id } => ("tokens".to_owned(), format!("token revoke {id}")),
         Command::Backup { file, .. } => ("states".to_owned(), format!("backup {}", file.display())),
         Command::StreamBackup { .. } => ("states".to_owned(), "began a backup to a pipe or another machine".to_owned()),
-        Command::States { after: None, whole: true } => ("states".to_owned(), "state export".to_owned()),
+        Command::States { after: None, whole: true, .. } => ("states".to_owned(), "state export".to_owned()),
         Command::ImportState(_) => ("states".to_owned(), "state import".to_owned()),
         Command::AdoptStore { host } => {
             ("states".to_owned(), format!("state adopt {}", host.as_deref().unwrap_or("built-in")))

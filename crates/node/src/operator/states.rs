@@ -4,8 +4,10 @@ use super::OperatorService;
 use crate::recovery::{BackupRequest, BackupTarget, take_backup};
 use odeon_cluster::directory::Command;
 use odeon_protocol::{
+    Reason,
     api::{AdoptReply, BackupReport},
-    control::Refusal,
+    control::{Refusal, decode},
+    state::{hex, unhex},
 };
 use odeon_sys::{clock::random, task::boxed};
 
@@ -28,6 +30,13 @@ impl OperatorService {
             take_backup(&convention, &states, &builds, request, &progress).await
         })));
         Ok(id)
+    }
+
+    /// Answers a request for pages. Both are in hexadecimal.
+    pub(crate) async fn pages(self, request: String, cut: Option<u64>) -> Result<Vec<Option<String>>, Refusal> {
+        let request = unhex(&request).and_then(|bytes| decode(&bytes).ok());
+        let request = request.ok_or_else(|| Refusal::new(Reason::Protocol, "the request for pages is malformed"))?;
+        Ok(self.states.answer_pages(request, cut).await?.into_iter().map(|page| Some(hex(&page?.0))).collect())
     }
 
     /// Continues with the replica on `host`, or without a host, with the built-in store in place of a database.

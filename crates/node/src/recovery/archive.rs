@@ -13,7 +13,10 @@
 //! A backup contains the authority's private key and the tokens' secrets, so only its owner may read it.
 
 use super::{Backup, BackupError};
-use odeon_cluster::states::{StateBytes, StateSave};
+use odeon_cluster::{
+    states::{StateBytes, StateSave},
+    table::PageName,
+};
 use odeon_convention::identity::{aside, put};
 use odeon_protocol::{deployment::BuildId, limits::BACKUP_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -247,6 +250,11 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     _ = read_all(&[HEAD, bytes].concat());
     _ = read_all(&format_1(bytes));
     _ = postcard::from_bytes::<Section>(bytes);
+}
+
+/// Counts the states in a section, without the pages of their tables.
+pub(super) fn count_states(records: &[StateSave]) -> u64 {
+    records.iter().filter(|record| !PageName::is_page(&record.name)).count() as u64
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Takes a backup while the agent runs.
 
 use super::{
-    archive::Section,
+    archive::{Section, count_states},
     output::{BackupTarget, Output},
 };
 use crate::builds::BuildStore;
@@ -86,7 +86,7 @@ async fn write_states(output: &mut Output, mut cut: StateCut, progress: &Progres
         if page.is_empty() {
             return Ok(count);
         }
-        count += page.len() as u64;
+        count += count_states(&page);
         let bytes = output.write(Section::States(page)).await?;
         progress.set(format!("{count}{total} states written, {} MB", bytes / 1_000_000));
     }

@@ -2,7 +2,7 @@
 
 use super::{
     BackupError, RestoreError,
-    archive::{ArchiveReader, Section},
+    archive::{ArchiveReader, Section, count_states},
 };
 use crate::builds::{BuildError, BuildStore};
 use odeon_cluster::states::StateSave;
@@ -30,7 +30,7 @@ pub(super) fn verify(mut reader: ArchiveReader, progress: &mut dyn FnMut(u64)) -
             Section::BeginStates { is_consistent } => {
                 (contents.states, contents.is_consistent) = (Some(0), is_consistent)
             }
-            Section::States(page) => *contents.states.get_or_insert(0) += page.len() as u64,
+            Section::States(page) => *contents.states.get_or_insert(0) += count_states(&page),
             Section::Build(build, _) => contents.builds += u64::from(last_build.replace(build) != Some(build)),
             Section::Directory(_) | Section::End => {}
         }

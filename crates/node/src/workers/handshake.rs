@@ -149,7 +149,8 @@ fn control_frame(message: &FromAgent) -> Frame {
                 | flags::DEACTIVATES
                 | flags::REPORTS_ACTIVITY
                 | flags::WORKFLOWS
-                | flags::TOPICS,
+                | flags::TOPICS
+                | flags::TABLES,
             ..Header::new(Kind::Control)
         },
         &[Extension::Program(&[])],

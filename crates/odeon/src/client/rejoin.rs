@@ -28,6 +28,7 @@ use odeon_protocol::{
     frame::Frame,
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave},
+    table::{PageReply, PageRequest},
 };
 use parking_lot::RwLock;
 use std::{
@@ -195,6 +196,7 @@ impl States for Rejoining {
     delegate! {
         fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>>;
         fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+        fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply>;
         fn deactivated(&self, serial: Serial);
         fn reactivate(&self, serial: Serial, id: SaveId);
         fn keep_states_in(&self, folder: &Path) -> Result<(), Error>;

@@ -101,6 +101,11 @@ fn head<'a>() -> Option<&'a Head> {
     unsafe { RUNNING.get().head.as_ref() }
 }
 
+/// Calls a function with the running actor, if there is one.
+pub(crate) fn with_head<T>(read: impl FnOnce(&Head) -> T) -> Option<T> {
+    head().map(read)
+}
+
 /// Returns the system whose code is running.
 pub(crate) fn system() -> Option<Arc<SystemInner>> {
     // SAFETY: T-1.

@@ -14,6 +14,7 @@ use crate::{
     live::runtime_actor::NoCalls,
     schema::Schema,
     supervision::{ChildExited, Returned},
+    table::RawTable,
 };
 use std::{any::Any, future::poll_fn, panic::resume_unwind, pin::Pin, sync::Arc};
 
@@ -30,6 +31,11 @@ pub trait Instance: Send + Sync + 'static {
     /// Replaces the state. `upgrade` is the index of the earlier type that the bytes have, if they have one.
     fn load_state(&self, _bytes: &[u8], _upgrade: Option<usize>) -> Result<(), String> {
         Err("the actor has no state".to_owned())
+    }
+
+    /// Returns the tables in the state.
+    fn tables(&self) -> Vec<RawTable> {
+        Vec::new()
     }
 
     /// Returns the name of a field, given its index in [`Self::write_state`].

@@ -10,6 +10,7 @@
 //! | `definition` | actor types |
 //! | `actor` | passes messages and hooks to an [`Instance`] |
 //! | `state` | saves and loads an instance |
+//! | `table` | converts the keys and rows of a table |
 //! | `scope` | runs the steps of handlers and tasks, and fences them |
 //! | `task_changes`, `transaction` | saves the changes of tasks, and keeps them when a handler is undone |
 //! | `attempt` | hands the attempts of durable tasks to the interpreter |
@@ -28,6 +29,7 @@ mod reference;
 mod scope;
 mod state;
 mod system;
+mod table;
 mod task_changes;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ mod value;
 pub use crate::{
     core::scheduler::HostedRunner,
     hidden::AsyncHooks,
+    table::{RawRange, RawTable},
     task::TaskOptions,
     worker::{Attachment, Interpreter},
 };
@@ -61,4 +64,5 @@ pub(crate) use scope::as_handler;
 pub use scope::{Blocked, Scope, TaskGuard};
 pub use state::StateDefinition;
 pub use system::{CreateOptions, DynamicSystem};
+pub use table::TableType;
 pub use value::{Field, Fields, Type, Value, ValueType, put};

@@ -5,6 +5,7 @@ use crate::{
     error::Result,
     shape::ShapeWriter,
     state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, actor_ref, unreadable},
+    table::RawTable,
 };
 use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
 use std::{any::Any, collections::BTreeMap, time::Duration};
@@ -73,6 +74,10 @@ impl StateAccess for DynamicState {
         let missing = if loading.has_every_field() { Ok(Vec::new()) } else { instance(actor).write_state() };
         let missing = missing.map_err(LoadError::Instance)?;
         instance(actor).load_state(&loading.read_seed(&self.ty.ty, &missing)?, None).map_err(LoadError::Instance)
+    }
+
+    fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {
+        instance(actor).tables()
     }
 
     fn layout(&self) -> &StateLayout {

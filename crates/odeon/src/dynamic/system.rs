@@ -35,6 +35,12 @@ pub struct CreateOptions {
 }
 
 impl DynamicSystem {
+    /// Returns the system of the actor whose code is running.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        crate::core::current::system().map(|inner| Self(System { inner }))
+    }
+
     /// Creates a standalone system that wakes an event loop when its actors are ready to run.
     pub fn local(event_loop: Waker) -> Self {
         Self(System::local_on(Some(event_loop)))

@@ -22,6 +22,7 @@ use odeon_protocol::{
     operator::OperatorCommand,
     shape::strip_shape,
     state::{SaveId, StateBytes, StateSave},
+    table::{PageReply, PageRequest},
 };
 use serde::de::DeserializeOwned;
 use std::{
@@ -258,6 +259,20 @@ impl States for LinkBackend {
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.0.save_state(save, receipt);
+    }
+
+    fn pages(&self, pages: PageRequest) -> BoxFuture<'static, PageReply> {
+        if !self.0.has_tables.load(Ordering::Relaxed) {
+            let text = "this host's agent does not support tables. Upgrade Odeon on it";
+            return Box::pin(std::future::ready(Err(Refusal::new(Reason::Unsupported, text))));
+        }
+        let answer = self.0.request(|request| ToAgent::Pages { request, pages: Box::new(pages) });
+        Box::pin(async move {
+            match answer.await? {
+                FromAgent::Pages { result, .. } => result,
+                _ => Err(unexpected_response()),
+            }
+        })
     }
 
     fn deactivated(&self, serial: Serial) {

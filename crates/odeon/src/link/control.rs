@@ -144,6 +144,7 @@ impl Link {
             FromAgent::Created { request, .. }
             | FromAgent::Found { request, .. }
             | FromAgent::Leased { request, .. }
+            | FromAgent::Pages { request, .. }
             | FromAgent::Subscribed { request, .. }
             | FromAgent::Admin { request, .. } => self.answered_request(request, message),
             FromAgent::StateLoaded { request, .. } => self.answered_request(request, message),

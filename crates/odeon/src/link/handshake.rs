@@ -55,6 +55,8 @@ pub(crate) struct Admitted {
     pub(crate) has_workflows: bool,
     /// See [`flags::TOPICS`].
     pub(crate) has_topics: bool,
+    /// See [`flags::TABLES`].
+    pub(crate) has_tables: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
     /// Whether the agent can run several processes of one worker.
@@ -130,6 +132,7 @@ pub(crate) async fn handshake(
                 takes_activity,
                 has_workflows,
                 has_topics,
+                has_tables: frame.header.has(flags::TABLES),
                 is_staged,
                 runs_siblings: ProgramInfo::is_supported(&frame),
             })

@@ -160,6 +160,8 @@ pub(crate) struct Link {
     pub(crate) has_workflows: AtomicBool,
     /// Whether the agent supports topics.
     pub(crate) has_topics: AtomicBool,
+    /// Whether the agent supports tables.
+    has_tables: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
@@ -200,6 +202,7 @@ impl Link {
             external: OnceLock::new(),
             reports_activity: AtomicBool::new(false),
             has_workflows: AtomicBool::new(false),
+            has_tables: AtomicBool::new(false),
             has_topics: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),

@@ -119,6 +119,7 @@ async fn keep(dial: AgentDial, introduction: Introduction, sender: oneshot::Send
     let link = Link::new(Direct { node: welcome.node, boot: welcome.boot, serial: own_serial(welcome.block) });
     link.is_wide.store(admitted.is_wide, Ordering::Relaxed);
     link.has_workflows.store(admitted.has_workflows, Ordering::Relaxed);
+    link.has_tables.store(admitted.has_tables, Ordering::Relaxed);
     link.has_topics.store(admitted.has_topics, Ordering::Relaxed);
     link.reports_activity.store(is_worker && admitted.takes_activity, Ordering::Relaxed);
     link.exchange_shapes(admitted.keeps_states);

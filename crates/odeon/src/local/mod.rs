@@ -40,6 +40,7 @@ use odeon_protocol::{
     frame::Frame,
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave},
+    table::{PageReply, PageRequest},
 };
 use parking_lot::Mutex;
 use states::{LocalStates, StoredCreation, TypeReviews};
@@ -412,6 +413,10 @@ impl States for LocalSystem {
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.states.save(save, receipt);
         self.schedule_wakes(Duration::ZERO);
+    }
+
+    fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply> {
+        self.states.pages(request)
     }
 
     fn deactivated(&self, _: Serial) {}

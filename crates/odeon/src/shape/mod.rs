@@ -203,6 +203,14 @@ impl ShapeWriter {
         value(self);
     }
 
+    pub(crate) fn table(&mut self, key: impl FnOnce(&mut Self), row: impl FnOnce(&mut Self)) {
+        self.library(tag::TABLE, |shape| {
+            let parts = shape.begin_tuple();
+            shape.item(parts, |shape| shape.array(0, |shape| shape.map(key, row)));
+            shape.item(parts, Vec::<u8>::shape);
+        });
+    }
+
     pub(crate) fn array(&mut self, length: usize, inner: impl FnOnce(&mut Self)) {
         self.bytes.push(tag::ARRAY);
         self.bytes.extend(u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());

@@ -10,6 +10,7 @@ use crate::{
     error::{Error, Result},
     schema::Schema,
     shape::{Conversion, ShapeField, ShapeWriter},
+    table::RawTable,
 };
 use odeon_protocol::{
     Reason,
@@ -123,6 +124,7 @@ pub(crate) struct StatePolicy {
     pub(crate) expire: Option<Duration>,
     /// Whether the actor has fields besides its state, which a move would reset.
     pub(crate) has_unsaved_fields: bool,
+    pub(crate) has_tables: bool,
 }
 
 impl<A: 'static> Durable<A> {
@@ -205,13 +207,21 @@ impl<A> fmt::Debug for Durable<A> {
 
 impl ErasedDurable {
     pub(crate) fn new(access: Box<dyn StateAccess>, own: Vec<ShapeField>, has_unsaved_fields: bool) -> Self {
+        let has_tables = own.iter().any(|field| field.shape.has_table());
         Self {
             access,
             upgrades: Vec::new(),
             schema: StateSchema { own, ..StateSchema::default() },
             markers: Vec::new(),
             has_warned: AtomicBool::new(false),
-            policy: StatePolicy { always: false, within: WITHIN, idle: None, expire: None, has_unsaved_fields },
+            policy: StatePolicy {
+                always: false,
+                within: WITHIN,
+                idle: None,
+                expire: None,
+                has_unsaved_fields,
+                has_tables,
+            },
         }
     }
 
@@ -225,6 +235,22 @@ impl ErasedDurable {
         self.schema.purged.push(field.to_owned());
     }
 
+    pub(crate) fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {
+        if self.policy.has_tables { self.access.tables(actor) } else { Vec::new() }
+    }
+
+    /// Refuses a state with a table inside of another type. Only top-level fields are carried by the builds that lack them.
+    pub(crate) fn check_tables(&self, actor: &dyn Any) -> Result {
+        let fields = self.schema.own.iter().filter(|field| self.policy.has_tables && field.shape.has_table());
+        let is_direct = |field: &ShapeField| field.shape.table().is_some_and(|(_, row)| !row.has_table());
+        if fields.clone().all(is_direct) && fields.count() == self.tables(actor).len() {
+            return Ok(());
+        }
+        let why = "a table has to be a top-level field, and not a part of an option, a collection or another type. To group rows, \
+            use a tuple as their key";
+        Err(unreadable(self.access.type_name(), "be saved", &why))
+    }
+
     /// Serializes the actor's state, including the `carried` fields that another version wrote.
     pub(crate) fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
         // A last entry without a shape is not a field. It names the marker of an upgrade that was skipped.
@@ -232,7 +258,7 @@ impl ErasedDurable {
             Some((last, fields)) if last.shape.is_empty() => (fields, &*last.name),
             _ => (carried, ""),
         };
-        let mut state = self.access.write(actor, carried)?;
+        let mut state = RawTable::in_save(&self.tables(actor), || self.access.write(actor, carried))?;
         self.markers
             .iter()
             .filter(|marker| marker.name != skipped)
@@ -249,7 +275,7 @@ impl ErasedDurable {
             for route in self.schema.routes(&parsed) {
                 let loading = Loading { schema: &self.schema, saved: &saved, parsed: &parsed, route };
                 let loaded = match route {
-                    Route::Direct => self.access.read(actor, &loading),
+                    Route::Direct => RawTable::in_save(&self.tables(actor), || self.access.read(actor, &loading)),
                     Route::Upgrade(index) => (self.upgrades[index].apply)(actor, &loading),
                 };
                 let Err(why) = loaded else { return Ok(route) };
@@ -332,6 +358,7 @@ impl ErasedDurable {
 pub(crate) trait StateAccess: Send + Sync {
     fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>>;
     fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError>;
+    fn tables(&self, actor: &dyn Any) -> Vec<RawTable>;
     fn layout(&self) -> &StateLayout;
     fn shape(&self) -> ShapeWriter;
     /// See [`ValueDetails::defaults`]. Those of a Rust type are unknown, because `start` computes them.
@@ -376,6 +403,12 @@ impl<A: 'static, S: Keepable + 'static> StateAccess for KeptPart<A, S> {
         loaded.swap_skipped(state);
         *state = loaded;
         Ok(())
+    }
+
+    fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {
+        let mut found = Vec::new();
+        (self.get)(actor_ref(actor)).list_tables(&mut found);
+        found
     }
 
     fn layout(&self) -> &StateLayout {

@@ -21,6 +21,7 @@ use crate::{
     error::Error,
     live::TopicHub,
     shape::WrittenAs,
+    table::TableResources,
     task::TaskPool,
 };
 use odeon_protocol::{
@@ -146,6 +147,7 @@ pub(crate) struct SystemInner {
     pub(crate) predecessor_stopped: Notify,
     /// Bytes of states that are being saved.
     pub(crate) saving_bytes: AtomicUsize,
+    pub(crate) tables: TableResources,
     /// The average latency of the recent saves.
     pub(crate) commit_nanos: AtomicU64,
     pub(crate) unsaved: UnsavedActors,
@@ -264,6 +266,7 @@ impl SystemInner {
             grace: Grace::default(),
             predecessor_stopped: Notify::new(),
             saving_bytes: AtomicUsize::new(0),
+            tables: TableResources::default(),
             commit_nanos: AtomicU64::new(0),
             unsaved: UnsavedActors::default(),
             state_warnings: Mutex::default(),

@@ -24,6 +24,7 @@ mod round_trips;
 mod schedules;
 mod stop;
 mod streams;
+mod tables;
 mod tasks;
 mod test_kit;
 mod topics;

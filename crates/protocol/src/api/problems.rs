@@ -85,6 +85,8 @@ pub enum ProblemKind {
     StuckTask,
     /// A deletion or an expiry does not finish.
     StuckDeletion,
+    /// A table cannot be written, or has lost a page.
+    TableFailing,
     /// An actor refuses asks, because it cannot keep up.
     Overloaded,
     /// A state is close to its size limit.

@@ -143,7 +143,11 @@ requests! {
 
 // Stored states.
 requests! {
-    States { after: Option<String>, whole: bool } -> StoredStates;
+    States { after: Option<String>, whole: bool, reads_tables: bool } -> StoredStates;
+    Pages { request: String, cut: Option<u64> } -> Vec<Option<String>>;
+    OpenCut -> u64;
+    CloseCut { cut: u64 } -> bool;
+    BeginImport(ImportedState) -> u64;
     ShowState { name: String } -> ShownState;
     ImportState(ImportedState) -> ImportReply;
     EndImport -> EndImportReply;

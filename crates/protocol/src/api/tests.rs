@@ -108,7 +108,14 @@ fn replies_about_states_match_the_golden_json() {
     reply_to(request::EndImport, r#"{"was_waiting":true}"#);
     for golden in [r#"{"imported":"c","named":true,"warning":null}"#, r#"{"imported":"c","named":false,"warning":"w"}"#]
     {
-        let state = ImportedState { name: text(), type_name: text(), state: text(), declaration: None, replace: false };
+        let state = ImportedState {
+            name: text(),
+            type_name: text(),
+            state: text(),
+            declaration: None,
+            replace: false,
+            epoch: None,
+        };
         reply_to(request::ImportState(state), golden);
     }
     for golden in [

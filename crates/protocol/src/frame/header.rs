@@ -130,6 +130,8 @@ pub mod flags {
     pub const WORKFLOWS: u16 = 1 << 13;
     /// On the agent's reply to a greeting: the agent supports [topics](crate::topic).
     pub const TOPICS: u16 = 1 << 14;
+    /// On the agent's reply to a greeting: the agent supports [tables](crate::table).
+    pub const TABLES: u16 = 1 << 15;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

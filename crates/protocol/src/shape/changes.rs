@@ -119,6 +119,11 @@ impl Comparison {
 
     fn walk(&mut self, written: &Shape, own: &Shape, place: &Place) -> ValueCheck {
         let unchanged = || ValueCheck::Skip(written.clone());
+        if let Some(((_, written), (_, own))) = written.table().zip(own.table()) {
+            // The rows are not a part of the value, so they are tested separately.
+            self.walk(written, own, place);
+            return unchanged();
+        }
         match (written, own) {
             (Shape::Opaque(written), Shape::WasOpaque(former, own)) if written == former => {
                 self.note(place, ChangeKind::FromOpaque((**own).clone()));

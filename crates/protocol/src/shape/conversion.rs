@@ -105,6 +105,15 @@ impl Conversion {
     /// # Errors
     /// Names the field that is incompatible.
     pub fn between(written: &Shape, own: &Shape) -> Result<Self, String> {
+        if let Some(((written_key, written_row), (key, row))) = written.table().zip(own.table()) {
+            if written_key != key {
+                return Err(format!(
+                    "the keys of a table cannot change, but they were {written_key} and are {key} here"
+                ));
+            }
+            // The root stays as it is, because each row is converted when it is read.
+            return Self::of_whole(written_row, row).map(|_| Self::Same);
+        }
         let inner = |written, own| Self::between(written, own).map(Box::new);
         Ok(match (written, own) {
             _ if written == own => Self::Same,

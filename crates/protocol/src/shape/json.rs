@@ -9,6 +9,7 @@ use crate::{
     limits::JSON_DEPTH_MAX,
     nesting::{self, TooDeep},
     state::hex,
+    table::TableRoot,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
@@ -16,6 +17,8 @@ use std::str::FromStr;
 
 /// The key under which [`of_field`] shows bytes.
 pub const BYTES: &str = "bytes";
+/// Stands for a table, whose rows are not a part of the value.
+const TABLE: &str = "(table)";
 
 /// Reads the next value.
 ///
@@ -85,6 +88,7 @@ pub fn read(shape: &Shape, from: &mut Postcard<'_>) -> Result<Value, Unfit> {
         }
         Shape::Opaque(_) => return Err(unfit("its type is opaque")),
         Shape::WasOpaque(_, inner) => read(inner, from)?,
+        Shape::Library(..) if shape.table().is_some() => next::<&[u8]>(from).map(|_| TABLE.into())?,
         Shape::Library(name, inner) => library::show(name, read(inner, from)?),
     })
 }
@@ -173,6 +177,10 @@ pub fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), Stri
         Shape::Enum(variants) => write_variant(variants, value, out),
         Shape::Opaque(_) => Err("its type is opaque".to_owned()),
         Shape::WasOpaque(_, inner) => write(inner, value, out),
+        Shape::Library(..) if shape.table().is_some() => match value == TABLE {
+            true => append(&TableRoot::default().encode(), out),
+            false => Err(format!("a table has the value {TABLE:?}, and its rows have their own lines")),
+        },
         Shape::Library(name, inner) => write(inner, &library::parse(name, value)?, out),
     }
 }

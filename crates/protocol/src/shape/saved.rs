@@ -68,7 +68,7 @@ pub fn append_field(out: &mut Vec<u8>, field: &SavedField, value: &[u8]) {
     }
 }
 
-fn append_parts(out: &mut Vec<u8>, parts: [&[u8]; 3]) {
+pub(crate) fn append_parts(out: &mut Vec<u8>, parts: [&[u8]; 3]) {
     for part in parts {
         // A state has a limit far below this.
         out.extend(u32::try_from(part.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -87,11 +87,16 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<[&'a [u8]; 3]> {
     Some([next()?, next()?, next()?])
 }
 
+/// Returns the name, the shape and the value of each field, up to the first damaged one.
+pub(crate) fn raw_fields(state: &[u8]) -> impl Iterator<Item = [&[u8]; 3]> {
+    let mut rest = state.strip_prefix(&[VERSION]).unwrap_or_default();
+    std::iter::from_fn(move || next_field(&mut rest))
+}
+
 /// Returns the value of one field without copying anything, or `None` if there is no such field or the state is damaged.
 #[must_use]
 pub fn value_of_field<'a>(state: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
-    let mut rest = state.strip_prefix(&[VERSION])?;
-    std::iter::from_fn(|| next_field(&mut rest)).find(|[name, ..]| *name == wanted.as_bytes()).map(|[.., value]| value)
+    raw_fields(state).find(|[name, ..]| *name == wanted.as_bytes()).map(|[.., value]| value)
 }
 
 /// Reads the fields of a state, apart from its workflow data.

@@ -15,6 +15,7 @@
 //!
 //! - A unit field or variant `#names|STORED|CURRENT|FORMER…` lists the other names of the field `STORED`.
 //! - A struct whose only field is `#type:NAME` is a library type, such as a UUID.
+//! - The library type `odeon::Table` is a tuple of an array of no maps, which has the types of its keys and rows, and the bytes of its root.
 //! - A struct whose only field is `#was-opaque:HEX` also reads the values of that opaque type.
 
 use std::fmt;
@@ -36,6 +37,7 @@ pub mod tag {
 
     pub const NAMES: &str = "#names|";
     pub const LIBRARY: &str = "#type:";
+    pub const TABLE: &str = "odeon::Table";
     pub const WAS_OPAQUE: &str = "#was-opaque:";
 }
 
@@ -303,16 +305,42 @@ impl Shape {
         }
     }
 
+    /// Returns the types of the keys and the rows, if this is a table.
+    #[must_use]
+    pub fn table(&self) -> Option<&(Self, Self)> {
+        if let Self::Library(name, inner) = self
+            && name == tag::TABLE
+            && let Self::Tuple(parts) = &**inner
+            && let [Self::Array(0, map), _] = &parts[..]
+            && let Self::Map(entry) = &**map
+        {
+            return Some(entry);
+        }
+        None
+    }
+
+    /// Returns whether this is a table, or contains one.
+    #[must_use]
+    pub fn has_table(&self) -> bool {
+        self.contains(|shape| shape.table().is_some())
+    }
+
     /// Returns whether only the type itself can tell where a value ends.
+    #[must_use]
     pub fn has_opaque(&self) -> bool {
+        self.contains(|shape| matches!(shape, Self::Opaque(_)))
+    }
+
+    fn contains(&self, is_wanted: fn(&Self) -> bool) -> bool {
+        let within = |part: &Self| part.contains(is_wanted);
         match self {
-            Self::Plain(_) => false,
-            Self::Option(inner) | Self::List(inner) | Self::Array(_, inner) => inner.has_opaque(),
-            Self::Library(_, inner) | Self::WasOpaque(_, inner) => inner.has_opaque(),
-            Self::Map(entry) => entry.0.has_opaque() || entry.1.has_opaque(),
-            Self::Tuple(items) => items.iter().any(Self::has_opaque),
-            Self::Struct(fields) | Self::Enum(fields) => fields.iter().any(|field| field.shape.has_opaque()),
-            Self::Opaque(_) => true,
+            _ if is_wanted(self) => true,
+            Self::Plain(_) | Self::Opaque(_) => false,
+            Self::Option(inner) | Self::List(inner) | Self::Array(_, inner) => within(inner),
+            Self::Library(_, inner) | Self::WasOpaque(_, inner) => within(inner),
+            Self::Map(entry) => within(&entry.0) || within(&entry.1),
+            Self::Tuple(items) => items.iter().any(within),
+            Self::Struct(fields) | Self::Enum(fields) => fields.iter().any(|field| within(&field.shape)),
         }
     }
 

@@ -3,17 +3,22 @@
 //! A table is a copy-on-write B-tree. Its [`TableRoot`] is a part of its actor's state, and each [`Page`] is a record of the state store
 //! under a [`PageName`]. Roots and pages begin with a format number, which is followed by their fields in postcard's encoding.
 
+mod field;
 mod key;
+mod key_value;
 mod name;
 mod page;
+mod request;
 mod root;
 mod row;
 #[cfg(test)]
 mod tests;
 
+pub use field::{StoredTable, has_tables, size_of_roots};
 pub use key::{Key, KeyPart, KeyRange};
 pub use name::{PageName, Slot, TableId};
 pub use page::{Child, Page, PagePointer};
+pub use request::{PageAction, PageReply, PageRequest, PageWrite};
 pub use root::{TableRoot, TooLarge, Tree};
 pub use row::{Row, RowShape};
 

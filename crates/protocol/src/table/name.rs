@@ -15,6 +15,12 @@ pub struct TableId {
     pub number: u64,
 }
 
+impl fmt::Display for TableId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.epoch, self.number)
+    }
+}
+
 /// One of the two places of a page. The tree uses one, and the page's next version is written to the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Slot {
@@ -56,6 +62,21 @@ pub struct PageName<'a> {
 }
 
 impl<'a> PageName<'a> {
+    /// Sorts after every page, and before every global name.
+    pub const END: &'static str = "\x02";
+
+    /// Returns whether a record is a page, and not the state of an actor.
+    #[must_use]
+    pub const fn is_page(name: &str) -> bool {
+        matches!(name.as_bytes(), [first, ..] if *first == SEPARATOR as u8)
+    }
+
+    /// Returns a name that sorts after the pages of this table, and before those of the next one.
+    #[must_use]
+    pub fn end_of_table(&self) -> String {
+        format!("{SEPARATOR}{}{SEPARATOR}{}/~", self.owner, self.table)
+    }
+
     /// Returns `None` unless the record is a page.
     #[must_use]
     pub fn parse(name: &'a str) -> Option<Self> {
@@ -69,7 +90,7 @@ impl<'a> PageName<'a> {
 
 impl fmt::Display for PageName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { owner, table: TableId { epoch, number }, slot } = self;
-        write!(f, "{SEPARATOR}{owner}{SEPARATOR}{epoch}-{number}/{slot}")
+        let Self { owner, table, slot } = self;
+        write!(f, "{SEPARATOR}{owner}{SEPARATOR}{table}/{slot}")
     }
 }

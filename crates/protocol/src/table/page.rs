@@ -27,6 +27,12 @@ pub struct PagePointer {
 }
 
 impl PagePointer {
+    /// Returns whether the contents of the slot are this version of the page.
+    #[must_use]
+    pub fn matches(&self, table: TableId, stored: &StateBytes) -> bool {
+        hash(table, &stored.0) == self.hash
+    }
+
     pub(super) const fn is_plausible(&self) -> bool {
         self.height < HEIGHT_MAX && self.rows < COUNT_MAX
     }

@@ -1,9 +1,10 @@
-//! The size limits of a saved state. The workflow data has its own room, so it cannot make the actor's fields too large.
+//! The size limits of a saved state. The workflow data and the tables have their own room, so they cannot make the actor's fields too large.
 
 use super::WORKFLOW_FIELD;
 use crate::{
-    limits::{SAVE_BYTES_MAX, STATE_BYTES_MAX},
+    limits::{SAVE_BYTES_MAX, STATE_BYTES_MAX, TABLE_ROOTS_BYTES_MAX},
     shape::value_of_field,
+    table::size_of_roots,
 };
 
 /// The three lengths, the name and the shape of the reserved field.
@@ -19,10 +20,11 @@ pub struct StateTooBig {
     pub limit: usize,
 }
 
-/// Returns the size of a saved state without its workflow data.
+/// Returns the size of a saved state without its workflow data and its tables.
 #[must_use]
 pub fn size_of_fields(state: &[u8]) -> usize {
-    state.len().saturating_sub(value_of_field(state, WORKFLOW_FIELD).map_or(0, |record| FRAMING_BYTES + record.len()))
+    let workflow = value_of_field(state, WORKFLOW_FIELD).map_or(0, |record| FRAMING_BYTES + record.len());
+    state.len().saturating_sub(workflow + size_of_roots(state))
 }
 
 /// Checks that a state can be stored.
@@ -33,7 +35,12 @@ pub fn check_state_size(state: &[u8]) -> Result<(), StateTooBig> {
     if state.len() <= STATE_BYTES_MAX {
         return Ok(());
     }
-    let sizes = [(size_of_fields(state), STATE_BYTES_MAX), (state.len(), SAVE_BYTES_MAX)];
+    let roots = size_of_roots(state);
+    let sizes = [
+        (size_of_fields(state), STATE_BYTES_MAX),
+        (roots, TABLE_ROOTS_BYTES_MAX),
+        (state.len() - roots, SAVE_BYTES_MAX),
+    ];
     let excess = sizes.into_iter().find(|(bytes, limit)| bytes > limit);
     excess.map_or(Ok(()), |(bytes, limit)| Err(StateTooBig { bytes, limit }))
 }

@@ -75,6 +75,15 @@ impl Codec {
 }
 
 impl Codec {
+    pub(crate) fn check_sendable(&self) -> PyResult<()> {
+        match self.ty.has_table() {
+            true => {
+                Err(PyTypeError::new_err(format!("{}: a table cannot be sent. Send a list of its rows", self.ty.name)))
+            }
+            false => Ok(()),
+        }
+    }
+
     fn fields<'py>(
         &self,
         value: &Bound<'py, PyAny>,

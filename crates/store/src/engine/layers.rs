@@ -220,6 +220,17 @@ impl Snapshot {
         })?;
         Ok(page)
     }
+
+    /// Returns those of the named records that exist.
+    pub(crate) fn records(&self, names: &[Arc<str>]) -> Outcome<StatePage> {
+        let mut page = Vec::new();
+        for name in names {
+            if let Some(head) = self.head(name)? {
+                page.push((name.clone(), record_of(name, &head, self.state(name, &head)?)));
+            }
+        }
+        Ok(page)
+    }
 }
 
 pub(super) fn record_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> StateRecord {

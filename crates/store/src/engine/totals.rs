@@ -5,7 +5,7 @@ use super::{
     record::{Body, Head},
 };
 use crate::KeptStates;
-use odeon_cluster::states::digest_of;
+use odeon_cluster::{states::digest_of, table::PageName};
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 /// The space that a record takes in the file without its name and state, roughly.
@@ -44,7 +44,8 @@ impl Totals {
         self.stored_bytes = apply(self.stored_bytes, RECORD_BYTES + name.len() as u64 + head.bytes().unwrap_or(0));
         if let Some(bytes) = head.bytes() {
             let of_type = self.by_type.entry(head.type_name.clone()).or_default();
-            *of_type = KeptStates { count: apply(of_type.count, 1), bytes: apply(of_type.bytes, bytes) };
+            let states = u64::from(!PageName::is_page(name));
+            *of_type = KeptStates { count: apply(of_type.count, states), bytes: apply(of_type.bytes, bytes) };
             self.digest = apply(self.digest, digest_of(name, head.id));
             self.last_saved = self.last_saved.max(head.at);
         } else if head.body == Body::Deleted {
@@ -57,7 +58,7 @@ impl Totals {
         }
     }
 
-    /// Returns the number and size of all states.
+    /// Returns the number and size of all states. The size includes their tables.
     pub(crate) fn states(&self) -> KeptStates {
         let add = |sum: KeptStates, kept: &KeptStates| KeptStates {
             count: sum.count + kept.count,

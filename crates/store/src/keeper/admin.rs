@@ -1,4 +1,4 @@
-//! Operators' commands on states: list, show, import, delete and adopt.
+//! Operators' commands on states: list, show, delete and adopt.
 
 use super::StateKeeper;
 use crate::observe;
@@ -12,14 +12,12 @@ use odeon_cluster::{
 };
 use odeon_convention::ProposeError;
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason,
-    address::check_name,
-    api::{AdoptReply, EndImportReply, ForgetReply, ImportReply, ShownState, StoredState, StoredStates},
+    NodeId, Reason,
+    api::{AdoptReply, EndImportReply, ForgetReply, ShownState, StoredState, StoredStates},
     control::{Refusal, encode},
     level::DUE_INDEX_LEVEL,
-    peer::PeerRequest,
     state::hex,
-    workflow::check_state_size,
+    table::{PageName, has_tables},
 };
 use odeon_sys::clock::{unix_now, wall};
 use std::{
@@ -31,33 +29,18 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// An import is repeated this often if the actor restarts meanwhile.
-const IMPORT_ATTEMPTS: u32 = 10;
 /// How long to wait for a killed actor to release its name, and for an adopted replica to serve.
-const SETTLE_WAIT: Duration = Duration::from_secs(20);
+pub(super) const SETTLE_WAIT: Duration = Duration::from_secs(20);
 /// The local view of the name directory rarely lags this far behind.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// One state that an operator imports.
-pub struct Import {
-    /// The global name of its actor.
-    pub name: Arc<str>,
-    /// The type of its actor.
-    pub type_name: Arc<str>,
-    /// The serialized state.
-    pub state: StateBytes,
-    /// The declaration that starts the actor, if the name directory does not know the name.
-    pub declaration: Option<Arc<Declaration>>,
-    /// Whether a running actor is killed, so that it restarts with this state.
-    pub replace: bool,
-}
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl StateKeeper {
-    async fn request(&self, request: StateRequest) -> Result<StateOutcome, Refusal> {
+    /// Sends a request at once, so that several can be in flight.
+    pub(super) fn request(&self, request: StateRequest) -> impl Future<Output = Result<StateOutcome, Refusal>> + use<> {
         let (reply, outcome) = oneshot::channel();
         self.ask(request, Box::new(|result| drop(reply.send(result))));
-        outcome.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent is stopping")))
+        async { outcome.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent is stopping"))) }
     }
 
     /// Returns the latest save of a name, which may be a tombstone. It fences no instance.
@@ -72,9 +55,12 @@ impl StateKeeper {
     }
 
     /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
-    pub async fn list(&self, after: Option<String>, whole: bool) -> Result<StoredStates, Refusal> {
-        self.check_backend()?;
-        let (states, next) = self.backend.page(after.map(Into::into), whole).await?;
+    pub async fn list(&self, after: Option<String>, whole: bool, reads_tables: bool) -> Result<StoredStates, Refusal> {
+        let (states, next) = self.page(after.map(Into::into), whole).await?;
+        if !reads_tables && states.iter().flat_map(|listed| &listed.save.state).any(|state| has_tables(&state.0)) {
+            let text = "an export by this version of `odeon` would lack the rows of tables. Upgrade it first";
+            return Err(Refusal::new(Reason::Unsupported, text));
+        }
         let entry = |ListedState { save, bytes }: &ListedState| {
             let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
             StoredState {
@@ -97,7 +83,7 @@ impl StateKeeper {
         whole: bool,
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
         self.check_backend()?;
-        Ok(self.backend.page(after, whole).await?)
+        Ok(self.backend.page(after.max(Some(PageName::END.into())), whole).await?)
     }
 
     /// Returns the entries of the due index that follow `after` and are due at `until`.
@@ -125,7 +111,7 @@ impl StateKeeper {
     }
 
     /// Returns an epoch above that of every instance so far, or `None` while some hosts run the previous release.
-    async fn reserve_epoch(
+    pub(super) async fn reserve_epoch(
         &self,
         name: &Arc<str>,
         declaration: Option<Arc<Declaration>>,
@@ -141,7 +127,7 @@ impl StateKeeper {
         }
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         name: &Arc<str>,
         epoch: u64,
@@ -211,74 +197,6 @@ impl StateKeeper {
             return Ok(());
         }
         self.write(name, epoch, "".into(), None).await
-    }
-
-    /// Stores a state for the next instance of a name.
-    pub async fn import(&self, import: Import) -> Result<ImportReply, Refusal> {
-        let Import { name, type_name, state, declaration, replace } = import;
-        check_name(&name).map_err(|error| Refusal::new(Reason::Protocol, error.to_string()))?;
-        if state.0.is_empty() {
-            return Err(Refusal::new(Reason::TooBig, format!("{name}: its state is empty")));
-        }
-        check_state_size(&state.0).map_err(|error| Refusal::new(Reason::TooBig, format!("{name}: {error}")))?;
-        let held = || {
-            let text = format!("{name}: an actor holds this name. Stop it first, or use --replace");
-            Refusal::new(Reason::Taken, text)
-        };
-        let mut record = self.record_without_idle_holder(&name).await?;
-        if let Some(has) = record.as_ref().map(|record| &record.declaration.type_name).filter(|has| **has != type_name)
-        {
-            return Err(Refusal::new(
-                Reason::Taken,
-                format!("{name} has the type {has}, but the imported state is for the type {type_name}"),
-            ));
-        }
-        // While the store awaits an import, no holder can have loaded a state.
-        if record.as_ref().is_some_and(|record| record.holder.is_some()) && !replace && !self.awaits_import() {
-            return Err(held());
-        }
-        for _ in 0..IMPORT_ATTEMPTS {
-            let epoch = match (self.reserve_epoch(&name, declaration.clone()).await?, &record) {
-                (Some(epoch), _) => epoch,
-                (None, Some(record)) if record.holder.is_some() => return Err(held()),
-                (None, Some(record)) => record.epoch.max(self.convention.directory(Directory::epoch)),
-                (None, None) => self.convention.directory(Directory::epoch),
-            };
-            match self.write(&name, epoch, type_name.clone(), Some(state.clone())).await {
-                Err(why) if why.reason == Reason::Fenced && replace => continue,
-                written => written?,
-            }
-            record = self.convention.linear_read_name(&name).await?;
-            // An earlier instance cannot save any more, but it would still answer from its memory.
-            match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
-                Some(holder) => self.kill(&name, holder).await?,
-                None => return Ok(ImportReply { imported: name.to_string(), named: record.is_some(), warning: None }),
-            }
-            if self.convention.linear_read_name(&name).await?.is_some_and(|record| record.epoch > epoch) {
-                return Ok(ImportReply { imported: name.to_string(), named: true, warning: None });
-            }
-        }
-        Err(Refusal::new(
-            Reason::Taken,
-            format!("{name}: its actor keeps restarting during the import. Stop its senders first"),
-        ))
-    }
-
-    /// Kills the holder of a name, and waits until it has released the name.
-    async fn kill(&self, name: &Arc<str>, holder: Direct) -> Result<(), Refusal> {
-        let (began, end) = (Instant::now(), PeerRequest::End { target: Address::Direct(holder), kill: true });
-        // If its host is down, the name is released when the lease expires.
-        _ = self.convention.call(holder.node, end, SETTLE_WAIT).await;
-        while self.convention.linear_read_name(name).await?.is_some_and(|record| record.holder == Some(holder)) {
-            if began.elapsed() >= SETTLE_WAIT {
-                return Err(Refusal::new(
-                    Reason::Deadline,
-                    format!("{name}: the state was imported, but its old actor has not stopped"),
-                ));
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Lets durable actors start, if the cluster was waiting for an import.

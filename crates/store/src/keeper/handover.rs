@@ -150,7 +150,9 @@ fn describe(convention: &ConventionHandle, view: &ReplicaView, health: &StoreHea
     let filling = reports().filter(|(replica, _)| target.contains(&replica.node) && !replica.is_healthy());
     let filling: Vec<_> = filling
         .map(|(replica, report)| {
-            format!("{} has {} of {total} states", convention.host_name(replica.node), report.states)
+            // Only the size grows while the pages of tables are copied.
+            let (host, megabytes) = (convention.host_name(replica.node), report.bytes / 1_000_000);
+            format!("{host} has {} of {total} states ({megabytes} MB)", report.states)
         })
         .collect();
     match filling.is_empty() {

@@ -3,11 +3,16 @@
 mod admin;
 mod archive;
 mod client;
+mod cuts;
 mod handover;
+mod import;
+mod pages;
 mod reload;
+mod sweeper;
 
-pub use admin::Import;
 pub use archive::KnownName;
+pub use cuts::OpenCuts;
+pub use import::Import;
 
 use crate::{
     PostgresUrl, StateCut, StoreError, StoreMetrics, StoreStatus,
@@ -48,6 +53,8 @@ pub struct StateKeeper {
     backend: StateBackend,
     asked: Arc<Queue<ClientMessage>>,
     replica: Arc<Replica>,
+    /// The cuts that exports are reading.
+    pub cuts: OpenCuts,
     /// The database of `--state`, for display.
     configured_database: Option<Arc<str>>,
     stopped: CancellationToken,
@@ -71,6 +78,7 @@ impl StateKeeper {
             convention: convention.clone(),
             backend,
             asked: Arc::default(),
+            cuts: OpenCuts::default(),
             replica: Replica::start(convention, metrics.clone()),
             configured_database: url.map(|url| url.to_string().into()),
             stopped: CancellationToken::new(),
@@ -78,6 +86,7 @@ impl StateKeeper {
         keeper.start_client(router.clone(), metrics.clone());
         let (convention, stopped) = (convention.clone(), keeper.stopped.clone());
         tokio::spawn(boxed(async move { _ = stopped.run_until_cancelled(leader::run(&convention)).await }));
+        sweeper::start(keeper.clone());
         Ok(keeper)
     }
 

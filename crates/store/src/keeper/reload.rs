@@ -6,7 +6,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
 };
-use std::{sync::Arc, time::Duration};
+use std::{slice, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// The other replicas are asked if this host's disk has not answered within this time.
@@ -18,24 +18,22 @@ impl StateKeeper {
     /// One replica is enough, because a save id identifies its bytes.
     pub async fn reload(&self, name: Arc<str>, id: SaveId) -> Option<StateBytes> {
         let is_wanted = |save: &StateSave| save.id == id || planted::is(Fault::ReloadsAnySave);
-        let local = timeout(LOCAL_TIMEOUT, self.read_local(name.clone())).await.ok().flatten();
+        let local = self.read_local(slice::from_ref(&name)).await.pop().flatten();
         match local.filter(is_wanted) {
             Some(save) => save.state,
             None => self.read(name).await.ok()?.filter(is_wanted)?.state,
         }
     }
 
-    async fn read_local(&self, name: Arc<str>) -> Option<StateSave> {
+    /// Returns the saves that this host's replica has of these names. The list is empty if it has not answered in time.
+    pub(super) async fn read_local(&self, names: &[Arc<str>]) -> Vec<Option<StateSave>> {
         let number = self.convention.directory(|directory| directory.state_copies().number);
         if !self.has_replicas() {
-            return None;
+            return Vec::new();
         }
-        let reply =
-            self.replica.serve(PeerRequest::States { number, requests: vec![StateRequest::Read { name }] }).await;
-        let PeerReply::States(StateAnswers::Replies { mut replies, .. }) = reply else { return None };
-        match replies.pop()? {
-            StateReply::Loaded(save) => save,
-            _ => None,
-        }
+        let requests = names.iter().map(|name| StateRequest::Read { name: name.clone() }).collect();
+        let reply = timeout(LOCAL_TIMEOUT, self.replica.serve(PeerRequest::States { number, requests })).await;
+        let Ok(PeerReply::States(StateAnswers::Replies { replies, .. })) = reply else { return Vec::new() };
+        replies.into_iter().map(|reply| if let StateReply::Loaded(save) = reply { save } else { None }).collect()
     }
 }

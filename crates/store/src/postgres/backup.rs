@@ -65,6 +65,19 @@ impl PostgresSnapshot {
         self.read().await.map_err(|fault| self.url.explain(&fault))
     }
 
+    /// Returns the saves of those names that have one.
+    pub(crate) async fn saves_of(&mut self, names: &[Arc<str>]) -> Result<Vec<StateSave>, StoreError> {
+        const SELECT: &str = "SELECT name, epoch, number, type, saved, state FROM odeon_states WHERE name = ANY($1)";
+        let names = Vec::from_iter(names.iter().map(|name| &**name));
+        let read = async {
+            let session = take(&mut self.session)?;
+            let rows = session.query(SELECT, &[(&names, Type::TEXT_ARRAY)]).await?;
+            self.session = Some(session);
+            rows.iter().map(tables::save_of).collect::<Outcome<_>>()
+        };
+        read.await.map_err(|fault| self.url.explain(&fault))
+    }
+
     async fn read(&mut self) -> Outcome<Vec<StateSave>> {
         let session = take(&mut self.session)?;
         let page = tables::page(&session, &self.after, true).await?;

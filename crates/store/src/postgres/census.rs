@@ -17,9 +17,9 @@ const ROWS_PER_STEP: i64 = 2000;
 const BETWEEN_STEPS: Duration = Duration::from_millis(200);
 const BETWEEN_SCANS: Duration = Duration::from_secs(5);
 
-/// `length` reads only the header of a large value.
+/// `length` reads only the header of a large value. The pages of tables, whose names begin with the byte 1, count only as bytes.
 const STEP: &str = "
-    SELECT type, count(bytes), coalesce(sum(bytes), 0), count(*), max(name),
+    SELECT type, count(bytes) FILTER (WHERE ascii(name) > 1), coalesce(sum(bytes), 0), count(*), max(name),
         bool_or(is_old_tombstone) AND has_table_privilege('odeon_states', 'DELETE')
     FROM (
         SELECT name, type, length(state) AS bytes,
@@ -63,7 +63,7 @@ async fn scan(database: &Database) -> Outcome<BTreeMap<Arc<str>, KeptStates>> {
             turn.finish(outcome)?;
         }
         if scanned < ROWS_PER_STEP {
-            totals.retain(|_, total| total.count > 0);
+            totals.retain(|_, total| total.bytes > 0);
             return Ok(totals);
         }
         sleep(BETWEEN_STEPS).await;

@@ -231,10 +231,14 @@ impl LocalReplica {
         Ok(self.summary().report)
     }
 
-    pub(super) fn snapshot_page(&mut self, id: u64, after: Option<&str>) -> Result<StatePage, ReplicaError> {
+    pub(super) fn read_snapshot(
+        &mut self,
+        id: u64,
+        read: impl FnOnce(&Snapshot) -> Result<StatePage, EngineError>,
+    ) -> Result<StatePage, ReplicaError> {
         let (snapshot, used) = self.snapshots.get_mut(&id).ok_or(ReplicaError::SnapshotExpired)?;
         *used = now();
-        guarded(|| snapshot.page(after, false)).map_err(|error| self.fail(&error))
+        guarded(|| read(snapshot)).map_err(|error| self.fail(&error))
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "the writer's jobs return a `Result`")]

@@ -123,8 +123,13 @@ impl Replica {
             ReplicaRequest::Resume(id) if self.pause.end(id) => {}
             ReplicaRequest::Resume(_) => return Err(ReplicaError::PauseExpired),
             ReplicaRequest::SnapshotPage { id, after } => {
-                let page = self.writer.run(move |local| local.snapshot_page(id, after.as_deref())).await;
-                return page.map(ReplicaReply::Page);
+                let page =
+                    self.writer.run(move |local| local.read_snapshot(id, |all| all.page(after.as_deref(), false)));
+                return page.await.map(ReplicaReply::Page);
+            }
+            ReplicaRequest::SnapshotRecords { id, names } => {
+                let page = self.writer.run(move |local| local.read_snapshot(id, |all| all.records(&names)));
+                return page.await.map(ReplicaReply::Page);
             }
             ReplicaRequest::Differences { .. } | ReplicaRequest::Due { .. } if !self.is_member() => {
                 return Err(ReplicaError::NoReplica);

@@ -10,7 +10,9 @@ use crate::rollout::{
     schema::{TypeSchema, WorkerSchema},
     stored_messages::{MessageLoss, MessageScan},
 };
+use crate::table::Pages;
 use odeon_protocol::{
+    control::Refusal,
     erase::CollectTree,
     rollout::Severity,
     shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
@@ -109,6 +111,19 @@ impl StartReview<'_> {
             return review.check_state(name, epoch, state);
         }
         self.0.values_mut().for_each(|review| review.check_foreign(type_name, state));
+    }
+
+    /// Checks the rows of a state's tables.
+    ///
+    /// # Errors
+    /// Fails if the store fails.
+    pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<(), Refusal> {
+        let Some(review) = self.0.get_mut(&*pages.type_name) else { return Ok(()) };
+        for rename in review.scan.check_tables(pages, state).await?.iter().filter(|rename| rename.is_compatible) {
+            let text = format!("in the older rows of a table, {}", describe_rename(rename));
+            review.note(Loss { kind: LossKind::Renamed, own_field: None, subject: None, text }, &pages.owner);
+        }
+        Ok(())
     }
 
     /// Checks only the reminders and deliveries in a state.

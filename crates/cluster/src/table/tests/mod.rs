@@ -5,6 +5,7 @@ mod failures;
 mod model;
 
 use super::*;
+use odeon_protocol::state::StateBytes;
 use odeon_protocol::{Reason, Time};
 use std::{
     cell::{Cell, RefCell},

@@ -75,6 +75,7 @@ struct Period {
     delayed: BTreeSet<String>,
     large: BTreeSet<String>,
     refused: BTreeMap<String, u64>,
+    table_errors: BTreeMap<String, String>,
 }
 
 fn unix_time() -> Duration {
@@ -151,6 +152,14 @@ impl ActivityLog {
         add_if_room(&mut self.period.lock().large, head);
     }
 
+    /// Records that a flush has failed, or that a read has found a damaged table.
+    pub(crate) fn table_failed(&self, head: &Head, error: &str) {
+        let errors = &mut self.period.lock().table_errors;
+        if errors.len() < ACTORS_REPORTED {
+            errors.insert(head.target(), error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned());
+        }
+    }
+
     /// Counts an ask that an overloaded actor has refused.
     pub(crate) fn refused(&self, head: &Head) {
         let (actor, refused) = (head.target(), &mut self.period.lock().refused);
@@ -183,7 +192,7 @@ impl ActivityLog {
 
     /// Ends the period, and returns its report. `counts` are those of the runner threads.
     pub(crate) fn report(&self, counts: Vec<(HandlerName, u64)>) -> Activity {
-        let Period { mut handlers, actors, failures, spans, delayed, large, refused } =
+        let Period { mut handlers, actors, failures, spans, delayed, large, refused, table_errors } =
             mem::take(&mut *self.period.lock());
         counts.into_iter().for_each(|(name, count)| handlers.entry(name).or_default().0.count += count);
         let named = |((type_name, message), (figures, _)): (HandlerName, (HandlerActivity, u64))| HandlerActivity {
@@ -208,6 +217,7 @@ impl ActivityLog {
             delayed,
             large,
             refused,
+            table_errors,
         }
     }
 }

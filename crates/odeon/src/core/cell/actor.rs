@@ -21,12 +21,14 @@ use crate::{
     message::Message,
     supervision::{ChildExited, Returned},
     system::SystemInner,
+    table::{ActorTables, RawTable},
 };
 use odeon_protocol::{
     Reason,
     control::WireCodec,
     planted::{self, Fault},
 };
+use parking_lot::Mutex;
 use std::{
     any::Any,
     cell::UnsafeCell,
@@ -124,6 +126,7 @@ impl Head {
             let (Some(saves), Some(identity), Some(durable)) = (&self.saves, &self.identity, self.kind.state()) else {
                 return Ok(());
             };
+            durable.check_tables(actor)?;
             self.system.clock.until_checked().await;
             let saved = match take_reloaded(self) {
                 Some(saved) => Some(saved),
@@ -133,6 +136,9 @@ impl Head {
                 let carried = durable.read(actor, &saved.0)?;
                 saves.workflow.load(self, &saved.0)?;
                 saves.loaded(&saved.0, carried);
+            }
+            if let Some(tables) = &saves.tables {
+                *tables.lock() = ActorTables::new(identity.epoch, saves.reactivations(), &durable.tables(actor));
             }
             if saves.end_load() {
                 untyped::save(&cell, actor, SavePoint::MidHandler).await?;
@@ -173,8 +179,16 @@ impl Head {
             return Err(Error::other("the actor's type is not durable"));
         };
         let mut state = caught(|| durable.write(actor, &saves.carried()))?;
+        if let Some(tables) = &saves.tables {
+            let fields = durable.tables(actor);
+            tables.lock().note_save(&fields)?;
+        }
         saves.workflow.append_to(self, saves, &mut state);
         Ok(state)
+    }
+
+    pub(crate) fn tables(&self) -> Option<&Mutex<ActorTables>> {
+        self.saves.as_ref()?.tables.as_deref()
     }
 
     fn is_erasing(&self) -> bool {
@@ -317,6 +331,14 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
             return Err(Error::other("the actor is not running"));
         };
         self.head.write_state(actor)
+    }
+
+    unsafe fn tables(&self) -> Vec<RawTable> {
+        // SAFETY: guaranteed by the caller.
+        match (unsafe { &*self.actor.get() }, self.head.kind.state()) {
+            (Slot::Live(actor), Some(durable)) => durable.tables(actor),
+            _ => Vec::new(),
+        }
     }
 
     unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result {

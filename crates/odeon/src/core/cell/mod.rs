@@ -26,6 +26,7 @@ use crate::{
     live::LiveState,
     supervision::{ChildExited, Returned},
     system::SystemInner,
+    table::RawTable,
 };
 use odeon_cluster::overload::Shedder;
 use odeon_protocol::{
@@ -224,7 +225,11 @@ impl Head {
                 timed: false,
                 is_sampled: false,
                 told_to_stop: false,
-                checks: if durable.is_some_and(|policy| policy.always) { WAITS_FOR_SAVES } else { 0 },
+                checks: if durable.is_some_and(|policy| policy.always || policy.has_tables) {
+                    WAITS_FOR_SAVES
+                } else {
+                    0
+                },
             }),
             current: UnsafeCell::new(CurrentMessage::default()),
         }
@@ -392,6 +397,11 @@ pub(crate) unsafe trait AnyCell: Send + Sync {
     /// # Safety
     /// See [`AnyCell::begin`].
     unsafe fn state(&self) -> Result<Vec<u8>, Error>;
+    /// Returns the tables in the state of a durable actor.
+    ///
+    /// # Safety
+    /// See [`AnyCell::begin`].
+    unsafe fn tables(&self) -> Vec<RawTable>;
     /// Drops the actor. If serialized arguments are given, the actor can restart with them.
     ///
     /// # Safety

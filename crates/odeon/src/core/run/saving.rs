@@ -10,8 +10,10 @@ use crate::{
     },
     error::Error,
     supervision::{Returned, ReturnedBody},
+    table::ActorTables,
 };
 use odeon_protocol::{ExitCause, control::OnStop};
+use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
 
 impl RunningCell<'_> {
@@ -57,6 +59,10 @@ impl RunningCell<'_> {
             if let Err(refusal) = Workflow::open(self.task, saves).admit_message(envelope) {
                 return Some(Box::new(refusal));
             }
+        } else if !envelope.table().reads
+            && let Err(refusal) = saves.check_table_room()
+        {
+            return Some(Box::new(refusal));
         }
         if saves.expects_stop(&self.head.system) {
             self.body().checks |= WAITS_FOR_SAVES;
@@ -126,7 +132,9 @@ impl RunningCell<'_> {
             }
             saves.look_for_idleness(self.task);
         }
-        if saves.holds_messages(self.head) {
+        if saves.tables.as_deref().is_some_and(|tables| self.poll_tables(saves, tables))
+            || saves.holds_messages(self.head)
+        {
             return Some(self.suspend());
         }
         if saves.may_revert()
@@ -135,6 +143,18 @@ impl RunningCell<'_> {
             return Some(next);
         }
         if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }
+    }
+
+    /// Returns whether messages have to wait for a flush.
+    #[cold]
+    fn poll_tables(&self, saves: &ActorSaves, tables: &Mutex<ActorTables>) -> bool {
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
+        let fields = unsafe { self.task.tables() };
+        let polled = tables.lock().poll(self.task, saves, &fields);
+        if polled.has_changed || polled.holds_messages {
+            self.save(saves);
+        }
+        polled.holds_messages
     }
 
     /// Ends this instance if its next message only reads. That message starts the next instance from the last save (SV-9).

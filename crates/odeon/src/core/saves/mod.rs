@@ -49,6 +49,7 @@ use crate::{
     error::{Error, Result},
     state::{SavedField, StatePolicy},
     system::SystemInner,
+    table::ActorTables,
 };
 use capture::{Capture, CaptureBudget};
 use machine::{Save, SaveMachine, Step, Verdict, Version};
@@ -71,7 +72,7 @@ use std::{
 };
 use store::Snapshot;
 
-/// Bit of [`Head::signals`]: a save may be due, or the workflow may have work.
+/// Bit of [`Head::signals`]: a save may be due, or the workflow or the tables may have work.
 pub(crate) const SAVE_DUE: u8 = 4;
 /// Bit of [`Head::signals`]: the actor may be idle.
 pub(crate) const IDLE_DUE: u8 = 8;
@@ -88,6 +89,8 @@ pub(crate) type LateAnswer = Box<dyn FnOnce(Option<Error>) + Send>;
 pub(crate) struct ActorSaves {
     pub(crate) policy: StatePolicy,
     pub(crate) workflow: WorkflowSlot,
+    /// Each instance replaces the contents when it has loaded its state.
+    pub(crate) tables: Option<Box<Mutex<ActorTables>>>,
     pub(super) stop_notice: StopNotice,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
     changes: AtomicU64,
@@ -183,6 +186,7 @@ impl ActorSaves {
         Self {
             policy,
             workflow: WorkflowSlot::default(),
+            tables: policy.has_tables.then(|| Box::new(ActorTables::new(0, 0, &[]).into())),
             stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
@@ -350,7 +354,7 @@ impl ActorSaves {
             }
         };
         self.release(state);
-        if result.is_ok() && self.workflow.awaits_commit() {
+        if result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() {
             cell::signal(cell, SAVE_DUE);
         }
         store::notify(waiter, result);
@@ -374,7 +378,7 @@ impl ActorSaves {
             // Another instance holds the name.
             return cell::end(cell, true);
         }
-        if result.is_ok() && self.workflow.awaits_commit() {
+        if result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() {
             cell::signal(cell, SAVE_DUE);
         }
         self.resume(cell);
@@ -492,6 +496,12 @@ impl ActorSaves {
             state.is_held = state.must_hold() && (self.policy.always || state.owed.len() > 0);
             state.is_held
         }
+    }
+
+    /// See [`ActorTables::check_room`].
+    #[inline]
+    pub(crate) fn check_table_room(&self) -> Result {
+        self.tables.as_ref().map_or(Ok(()), |tables| tables.lock().check_room())
     }
 
     /// Calls `answer` once all changes so far are committed, or with an error once they cannot be.

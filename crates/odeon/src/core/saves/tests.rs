@@ -12,7 +12,14 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(1);
 
 fn machine(always: bool) -> SaveMachine {
-    SaveMachine::new(StatePolicy { expire: None, always, within: WITHIN, idle: None, has_unsaved_fields: false })
+    SaveMachine::new(StatePolicy {
+        expire: None,
+        always,
+        within: WITHIN,
+        idle: None,
+        has_unsaved_fields: false,
+        has_tables: false,
+    })
 }
 
 /// Changes the actor and begins a save of the result.

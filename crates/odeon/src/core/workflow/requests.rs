@@ -158,7 +158,7 @@ impl Workflow<'_> {
     fn refuse_unless(&self, has_room: bool) -> Result {
         self.check_not_deleting()?;
         if has_room {
-            return Ok(());
+            return self.saves.check_table_room();
         }
         let name = self.head.label();
         Err(Error::Full(format!(

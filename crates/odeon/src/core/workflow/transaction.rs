@@ -7,7 +7,10 @@ use crate::{
     core::{cell::Head, saves::Fate, wire::caught},
     error::{Error, Result},
 };
-use odeon_protocol::limits::{STATE_BYTES_MAX, WORKFLOW_BYTES_MAX};
+use odeon_protocol::{
+    limits::WORKFLOW_BYTES_MAX,
+    workflow::{StateTooBig, check_state_size},
+};
 use std::any::Any;
 
 /// The durable fields of an actor before a handler. `#[actor(.., transactional)]` puts one around each handler.
@@ -103,10 +106,10 @@ fn write(head: &Head, actor: &dyn Any) -> Result<Vec<u8>> {
 }
 
 fn check_size(head: &Head, actor: &dyn Any) -> Result<(), CannotCommit> {
-    let size = write(head, actor).map_err(CannotCommit::Unserializable)?.len();
+    check_state_size(&write(head, actor).map_err(CannotCommit::Unserializable)?)
+        .map_err(|StateTooBig { bytes, limit }| CannotCommit::TooLarge { part: "state", size: bytes, limit })?;
     let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
     let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {
-        _ if size > STATE_BYTES_MAX => ("state", size, STATE_BYTES_MAX),
         Some(size) if size > WORKFLOW_BYTES_MAX => ("tasks, reminders and deliveries", size, WORKFLOW_BYTES_MAX),
         _ => return Ok(()),
     };

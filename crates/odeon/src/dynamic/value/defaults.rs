@@ -19,7 +19,7 @@ impl Type {
     fn list_defaults(&self, prefix: &str, found: &mut BTreeMap<String, String>) {
         match self {
             Self::Option(inner) | Self::List(inner) | Self::Set(inner) => inner.list_defaults(prefix, found),
-            Self::Map(entry) => entry.1.list_defaults(prefix, found),
+            Self::Map(entry) | Self::Table(entry) => entry.1.list_defaults(prefix, found),
             Self::Tuple(items) => {
                 items.iter().enumerate().for_each(|(at, item)| item.list_defaults(&format!("{prefix}{at}."), found));
             }

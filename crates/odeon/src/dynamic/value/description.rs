@@ -3,6 +3,7 @@
 use crate::{
     schema::{Fingerprint, Schema},
     shape::{FieldDefault, Plain, ShapeWriter},
+    table,
 };
 use odeon_protocol::{
     Address, ExitCause,
@@ -37,6 +38,8 @@ pub enum Type {
     Set(Box<Self>),
     /// A map, with its key and value.
     Map(Box<(Self, Self)>),
+    /// A table, with its key and row. Its value is the bytes of its root.
+    Table(Box<(Self, Self)>),
     /// A tuple.
     Tuple(Vec<Self>),
     /// A struct. Without fields it is a unit struct.
@@ -109,6 +112,7 @@ impl Type {
             Self::Option(inner) => unnamed("option", &[inner]),
             Self::List(item) | Self::Set(item) => unnamed("seq", &[item]),
             Self::Map(entry) => unnamed("map", &[&entry.0, &entry.1]),
+            Self::Table(entry) => table::fingerprint(entry.0.fingerprint(), entry.1.fingerprint()),
             Self::Tuple(items) => unnamed("tuple", &Vec::from_iter(items)),
             Self::Struct(fields) => named(struct_kind, fields, "struct"),
             Self::Enum(variants) => named("enum", variants, "variant"),
@@ -129,6 +133,7 @@ impl Type {
             Self::Option(inner) => shape.option(|shape| inner.write_shape(shape)),
             Self::List(item) => shape.list(|shape| item.write_shape(shape)),
             Self::Map(entry) => shape.map(|shape| entry.0.write_shape(shape), |shape| entry.1.write_shape(shape)),
+            Self::Table(entry) => shape.table(|shape| entry.0.write_shape(shape), |shape| entry.1.write_shape(shape)),
             Self::Tuple(items) => {
                 let parts = shape.begin_tuple();
                 items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape)));

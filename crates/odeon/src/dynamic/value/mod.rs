@@ -83,6 +83,12 @@ impl ValueType {
         matches!(self.ty, Type::ExitCause) || !matches!(self.parsed_shape(), Shape::Opaque(_))
     }
 
+    /// Returns whether the type is a table or contains one, in which case it cannot be sent.
+    #[must_use]
+    pub fn has_table(&self) -> bool {
+        self.parsed_shape().has_table()
+    }
+
     /// Returns whether a state of this type is saved as separate fields.
     #[must_use]
     pub fn has_fields(&self) -> bool {

@@ -8,7 +8,11 @@ use crate::{
     },
     shape::Plain,
 };
-use odeon_protocol::{Address, ExitCause, limits::BODY_BYTES_MAX, state::unhex};
+use odeon_protocol::{
+    Address, ExitCause,
+    limits::BODY_BYTES_MAX,
+    state::{StateBytes, unhex},
+};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{DeserializeSeed, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor},
@@ -84,6 +88,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
                 bytes.map(|bytes| put(self.1, &bytes)).ok_or_else(|| Error::custom("expected a UUID"))
             }
             Type::Reference => copy::<Address, _>(from, self.1),
+            Type::Table(_) => copy::<StateBytes, _>(from, self.1),
             Type::Uuid => copy::<Vec<u8>, _>(from, self.1),
             Type::Duration => copy::<Duration, _>(from, self.1),
             Type::Time => copy::<SystemTime, _>(from, self.1),

@@ -66,6 +66,7 @@ impl Serialize for NextValue<'_, '_> {
             Type::Option(inner) => self.take::<bool, _>()?.then(|| part(inner)).serialize(to),
             Type::List(item) | Type::Set(item) => to.collect_seq((0..self.length()?).map(|_| part(item))),
             Type::Map(entry) => to.collect_map((0..self.length()?).map(|_| (part(&entry.0), part(&entry.1)))),
+            Type::Table(_) => self.take::<&[u8], _>().and_then(|_| to.serialize_str("(table)")),
             Type::Tuple(items) => to.collect_seq(items.iter().map(part)),
             Type::Struct(fields) => to.collect_map(fields.list.iter().map(|field| (field.name, part(&field.ty)))),
             Type::Enum(variants) => {

@@ -6,13 +6,19 @@
 use super::{
     creations::StoredCreation,
     file::{CREATION, FileError, StateFile, path_of},
+    page_files::PageFolders,
     scan::{RenamedFiles, Scan},
 };
 use crate::{
     core::saves::SaveReceipt,
     error::{Error, Result},
 };
-use odeon_protocol::{Reason, control::Refusal, state::StateBytes};
+use odeon_protocol::{
+    Reason,
+    control::Refusal,
+    state::StateBytes,
+    table::{PageReply, PageRequest},
+};
 use rustix::fs::{FlockOperation, flock};
 use std::{
     collections::HashMap,
@@ -41,6 +47,7 @@ pub(super) enum Request {
     /// Removes a name's state and its creation.
     Remove(Arc<str>, Receipt),
     Read(Arc<str>, oneshot::Sender<Loaded>),
+    Pages(PageRequest, oneshot::Sender<PageReply>),
 }
 
 pub(super) struct StateFolder {
@@ -64,11 +71,11 @@ impl StateFolder {
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
         let mut scan = Scan::of(&path, found).map_err(|error| at(folder, &error))?;
-        let renamed = mem::take(&mut scan.renamed);
+        let (renamed, tables) = (mem::take(&mut scan.renamed), mem::take(&mut scan.tables));
         let ((requests, queue), served) = (mpsc::channel(), path.clone());
         let thread = thread::Builder::new()
             .name("odeon-states".to_owned())
-            .spawn(move || serve(&served, &renamed, &queue, &lock))?;
+            .spawn(move || serve(&served, &renamed, tables, &queue, &lock))?;
         Ok((Self { path, requests, thread }, scan))
     }
 
@@ -112,9 +119,15 @@ impl Change {
     }
 }
 
-fn serve(folder: &Path, renamed: &RenamedFiles, queue: &mpsc::Receiver<Request>, _lock: &File) {
+fn serve(
+    folder: &Path,
+    renamed: &RenamedFiles,
+    mut tables: PageFolders,
+    queue: &mpsc::Receiver<Request>,
+    _lock: &File,
+) {
     while let Ok(first) = queue.recv() {
-        let (mut changes, mut reads) = (HashMap::<_, Change>::new(), Vec::new());
+        let (mut changes, mut reads, mut pages) = (HashMap::<_, Change>::new(), Vec::new(), Vec::new());
         for request in iter::once(first).chain(queue.try_iter()) {
             match request {
                 Request::Write(file, receipt) => {
@@ -133,10 +146,16 @@ fn serve(folder: &Path, renamed: &RenamedFiles, queue: &mpsc::Receiver<Request>,
                     change.receipts.push(receipt);
                 }
                 Request::Read(name, reply) => reads.push((name, reply)),
+                Request::Pages(request, reply) => pages.push((request, reply)),
+            }
+        }
+        for (request, reply) in pages {
+            if let Err(Err(refusal)) = reply.send(tables.answer(folder, request)) {
+                tracing::error!(error = refusal.text, "the pages of a table could not be read or written");
             }
         }
         if !changes.is_empty() {
-            commit(folder, changes);
+            commit(folder, changes, &mut tables);
         }
         for (name, reply) in reads {
             // The actor may have been killed in the meantime.
@@ -145,20 +164,29 @@ fn serve(folder: &Path, renamed: &RenamedFiles, queue: &mpsc::Receiver<Request>,
     }
 }
 
+pub(super) fn refusal(folder: &Path, error: &io::Error) -> Refusal {
+    Refusal::new(
+        Reason::Unreachable,
+        format!("{}: {error}. Check the folder's free space and permissions", folder.display()),
+    )
+}
+
 /// Applies the changes, syncs the folder once, and answers the receipts.
-fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>) {
-    let refusal = |error: io::Error| Refusal {
-        reason: Reason::Unreachable,
-        text: format!("{}: {error}. Check the folder's free space and permissions", folder.display()),
-    };
+fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>, tables: &mut PageFolders) {
+    let refusal = |error| refusal(folder, &error);
     let apply = |(name, change): (Arc<str>, Change)| {
         let result = change.apply(folder, &name);
-        (name, result.map_err(refusal), change.receipts)
+        (name, result.map_err(refusal), change)
     };
     let applied: Vec<_> = changes.into_iter().map(apply).collect();
     let synced = File::open(folder).and_then(|folder| folder.sync_all()).map_err(refusal);
-    for (name, result, receipts) in applied {
+    for (name, result, Change { state, receipts, .. }) in applied {
         let result = result.and_then(|()| synced.clone());
+        if let (Ok(()), Some(state)) = (&result, state)
+            && let Err(error) = tables.sweep(folder, &name, state.as_ref())
+        {
+            tracing::warn!(actor = &*name, %error, "the files of a cleared table could not be removed");
+        }
         if let (Err(refusal), true) = (&result, receipts.is_empty()) {
             tracing::error!(actor = &*name, error = refusal.text, "a state file could not be written or removed");
         }
@@ -171,7 +199,7 @@ fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>) {
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,

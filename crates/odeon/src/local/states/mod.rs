@@ -4,6 +4,8 @@ mod creations;
 mod file;
 mod folder;
 mod index;
+mod memory;
+mod page_files;
 mod review;
 mod scan;
 
@@ -17,10 +19,12 @@ pub(super) use creations::StoredCreation;
 use file::{StateFile, path_of};
 use folder::{Loaded, Receipt, Request, StateFolder};
 use index::StateIndex;
+use memory::MemoryStates;
 use odeon_protocol::{
     Reason,
     control::Refusal,
     state::{SaveId, StateSave},
+    table::{PageAction, PageReply, PageRequest},
     workflow::{UnixMillis, due_of},
 };
 use parking_lot::Mutex;
@@ -46,7 +50,7 @@ impl Store {
 }
 
 enum Place {
-    Memory(HashMap<Arc<str>, StateFile>),
+    Memory(MemoryStates),
     Folder(StateFolder),
     /// The folder was closed.
     Closed,
@@ -54,7 +58,7 @@ enum Place {
 
 impl Default for Place {
     fn default() -> Self {
-        Self::Memory(HashMap::new())
+        Self::Memory(MemoryStates::default())
     }
 }
 
@@ -122,7 +126,10 @@ impl LocalStates {
             return Err(Error::other(text));
         };
         // A file takes precedence over a state that was saved before the folder was set.
-        for file in mem::take(states).into_values().filter(|file| !path_of(&folder.path, &file.name).exists()) {
+        for (file, pages) in
+            mem::take(states).into_files().filter(|(file, _)| !path_of(&folder.path, &file.name).exists())
+        {
+            pages.into_iter().for_each(|page| drop(folder.send(Request::Pages(page, oneshot::channel().0))));
             folder.send(Request::Write(file, None));
         }
         for (name, creation) in mem::replace(&mut store.creations, scan.creations).by_name {
@@ -151,7 +158,7 @@ impl LocalStates {
     pub(super) fn read(&self, name: Arc<str>) -> BoxFuture<'static, Loaded> {
         let (reply, loaded) = oneshot::channel();
         match &self.0.lock().place {
-            Place::Memory(states) => return Box::pin(ready(Ok(states.get(&name).map(|file| file.state.clone())))),
+            Place::Memory(states) => return Box::pin(ready(Ok(states.get(&name)))),
             Place::Folder(folder) => drop(folder.send(Request::Read(name, reply))),
             Place::Closed => drop(reply),
         }
@@ -210,10 +217,7 @@ impl LocalStates {
             (Err(refusal), _) => Err(refusal),
             (Ok(()), Place::Closed) => Err(closed()),
             (Ok(()), Place::Memory(states)) => {
-                match file {
-                    Some(file) => states.insert(name, file),
-                    None => states.remove(&name),
-                };
+                states.set(name, file);
                 Ok(())
             }
             (Ok(()), Place::Folder(folder)) => {
@@ -230,13 +234,29 @@ impl LocalStates {
         receipt.answer(result);
     }
 
+    /// Reads or writes pages. Only the latest instance of an actor that has a state may write.
+    pub(super) fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply> {
+        let (mut store, (reply, answered), owner) = (self.0.lock(), oneshot::channel(), &request.owner);
+        let holder = store.order.latest.get(owner).filter(|_| store.index.contains(owner)).map(|id| id.epoch);
+        if matches!(request.action, PageAction::Write { id, .. } if holder != Some(id.epoch)) {
+            let text = format!("{owner} was deleted, or a newer instance has taken over its tables");
+            return Box::pin(ready(Err(Refusal::new(Reason::Fenced, text))));
+        }
+        match &mut store.place {
+            Place::Memory(states) => return Box::pin(ready(Ok(states.answer(request)))),
+            Place::Folder(folder) => drop(folder.send(Request::Pages(request, reply))),
+            Place::Closed => drop(reply),
+        }
+        Box::pin(async move { answered.await.unwrap_or_else(|_| Err(closed())) })
+    }
+
     /// Removes a name's state and creation at once. The future completes when the removal is on disk.
     pub(super) fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
         let mut store = self.0.lock();
         store.order.forget(&name);
         let (due, creation) = (store.index.remove(&name), store.creations.set(&name, None));
         if let Place::Memory(states) = &mut store.place {
-            states.remove(&name);
+            states.set(name.clone(), None);
         }
         let (removed, states) = (store.place.commit(|receipt| Request::Remove(name.clone(), receipt)), self.clone());
         Box::pin(async move {

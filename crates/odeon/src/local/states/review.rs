@@ -5,20 +5,26 @@
 use super::{
     LocalStates, Place,
     file::{StateFile, path_of},
+    page_files::PageFolders,
 };
 use crate::core::ActorType;
 use odeon_cluster::rollout::{
     WorkerSchema,
-    start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},
+    start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
 };
-use odeon_protocol::{Reason, control::Refusal};
+use odeon_cluster::table::{Pages, has_tables};
+use odeon_protocol::{Reason, control::Refusal, erase::boxed};
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
-    fs, io,
+    fs,
+    future::ready,
+    io,
     ops::Bound,
     path::{Path, PathBuf},
+    pin::pin,
     sync::Arc,
+    task::{Context, Poll, Waker},
     time::UNIX_EPOCH,
 };
 
@@ -112,6 +118,9 @@ fn review(
     }
     for file in own.iter().filter_map(read) {
         review.check_state(&file.name, kind.name, file.id.epoch, &file.state.0);
+        if has_tables(&file.state.0) {
+            check_tables(&mut review, folder.to_owned(), kind, &file)?;
+        }
     }
     let is_true = |value: String| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase());
     let allow_data_loss = std::env::var(ALLOW_DATA_LOSS).is_ok_and(is_true);
@@ -127,6 +136,20 @@ fn review(
     }
     accepted.problems(time).iter().for_each(|problem| tracing::warn!("this build changes stored data: {problem}"));
     Ok(accepted)
+}
+
+fn check_tables(
+    review: &mut StartReview<'_>,
+    folder: PathBuf,
+    kind: &ActorType,
+    file: &StateFile,
+) -> Result<(), Refusal> {
+    let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&folder, request))));
+    let pages = Pages { owner: file.name.clone(), type_name: kind.name.into(), send };
+    match pin!(review.check_tables(&pages, &file.state.0)).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(checked) => checked,
+        Poll::Pending => unreachable!("the check waits only for its pages, which are read at once"),
+    }
 }
 
 /// Without usable records, the review relies on the schemas in the states.

@@ -3,6 +3,7 @@
 use super::{
     creations::{Creations, StoredCreation},
     file::{CREATION, FileError, STATE, StateFile, name_of},
+    page_files::{PageFolders, TABLES},
 };
 use std::{
     collections::HashMap,
@@ -22,6 +23,7 @@ pub(super) struct Scan {
     /// The actors whose state files cannot be used.
     pub(super) unreadable: Vec<Arc<str>>,
     pub(super) renamed: RenamedFiles,
+    pub(super) tables: PageFolders,
 }
 
 impl Scan {
@@ -33,6 +35,10 @@ impl Scan {
             let read = match path.extension().and_then(|extension| extension.to_str()) {
                 Some(STATE) => scan.read_state(&path).map(|file| found(&file)),
                 Some(CREATION) => scan.read_creation(&path),
+                Some(TABLES) => {
+                    scan.tables.0.insert(path);
+                    continue;
+                }
                 _ => Ok(()),
             };
             if let Err(error) = read {

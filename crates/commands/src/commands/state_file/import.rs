@@ -1,0 +1,212 @@
+//! Checks an export, and stores its states.
+
+use super::{
+    lines::{Line, lines},
+    wrong,
+};
+use crate::{
+    client::AgentClient,
+    commands::{doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, tables::import_rows},
+    failure::{CommandFailure, CommandOutcome},
+    output,
+};
+use odeon_protocol::{
+    api::{NameRow, StateStore, Status, TypeRow, request},
+    erase::CollectTree,
+    operator::ImportedState,
+};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io,
+    iter::{self, Peekable},
+    path::Path,
+    time::{Duration, Instant},
+};
+use tokio::task::JoinSet;
+
+/// The imports that are in flight at once, and the size of their lines.
+const IN_FLIGHT_MAX: usize = 128;
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// An import names at most this many states that the current build would reset.
+const WARNINGS_SHOWN: usize = 10;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Opens the file so that it can be read twice.
+fn open(file: &Path) -> io::Result<File> {
+    let mut stream: Box<dyn io::Read> = match file == Path::new("-") {
+        true => Box::new(io::stdin()),
+        false if fs::metadata(file)?.is_file() => return File::open(file),
+        false => Box::new(File::open(file)?),
+    };
+    let mut copy = tempfile::tempfile()?;
+    io::copy(&mut stream, &mut copy)?;
+    Ok(copy)
+}
+
+/// Returns whether the cluster was restored without its states.
+async fn awaits_import(client: &AgentClient) -> Result<bool, CommandFailure> {
+    let status: Status = client.call(request::Status).await?;
+    Ok(matches!(status.states, Some(StateStore::BuiltIn(store)) if store.awaits_import))
+}
+
+/// What the cluster knows about the names in a file.
+#[derive(Default)]
+struct KnownNames {
+    /// The names whose actors would refuse an import.
+    running: BTreeSet<String>,
+    type_of: BTreeMap<String, String>,
+    types: BTreeSet<String>,
+}
+
+impl KnownNames {
+    async fn fetch(client: &AgentClient, replace: bool) -> Result<Self, CommandFailure> {
+        let may_run = replace || awaits_import(client).await?;
+        let names: Vec<NameRow> = client.call(request::Names).await?;
+        let types: Vec<TypeRow> = client.call(request::Types).await?;
+        Ok(Self {
+            running: names
+                .iter()
+                .filter(|row| !may_run && row.state == "live")
+                .map(|row| row.name.clone())
+                .collect_tree(),
+            types: types
+                .into_iter()
+                .map(|row| row.type_name)
+                .chain(names.iter().map(|row| row.type_name.clone()))
+                .collect_tree(),
+            type_of: names.into_iter().map(|row| (row.name, row.type_name)).collect_tree(),
+        })
+    }
+
+    /// Returns the type that a name has, or that a message to it would start.
+    fn expected_type<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let by_key =
+            name.split_once('/').map(|(type_name, _)| type_name).filter(|type_name| self.types.contains(*type_name));
+        self.type_of.get(name).map(String::as_str).or(by_key)
+    }
+}
+
+/// Checks the whole file, and returns the number of its states.
+fn check(file: &Path, input: &File, known: &KnownNames, partial: bool) -> Result<u64, CommandFailure> {
+    let (mut seen, mut counted, mut needs_count) = (BTreeSet::new(), None, false);
+    let (mut found_rows, mut counted_rows) = (0, 0_u64);
+    for line in lines(file, input) {
+        match line? {
+            (_, Line::Count { states, rows }) => {
+                *counted.get_or_insert(0) += states;
+                counted_rows = counted_rows.saturating_add(rows);
+            }
+            (_, Line::Row(_)) => found_rows += 1,
+            (number, Line::State(ImportedState { name, type_name, .. }, has_format)) => {
+                let at = |why: &str| wrong(file, format_args!("line {number}: {name}: {why}. Nothing was imported"));
+                if let Some(expected) = known.expected_type(&name).filter(|expected| *expected != type_name) {
+                    return Err(at(&format!("this name has type {expected}, but the line's type is {type_name}")));
+                }
+                if known.running.contains(&name) {
+                    return Err(at("an actor holds this name. Stop it first, or use --replace"));
+                }
+                if !seen.insert(name.clone()) {
+                    return Err(at("an earlier line has the same name"));
+                }
+                needs_count |= has_format;
+            }
+        }
+    }
+    let found = seen.len() as u64;
+    let states = many(seen.len(), "state");
+    let problem = match counted {
+        Some(counted) if counted != found => format!("it has {states}, but its last line declares {counted}"),
+        Some(_) if counted_rows != found_rows => {
+            format!("it has {found_rows} rows of tables, but its last line declares {counted_rows}")
+        }
+        None if needs_count => format!("it is truncated after {states} (its last line is missing)"),
+        None if found == 0 => "it is empty".to_owned(),
+        _ => return Ok(found),
+    };
+    if partial {
+        Ok(found)
+    } else {
+        Err(wrong(file, format_args!("{problem}. Nothing was imported. Use --partial to import it anyway")))
+    }
+}
+
+/// Writes the rows that follow a state, and returns the state that has them.
+async fn with_rows(
+    client: &AgentClient,
+    state: ImportedState,
+    lines: &mut Peekable<impl Iterator<Item = Result<(usize, Line), CommandFailure>>>,
+) -> Result<ImportedState, CommandFailure> {
+    let mut rows = iter::from_fn(|| match lines.next_if(|line| matches!(line, Ok((_, Line::Row(_)))))? {
+        Ok((_, Line::Row(row))) => Some(row),
+        _ => None,
+    })
+    .peekable();
+    let state = if rows.peek().is_some() { import_rows(client, state, rows).await? } else { state };
+    // A line that can no longer be read may have been another row.
+    lines.next_if(Result::is_err).transpose()?;
+    Ok(state)
+}
+
+pub(crate) async fn import(
+    client: &AgentClient,
+    file: &Path,
+    replace: bool,
+    partial: bool,
+    as_json: bool,
+) -> CommandOutcome {
+    let input = open(file).map_err(|error| wrong(file, error))?;
+    let total = check(file, &input, &KnownNames::fetch(client, replace).await?, partial)?;
+    let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
+    let (mut lines, mut warnings) = (lines(file, &input).peekable(), 0);
+    let interrupted = |number, count, CommandFailure { code, text, .. }| {
+        let text = format!(
+            "line {number}: {text}. At least {count} of {total} states were imported, and the command can be repeated"
+        );
+        CommandFailure::new(code, wrong(file, text).text)
+    };
+    while lines.peek().is_some() || !in_flight.is_empty() {
+        if in_flight.len() < IN_FLIGHT_MAX
+            && bytes < IN_FLIGHT_BYTES_MAX
+            && let Some(line) = lines.next()
+        {
+            if let (number, Line::State(state, _)) = line? {
+                let state = with_rows(client, ImportedState { replace, ..state }, &mut lines).await;
+                let state = state.map_err(|failure| interrupted(number, count, failure))?;
+                let (client, size) = (client.clone(), state.state.len());
+                bytes += size;
+                let import = request::ImportState(state);
+                in_flight.spawn(async move { (number, size, client.call(import).await) });
+            }
+        } else if let Some(done) = in_flight.join_next().await {
+            let (number, size, done) = done.map_err(CommandFailure::failed)?;
+            let done = done.map_err(|failure| interrupted(number, count, failure))?;
+            if let Some(warning) = done.warning.as_ref().filter(|_| warnings < WARNINGS_SHOWN) {
+                output::note(output::printable(&format!(
+                    "warning: {warning}. Deploy a build that reads it before you use the actor"
+                )));
+                warnings += 1;
+            }
+            (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(!done.named));
+        }
+        if reported.elapsed() >= PROGRESS_INTERVAL {
+            output::note(format!("{count} of {total} states imported"));
+            reported = Instant::now();
+        }
+    }
+    if awaits_import(client).await? {
+        client.call(request::EndImport).await?;
+    }
+    if unnamed > 0 {
+        output::note(format!(
+            "{} without a global name so far. Each name is registered when its actor first starts",
+            many(unnamed as usize, "state")
+        ));
+    }
+    if count > 1 {
+        output::note(format!("An export is not a consistent snapshot. {NOT_EXACTLY_ONCE}"));
+    }
+    print_done(&json!({ "states": count }), as_json, &format!("{} imported", many(count, "state")));
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! `odeon state rows` and `odeon state check`, and the tables in exports and imports. The agent only reads and writes pages for them.
+
+mod json;
+mod transfer;
+
+pub(super) use json::{RowError, RowFormat};
+pub(super) use transfer::{ImportedRow, export_rows, import_rows};
+
+use super::{doctor::convention::many, lists::print_done, state};
+use crate::{
+    client::AgentClient,
+    failure::{CommandFailure, CommandOutcome},
+    output,
+};
+use odeon_node::table::{Key, KeyRange, PageRequest, Pages, StoredTable, TableError, TableWalk, has_tables};
+use odeon_protocol::{
+    Reason,
+    api::{StoredState, request},
+    control::{Refusal, encode},
+    erase::boxed,
+    state::{hex, unhex},
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::{fmt::Display, ops::Bound};
+
+const REMEDY: &str =
+    "Restore a backup. To continue without those rows, run `odeon state export --skip-lost-rows` and import the result";
+
+/// Returns the pages of an actor: the latest ones, or those of a cut.
+pub(super) fn pages_of(client: &AgentClient, name: &str, type_name: &str, cut: Option<u64>) -> Pages {
+    let client = client.clone();
+    let send = move |request: PageRequest| {
+        let (client, request) = (client.clone(), request::Pages { request: hex(&encode(&request)), cut });
+        boxed(async move {
+            let pages = client.call(request).await.map_err(|failure| Refusal::new(Reason::Failed, failure.text))?;
+            Ok(pages.into_iter().map(|page| Some(unhex(&page?)?.into())).collect())
+        })
+    };
+    Pages { owner: name.into(), type_name: type_name.into(), send: Box::new(send) }
+}
+
+pub(super) fn has_any(stored: &StoredState) -> bool {
+    stored.state.as_deref().and_then(unhex).is_some_and(|state| has_tables(&state))
+}
+
+/// Reads an actor's tables, and its state with empty ones in their place. Returns `None` if it has no state.
+pub(super) async fn read(pages: &Pages) -> Result<Option<(Vec<StoredTable>, Vec<u8>)>, CommandFailure> {
+    let Some(state) = pages.state().await.map_err(CommandFailure::failed)? else { return Ok(None) };
+    let unreadable = |why| CommandFailure::failed(format!("{}: one of its tables {why}", pages.owner));
+    let tables = StoredTable::all(&state.0).map_err(unreadable)?;
+    let emptied = tables.iter().fold(state.0.to_vec(), |state, table| table.replace_root(&state, &Default::default()));
+    Ok(Some((tables, emptied)))
+}
+
+fn describe(pages: &Pages, table: &StoredTable, problem: impl Display) -> String {
+    output::printable(&format!("{}, table `{}`: {problem}", pages.owner, table.current_name))
+}
+
+fn failure(pages: &Pages, table: &StoredTable, error: &TableError) -> CommandFailure {
+    let text = describe(pages, table, error);
+    CommandFailure::failed(if matches!(error, TableError::Damaged(_)) { format!("{text}. {REMEDY}") } else { text })
+}
+
+fn choose(target: &str, mut tables: Vec<StoredTable>, wanted: Option<&str>) -> Result<StoredTable, CommandFailure> {
+    let names = Vec::from_iter(tables.iter().map(|table| &*table.current_name)).join(", ");
+    let index = match wanted {
+        _ if tables.is_empty() => {
+            return Err(CommandFailure::failed(format!("{target} has no tables. See `odeon state show`")));
+        }
+        Some(name) => tables
+            .iter()
+            .position(|table| table.current_name == name)
+            .or_else(|| tables.iter().position(|table| table.name == name)),
+        None => (tables.len() == 1).then_some(0),
+    };
+    index
+        .map(|index| tables.swap_remove(index))
+        .ok_or_else(|| CommandFailure::usage(format!("name one of the tables of {target}: {names}")))
+}
+
+/// Runs `odeon state rows`.
+pub(super) async fn print_rows(
+    client: &AgentClient,
+    (target, table): (&str, Option<&str>),
+    after: Option<&str>,
+    limit: usize,
+    as_json: bool,
+) -> CommandOutcome {
+    let pages = pages_of(client, target, "", None);
+    let missing = || {
+        CommandFailure::reason(
+            Reason::NoSuchActor,
+            format!("{target}: no state is stored under this name. See `odeon state list`"),
+        )
+    };
+    let table = choose(target, read(&pages).await?.ok_or_else(missing)?.0, table)?;
+    let format = RowFormat::new(&table);
+    let after = after.map(|key| format.parse_typed_key(key)).transpose();
+    let start = after
+        .map_err(|why| CommandFailure::usage(format!("--after: {why}")))?
+        .map_or(Bound::Unbounded, Bound::<Key>::Excluded);
+    let (mut walk, mut rows) = (TableWalk::new(&pages, &table, KeyRange::new((start, Bound::Unbounded))), Vec::new());
+    while rows.len() <= limit {
+        let batch = walk.next_rows().await.map_err(|error| failure(&pages, &table, &error))?;
+        if batch.is_empty() {
+            break;
+        }
+        rows.extend(batch.iter().map(|(key, row)| format.show(key, row)));
+    }
+    let next = (rows.len() > limit).then(|| rows[limit - 1]["key"].clone());
+    rows.truncate(limit);
+    if as_json || rows.is_empty() {
+        print_done(&json!({ "rows": rows, "next": next }), as_json, "no rows");
+        return Ok(());
+    }
+    let cells = |row: &Value| Vec::from(["key", "value"].map(|part| output::printable(&row[part].to_string())));
+    output::table(&["KEY", "VALUE"], &Vec::from_iter(rows.iter().map(cells)));
+    if next.is_some() {
+        output::note("There are more rows. Pass the last key to --after to see them");
+    }
+    Ok(())
+}
+
+#[derive(Default, Serialize)]
+struct Checked {
+    tables: usize,
+    /// The rows that can be read.
+    rows: usize,
+    /// The ranges of keys that cannot.
+    lost: Vec<String>,
+}
+
+async fn walk_all(client: &AgentClient) -> Result<Checked, CommandFailure> {
+    let (mut owners, mut checked) = (Vec::new(), Checked::default());
+    state::each(client, true, |stored| {
+        owners.extend(has_any(&stored).then_some(stored.name));
+        Ok(())
+    })
+    .await?;
+    for owner in owners {
+        let pages = pages_of(client, &owner, "", None);
+        for table in read(&pages).await?.unwrap_or_default().0 {
+            let mut walk = TableWalk::new(&pages, &table, KeyRange::default());
+            checked.tables += 1;
+            loop {
+                checked.rows += match walk.next_rows().await {
+                    Ok(rows) if rows.is_empty() => break,
+                    Ok(rows) => rows.len(),
+                    Err(TableError::Damaged(damage)) => {
+                        checked.lost.push(describe(&pages, &table, &damage));
+                        walk.skip(&damage).len()
+                    }
+                    Err(error) => return Err(failure(&pages, &table, &error)),
+                };
+            }
+        }
+    }
+    Ok(checked)
+}
+
+/// Runs `odeon state check`.
+pub(super) async fn check(client: &AgentClient, as_json: bool) -> CommandOutcome {
+    let checked = walk_all(client).await?;
+    let read = format!("read {} of {}", many(checked.rows, "row"), many(checked.tables, "table"));
+    if checked.lost.is_empty() {
+        print_done(&checked, as_json, &format!("{read}, and none is lost"));
+        return Ok(());
+    }
+    print_done(&checked, as_json, &format!("{}\n{read}", checked.lost.join("\n")));
+    Err(CommandFailure::failed(format!("some rows are lost. {REMEDY}")))
+}
+
+/// Does the same after another command, whose outcome it does not change.
+pub(super) async fn warn_of_lost_rows(client: &AgentClient) {
+    match walk_all(client).await {
+        Ok(checked) if checked.lost.is_empty() => {}
+        Ok(checked) => output::note(format!("warning: some rows are lost. {REMEDY}\n{}", checked.lost.join("\n"))),
+        Err(failure) => {
+            output::note(format!("warning: no tables were checked: {}. Run `odeon state check`", failure.text))
+        }
+    }
+}

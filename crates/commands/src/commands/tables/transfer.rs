@@ -1,0 +1,69 @@
+//! Exports and imports the rows of one actor.
+
+use super::{RowFormat, describe, failure, pages_of};
+use crate::{
+    client::AgentClient,
+    failure::{CommandFailure, CommandOutcome},
+    output,
+};
+use odeon_node::table::{Key, KeyRange, Pages, Row, StoredTable, TableBuilder, TableError, TableId, TableWalk};
+use odeon_protocol::{
+    api::request,
+    operator::ImportedState,
+    state::{hex, unhex},
+};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// A row, with the index of its table among those of its state.
+pub(crate) type ImportedRow = (usize, Key, Row);
+
+/// Passes the JSON of each row to `write`.
+pub(crate) async fn export_rows(
+    pages: &Pages,
+    table: &StoredTable,
+    skip_lost_rows: bool,
+    mut write: impl FnMut(Value) -> CommandOutcome,
+) -> CommandOutcome {
+    let (format, mut walk) = (RowFormat::new(table), TableWalk::new(pages, table, KeyRange::default()));
+    loop {
+        let rows = match walk.next_rows().await {
+            Ok(rows) if rows.is_empty() => return Ok(()),
+            Ok(rows) => rows,
+            Err(TableError::Damaged(damage)) if skip_lost_rows => {
+                output::note(format!("warning: {}", describe(pages, table, &damage)));
+                walk.skip(&damage)
+            }
+            Err(error) => return Err(failure(pages, table, &error)),
+        };
+        rows.iter().try_for_each(|(key, row)| write(format.export(key, row)))?;
+    }
+}
+
+/// Writes rows to new tables, and returns the state that names them. Nothing changes for the actor until that state is imported.
+pub(crate) async fn import_rows(
+    client: &AgentClient,
+    imported: ImportedState,
+    rows: impl Iterator<Item = ImportedRow>,
+) -> Result<ImportedState, CommandFailure> {
+    let mut state = unhex(&imported.state).unwrap_or_default();
+    let tables = StoredTable::all(&state).map_err(CommandFailure::failed)?;
+    let epoch = client.call(request::BeginImport(imported.clone())).await?;
+    let (pages, mut builders) = (pages_of(client, &imported.name, &imported.type_name, None), BTreeMap::new());
+    for (index, key, row) in rows {
+        let builder =
+            builders.entry(index).or_insert_with(|| TableBuilder::new(TableId { epoch, number: index as u64 }));
+        builder
+            .insert(&pages, key, row)
+            .await
+            .map_err(|error| CommandFailure::failed(describe(&pages, &tables[index], error)))?;
+    }
+    for (index, builder) in builders {
+        let root = builder
+            .finish(&pages)
+            .await
+            .map_err(|error| CommandFailure::failed(describe(&pages, &tables[index], error)))?;
+        state = tables[index].replace_root(&state, &root);
+    }
+    Ok(ImportedState { state: hex(&state), epoch: Some(epoch), ..imported })
+}

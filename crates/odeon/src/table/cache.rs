@@ -1,0 +1,65 @@
+//! The pages that a process has used recently. An entry is never wrong, because it is checked against the pointer that asks for it.
+
+use odeon_cluster::table::{Key, Page, PagePointer, Row, Slot, TableId};
+use odeon_protocol::{limits::TABLE_CACHE_BYTES, state::StateBytes};
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+/// The memory of an entry without its page, roughly.
+const ENTRY_BYTES: usize = 256;
+
+#[derive(Clone)]
+pub(super) struct CachedPage {
+    pub(super) bytes: StateBytes,
+    /// A page that was written is decoded only when it is first read.
+    pub(super) opened: Option<(PagePointer, Arc<Page>)>,
+}
+
+impl CachedPage {
+    fn size(&self) -> usize {
+        let entries = self.opened.as_ref().map_or(0, |(_, page)| page.rows().len() + page.children().len());
+        ENTRY_BYTES + self.bytes.0.len() + entries * size_of::<(Key, Row)>()
+    }
+}
+
+/// Two generations of pages. When the recent one is full, the pages that were not used during it are dropped.
+///
+/// It keeps one version of each page, because the other slot is not read again.
+#[derive(Default)]
+pub(super) struct PageCache {
+    recent: BTreeMap<(TableId, u64), CachedPage>,
+    recent_bytes: usize,
+    older: BTreeMap<(TableId, u64), CachedPage>,
+}
+
+impl PageCache {
+    pub(super) fn get(&mut self, table: TableId, slot: Slot) -> Option<CachedPage> {
+        self.recent
+            .get(&(table, slot.page))
+            .cloned()
+            .or_else(|| self.older.remove(&(table, slot.page)).inspect(|page| self.insert(table, slot, page.clone())))
+    }
+
+    pub(super) fn insert(&mut self, table: TableId, slot: Slot, page: CachedPage) {
+        if self.recent_bytes + page.size() > TABLE_CACHE_BYTES / 2 {
+            (self.older, self.recent_bytes) = (mem::take(&mut self.recent), 0);
+        }
+        self.recent_bytes += page.size();
+        self.recent_bytes -= self.recent.insert((table, slot.page), page).map_or(0, |replaced| replaced.size());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_neither_exceeds_the_limit_nor_evicts_a_page_that_is_in_use() {
+        let (mut cache, table) = (PageCache::default(), TableId { epoch: 1, number: 1 });
+        let page = CachedPage { bytes: vec![0; 64 << 10].into(), opened: None };
+        for number in 0..2000 {
+            cache.insert(table, Slot::first(number), page.clone());
+            assert!(cache.get(table, Slot::first(0)).is_some());
+            assert!((cache.recent.len() + cache.older.len()) * page.size() <= TABLE_CACHE_BYTES);
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! [`Table`]: ordered rows in the state of a durable actor. `odeon_cluster::table` has the algorithms and their rules.
+//!
+//! | module | job |
+//! |---|---|
+//! | `key`, `rows` | the types of keys, and the reading of ranges |
+//! | `raw`, `format` | the parts that do not depend on Rust types, which Python shares |
+//! | `pages`, `cache` | the running actor's access to its pages |
+//! | `actor` | flushes the tables of one actor, and slows it down while they are behind |
+
+mod actor;
+mod cache;
+mod format;
+mod key;
+mod pages;
+mod raw;
+mod rows;
+
+pub(crate) use actor::ActorTables;
+pub(crate) use format::{TableFormat, fingerprint};
+pub use key::TableKey;
+pub(crate) use pages::TableResources;
+pub use raw::{RawRange, RawTable};
+pub use rows::Rows;
+
+use crate::{
+    core::wire,
+    error::{Error, Result},
+    schema::Schema,
+    shape::ShapeWriter,
+};
+use odeon_cluster::table::{Key, KeyRange, Row};
+use odeon_protocol::{frame::Codec, state::StateBytes};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use std::{borrow::Borrow, fmt, marker::PhantomData, ops::RangeBounds, sync::OnceLock};
+
+/// An ordered map that may be far larger than the memory of its actor. Saving a change costs about the same at any size.
+///
+/// A table has to be a top-level field of a durable actor's state. Its changes need no I/O, and are committed together with the other
+/// fields. Reads are `async` and return copies. Only the table's actor can read it, so it cannot be cloned or sent.
+///
+/// # Examples
+///
+/// ```
+/// use odeon::{Table, prelude::*};
+///
+/// #[message(reply = u64)]
+/// pub struct Visit(String);
+///
+/// #[data]
+/// #[derive(Default)]
+/// pub struct Site { visits: Table<String, u64> }
+///
+/// #[actor("app.site", durable)]
+/// impl Site {
+///     async fn visit(&mut self, Visit(page): Visit) -> odeon::Result<u64> {
+///         let count = self.visits.get(&page).await?.unwrap_or(0) + 1;
+///         self.visits.try_insert(page, count)?;
+///         Ok(count)
+///     }
+/// }
+/// ```
+pub struct Table<K, V> {
+    raw: RawTable,
+    format: OnceLock<Box<TableFormat>>,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: TableKey + Schema, V: Schema + 'static> Table<K, V> {
+    /// Creates an empty table.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds or replaces a row.
+    ///
+    /// # Panics
+    ///
+    /// Panics if [`Self::try_insert`] would fail. Use that for rows whose size you do not control.
+    #[track_caller]
+    pub fn insert(&mut self, key: K, value: V) {
+        panic_if_refused(self.try_insert(key, value));
+    }
+
+    /// Adds or replaces a row, or else leaves the table unchanged.
+    ///
+    /// # Errors
+    ///
+    /// Returns `Error::TooBig` if the key has more than 4 KiB, if the value has more than 64 KiB, or if the handler has already changed
+    /// about 3 MiB of the table. Returns `Error::Decode` if the value cannot be serialized, or if a lost page keeps changes from being stored.
+    pub fn try_insert(&mut self, key: K, value: V) -> Result {
+        let value = wire::write(Codec::Postcard, &value)?;
+        if self.format().has_opaque_rows {
+            // Only a schema guarantees that a value can be read again.
+            wire::read::<V>(Codec::Postcard, &value)?;
+        }
+        self.raw.change(self.encode(&key), Some(self.format().row(value)))
+    }
+
+    /// Removes a row, if it exists.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the table takes no more changes. See [`Self::try_insert`].
+    #[track_caller]
+    pub fn remove<Q: TableKey + ?Sized>(&mut self, key: &Q)
+    where
+        K: Borrow<Q>,
+    {
+        panic_if_refused(self.raw.change(self.encode(key), None));
+    }
+
+    /// Removes all rows at once. Their space is freed in the background.
+    pub fn clear(&mut self) {
+        self.raw.clear();
+    }
+
+    /// Returns a copy of a row.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the state store is unavailable. Returns `Error::Decode` if the row's page is lost, and `Error::Unsupported` if an
+    /// incompatible version has written the row.
+    pub async fn get<Q: TableKey + ?Sized>(&self, key: &Q) -> Result<Option<V>>
+    where
+        K: Borrow<Q>,
+    {
+        let key = self.encode(key);
+        self.raw.get(&key).await?.map(|row| self.decode(&key, &row)).transpose()
+    }
+
+    /// Selects the rows in a range of keys. Await the result to get them all, or call [`Rows::next`].
+    pub fn range(&self, keys: impl RangeBounds<K>) -> Rows<'_, K, V> {
+        Rows::new(self, self.raw.range(self.encode_range(&keys)))
+    }
+
+    /// Counts the rows in a range without reading them all. `count(..)` is the length, and `count(..key)` is the rank of a key.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the state store is unavailable or a page is lost.
+    pub async fn count(&self, keys: impl RangeBounds<K>) -> Result<u64> {
+        self.raw.count(self.encode_range(&keys)).await
+    }
+
+    fn format(&self) -> &TableFormat {
+        self.format.get_or_init(|| TableFormat::new(ShapeWriter::parsed::<K>(), &ShapeWriter::parsed::<V>()).into())
+    }
+
+    fn encode(&self, key: &(impl TableKey + ?Sized)) -> Key {
+        let key = wire::write(Codec::Postcard, key).and_then(|value| self.format().key(&value));
+        key.expect("every `TableKey` can be encoded")
+    }
+
+    fn encode_range(&self, keys: &impl RangeBounds<K>) -> KeyRange {
+        let [start, end] = [keys.start_bound(), keys.end_bound()].map(|bound| bound.map(|key| self.encode(key)));
+        KeyRange::new((start, end))
+    }
+
+    fn decode(&self, key: &Key, row: &Row) -> Result<V> {
+        self.format().read(key, row, |written, bytes| written.read(bytes))
+    }
+}
+
+#[track_caller]
+fn panic_if_refused(changed: Result<(), Error>) {
+    if let Err(error) = changed {
+        panic!("a table has refused a change: {}", error.text());
+    }
+}
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self { raw: RawTable::default(), format: OnceLock::new(), types: PhantomData }
+    }
+}
+
+impl<K: TableKey + Schema, V: Schema + 'static> Extend<(K, V)> for Table<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, rows: I) {
+        rows.into_iter().for_each(|(key, value)| self.insert(key, value));
+    }
+}
+
+impl<K: TableKey + Schema, V: Schema + 'static> FromIterator<(K, V)> for Table<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(rows: I) -> Self {
+        let mut table = Self::new();
+        table.extend(rows);
+        table
+    }
+}
+
+impl<K, V> fmt::Debug for Table<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").finish_non_exhaustive()
+    }
+}
+
+impl<K, V> Serialize for Table<K, V> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        if !self.raw.may_be_serialized() {
+            return Err(ser::Error::custom(
+                "a table cannot be sent, and is saved only as a top-level field of a state",
+            ));
+        }
+        to.serialize_bytes(&self.raw.to_bytes())
+    }
+}
+
+impl<'de, K, V> Deserialize<'de> for Table<K, V> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let table = Self::default();
+        table.raw.load(StateBytes::deserialize(from)?.0).map_err(de::Error::custom)?;
+        Ok(table)
+    }
+}
+
+impl<K: TableKey + Schema, V: Schema> Schema for Table<K, V> {
+    const FINGERPRINT: u64 = fingerprint(K::FINGERPRINT, V::FINGERPRINT);
+    const OWES: bool = V::OWES;
+
+    fn list_tables(&self, found: &mut Vec<RawTable>) {
+        found.push(self.raw.clone());
+    }
+
+    fn shape(shape: &mut ShapeWriter) {
+        shape.table(K::shape, V::shape);
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads and writes the pages of one actor through the cache of its process.
+
+use super::cache::{CachedPage, PageCache};
+use crate::{
+    core::{cell::Head, current},
+    system::SystemInner,
+};
+use odeon_cluster::table::{
+    OpenedPage, Page, PagePointer, PageSink, PageSource, PageWrite, Pages, TableId, Unreadable,
+};
+use odeon_protocol::{
+    Reason,
+    control::Refusal,
+    limits::TABLE_FLUSHES_AT_ONCE,
+    state::{SaveId, StateBytes},
+};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// What the tables of one system share.
+pub(crate) struct TableResources {
+    cache: Mutex<PageCache>,
+    pub(super) flushes: Semaphore,
+}
+
+impl Default for TableResources {
+    fn default() -> Self {
+        Self { cache: Mutex::default(), flushes: Semaphore::new(TABLE_FLUSHES_AT_ONCE) }
+    }
+}
+
+impl TableResources {
+    fn cached(&self, table: TableId, pointer: &PagePointer) -> OpenedPage {
+        let CachedPage { bytes, opened } = self.cache.lock().get(table, pointer.slot).ok_or(Unreadable::Missing)?;
+        match opened {
+            Some((known, page)) if known == *pointer => Ok(page),
+            _ => self.open(table, pointer, bytes),
+        }
+    }
+
+    fn open(&self, table: TableId, pointer: &PagePointer, bytes: StateBytes) -> OpenedPage {
+        let page = Arc::new(Page::open(table, pointer, Some(&bytes))?);
+        self.cache.lock().insert(table, pointer.slot, CachedPage { bytes, opened: Some((*pointer, page.clone())) });
+        Ok(page)
+    }
+}
+
+/// It is empty outside of a named actor, where only a table without pages can be read.
+pub(super) struct ActorPages(Option<(Arc<SystemInner>, Pages)>);
+
+impl ActorPages {
+    pub(super) fn of(head: &Head) -> Self {
+        Self(head.identity.as_ref().map(|identity| {
+            let system = head.system.clone();
+            let send = Box::new(move |request| system.backend().pages(request));
+            (head.system.clone(), Pages { owner: identity.name.clone(), type_name: head.kind.name.into(), send })
+        }))
+    }
+
+    pub(super) fn current() -> Self {
+        current::with_head(Self::of).unwrap_or(Self(None))
+    }
+
+    fn parts(&self) -> Result<(&TableResources, &Pages), Refusal> {
+        let parts = self.0.as_ref().map(|(system, pages)| (&system.tables, pages));
+        parts.ok_or_else(|| Refusal::new(Reason::Unsupported, "a table can be read only by its actor"))
+    }
+}
+
+impl PageSource for ActorPages {
+    async fn read(&self, table: TableId, pointers: &[PagePointer]) -> Result<Vec<OpenedPage>, Refusal> {
+        let (shared, store) = self.parts()?;
+        let mut pages = Vec::from_iter(pointers.iter().map(|pointer| shared.cached(table, pointer)));
+        let (indexes, missing): (Vec<_>, Vec<PagePointer>) =
+            pointers.iter().enumerate().filter(|(index, _)| pages[*index].is_err()).unzip();
+        for (stored, index) in store.fetch(table, &missing).await?.into_iter().zip(indexes) {
+            pages[index] =
+                stored.ok_or(Unreadable::Missing).and_then(|bytes| shared.open(table, &pointers[index], bytes));
+        }
+        Ok(pages)
+    }
+}
+
+impl PageSink for ActorPages {
+    async fn write(&self, table: TableId, id: SaveId, pages: Vec<PageWrite>) -> Result<(), Refusal> {
+        let (shared, store) = self.parts()?;
+        store.write(table, id, pages.clone()).await?;
+        let mut cache = shared.cache.lock();
+        for (slot, bytes) in pages.into_iter().filter_map(|(slot, bytes)| Some((slot, bytes?))) {
+            cache.insert(table, slot, CachedPage { bytes, opened: None });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! A table without its types.
+
+use super::pages::ActorPages;
+use crate::{
+    backend::BoxFuture,
+    core::current,
+    error::{Error, Result},
+};
+use bytes::Bytes;
+use odeon_cluster::table::{self, Key, KeyRange, Order, Row, TableError, TableRoot};
+use odeon_protocol::{
+    Reason,
+    control::Refusal,
+    limits::{TABLE_CHANGES_BYTES_MAX, TABLE_RANGE_BYTES_MAX, TABLE_READ_ATTEMPTS},
+};
+use parking_lot::{Mutex, MutexGuard};
+use std::{collections::VecDeque, sync::Arc};
+
+/// A handle through which the runtime and the actor's code reach the same table.
+#[derive(Clone, Debug, Default)]
+pub struct RawTable(Arc<Mutex<TableCell>>);
+
+#[derive(Debug, Default)]
+pub(super) struct TableCell {
+    /// Readers share it. It is copied only if a Python task reads while the table changes.
+    pub(super) root: Arc<TableRoot>,
+    /// Why changes are refused, if a lost page has let the buffer fill up.
+    pub(super) damage: Option<TableError>,
+    /// Whether the state that has the table as a field is being serialized.
+    is_in_save: bool,
+}
+
+fn failed(error: impl Into<TableError>) -> Error {
+    Refusal::from(error.into()).into()
+}
+
+impl RawTable {
+    pub(super) fn lock(&self) -> MutexGuard<'_, TableCell> {
+        self.0.lock()
+    }
+
+    pub(super) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Serializes the root.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.lock().root.encode()
+    }
+
+    /// Replaces the root with a serialized one.
+    pub fn load(&self, bytes: impl Into<Bytes>) -> Result {
+        let root =
+            TableRoot::decode(&bytes.into()).map_err(|why| Error::new(Reason::Decode, format!("a table {why}")))?;
+        self.lock().root = root.into();
+        Ok(())
+    }
+
+    /// Removes all rows.
+    pub fn clear(&self) {
+        *self.lock() = TableCell::default();
+    }
+
+    /// Lets `write` serialize these tables. Anywhere else, a sweep would not find their roots, and would delete their pages.
+    pub(crate) fn in_save<T>(tables: &[Self], write: impl FnOnce() -> T) -> T {
+        tables.iter().for_each(|table| table.lock().is_in_save = true);
+        let written = write();
+        tables.iter().for_each(|table| table.lock().is_in_save = false);
+        written
+    }
+
+    pub(super) fn may_be_serialized(&self) -> bool {
+        let cell = self.lock();
+        cell.is_in_save || *cell.root == TableRoot::default()
+    }
+
+    /// Sets or removes a row.
+    pub(crate) fn change(&self, key: Key, row: Option<Row>) -> Result {
+        let mut cell = self.lock();
+        if let Some(damage) = &cell.damage {
+            return Err(failed(damage.clone()));
+        }
+        // An actor that is not saved keeps all its rows in the buffer.
+        if cell.root.buffered_bytes() >= TABLE_CHANGES_BYTES_MAX
+            && current::with_head(|head| head.tables().is_some()) == Some(true)
+        {
+            let text = format!(
+                "a table has {TABLE_CHANGES_BYTES_MAX} bytes of changes that are not stored yet. Change fewer rows in one handler"
+            );
+            return Err(Error::new(Reason::TooBig, text));
+        }
+        let root = Arc::make_mut(&mut cell.root);
+        match row {
+            Some(row) => root.insert(key, row).map_err(failed)?,
+            None => root.remove(key),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> BoxFuture<'static, Result<Option<Row>>> {
+        self.read(key.clone(), |pages, root, key| Box::pin(table::get(pages, root, key)))
+    }
+
+    pub(crate) fn count(&self, keys: KeyRange) -> BoxFuture<'static, Result<u64>> {
+        self.read(keys, |pages, root, keys| Box::pin(table::count(pages, root, keys)))
+    }
+
+    pub(crate) fn range(&self, keys: KeyRange) -> RawRange {
+        RawRange { table: self.clone(), keys, is_reversed: false, limit: usize::MAX }
+    }
+
+    /// Repeats a read whose pages were replaced. That can only happen to a Python task, because it runs between handlers too (TB-5).
+    fn read<Q: Send + Sync + 'static, T: 'static>(&self, query: Q, read: Read<Q, T>) -> BoxFuture<'static, Result<T>> {
+        let (table, pages) = (self.clone(), ActorPages::current());
+        Box::pin(async move {
+            for _ in 0..TABLE_READ_ATTEMPTS {
+                let root = table.lock().root.clone();
+                match read(&pages, &root, &query).await {
+                    Err(TableError::Damaged(_)) if table.lock().root.tree != root.tree => {}
+                    Err(error @ TableError::Damaged(_)) => {
+                        current::with_head(|head| head.system.activity.table_failed(head, &error.to_string()));
+                        return Err(failed(error));
+                    }
+                    result => return result.map_err(failed),
+                }
+            }
+            Err(Error::new(Reason::Deadline, "a table changes faster than a task can read it. Read it in a handler"))
+        })
+    }
+}
+
+type Read<Q, T> = for<'a> fn(&'a ActorPages, &'a TableRoot, &'a Q) -> BoxFuture<'a, Result<T, TableError>>;
+
+/// The rows of a range that have not been read yet.
+#[derive(Clone, Debug)]
+pub struct RawRange {
+    table: RawTable,
+    keys: KeyRange,
+    /// Whether the greatest key comes first.
+    pub is_reversed: bool,
+    /// How many more rows are wanted.
+    pub limit: usize,
+}
+
+impl RawRange {
+    /// Returns the next rows, and none at the end.
+    pub async fn next_batch(&mut self) -> Result<Vec<(Key, Row)>> {
+        let order = if self.is_reversed { Order::Descending } else { Order::Ascending };
+        let read = self.table.read((self.keys.clone(), order, self.limit), |pages, root, (keys, order, limit)| {
+            let mut rest = keys.clone();
+            Box::pin(async move { Ok((table::read_batch(pages, root, &mut rest, *order, *limit).await?, rest)) })
+        });
+        let (rows, rest) = read.await?;
+        (self.keys, self.limit) = (rest, self.limit - rows.len());
+        Ok(rows)
+    }
+
+    /// Returns all remaining rows.
+    pub async fn all(&mut self) -> Result<Vec<(Key, Row)>> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while bytes <= TABLE_RANGE_BYTES_MAX {
+            let batch = self.next_batch().await?;
+            if batch.is_empty() {
+                return Ok(rows);
+            }
+            bytes += batch.iter().map(|(key, row)| Row::stored_size(key, Some(row))).sum::<usize>();
+            rows.extend(batch);
+        }
+        let text =
+            format!("a range has more than {TABLE_RANGE_BYTES_MAX} bytes. Set a limit, or read one row at a time");
+        Err(Error::new(Reason::TooBig, text))
+    }
+
+    /// Counts the rows, regardless of the limit.
+    pub async fn count(self) -> Result<u64> {
+        self.table.count(self.keys).await
+    }
+
+    /// Takes back the unused rows of the last batch.
+    pub(super) fn put_back(&mut self, batch: &mut VecDeque<(Key, Row)>) {
+        self.limit += batch.len();
+        match batch.drain(..).next() {
+            Some((key, _)) if self.is_reversed => self.keys.end = KeyRange::new(..=key).end,
+            Some((key, _)) => self.keys.start = key,
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Keeps cuts of the store open while exports read tables from them, so that an actor's rows and its other fields are of one moment.
+
+use crate::StateCut;
+use odeon_cluster::table::PageReply;
+use odeon_protocol::{Reason, control::Refusal};
+use odeon_sys::{clock::random, task::boxed};
+use parking_lot::Mutex;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+/// A replica keeps four snapshots, and one is left for backups.
+const CUTS_MAX: usize = 3;
+const EXPIRES: Duration = Duration::from_secs(50);
+
+type Read = (Vec<Arc<str>>, oneshot::Sender<PageReply>);
+
+/// The open cuts of one agent, by their ids. Clones share them.
+#[derive(Clone, Default)]
+pub struct OpenCuts(Arc<Mutex<BTreeMap<u64, mpsc::Sender<Read>>>>);
+
+impl OpenCuts {
+    /// Keeps a cut until it is closed or no longer read, and returns its id.
+    pub fn open(&self, mut cut: StateCut) -> Result<u64, Refusal> {
+        let (mut open, id, (sender, mut reads)) = (self.0.lock(), random(), mpsc::channel::<Read>(1));
+        open.retain(|_, sender| !sender.is_closed());
+        if !cut.is_consistent() {
+            return Err(Refusal::new(Reason::NoQuorum, "no quorum of the state replicas is reachable"));
+        }
+        if open.len() >= CUTS_MAX {
+            let text = format!("{CUTS_MAX} exports are running or were interrupted just now. Try again in a minute");
+            return Err(Refusal::new(Reason::Full, text));
+        }
+        open.insert(id, sender);
+        tokio::spawn(boxed(async move {
+            while let Ok(Some((names, reply))) = timeout(EXPIRES, reads.recv()).await {
+                drop(reply.send(cut.read(&names).await.map_err(Refusal::from)));
+            }
+        }));
+        Ok(id)
+    }
+
+    /// Releases a cut, and returns whether it was known.
+    pub fn close(&self, id: u64) -> bool {
+        self.0.lock().remove(&id).is_some()
+    }
+
+    pub(super) async fn read(&self, id: u64, names: Vec<Arc<str>>) -> PageReply {
+        let expired =
+            || Refusal::new(Reason::Deadline, format!("the export was not read for {EXPIRES:?}. Run it again"));
+        let (sender, (reply, read)) = (self.0.lock().get(&id).cloned().ok_or_else(expired)?, oneshot::channel());
+        sender.send((names, reply)).await.map_err(|_| expired())?;
+        read.await.map_err(|_| expired())?
+    }
+}

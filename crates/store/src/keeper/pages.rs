@@ -1,0 +1,84 @@
+//! Reads and writes the pages of tables, which are ordinary records of either store.
+
+use super::StateKeeper;
+use odeon_cluster::{
+    directory::{Command, Directory},
+    states::{ReplicaCommand, StateOutcome, StateRequest, StateSave},
+    table::{PageAction, PagePointer, PageReply, PageRequest, Pages, TableId, has_tables},
+};
+use odeon_protocol::{Reason, control::Refusal, level::TABLES_LEVEL, limits::TABLE_PAGES_PER_REQUEST};
+use odeon_sys::{clock::unix_now, task::boxed};
+use std::sync::Arc;
+
+impl StateKeeper {
+    /// Returns the pages and the bytes of a stored state, if it has tables.
+    pub fn pages_of<'a>(&self, save: &'a StateSave) -> Option<(Pages, &'a [u8])> {
+        let (state, keeper) = (save.state.as_ref().filter(|state| has_tables(&state.0))?, self.clone());
+        let send = Box::new(move |request| boxed(keeper.clone().answer_pages(request, None)));
+        Some((Pages { owner: save.name.clone(), type_name: save.type_name.clone(), send }, &state.0))
+    }
+
+    /// Answers a request. It reads the latest saves, or those of an open cut.
+    pub async fn answer_pages(self, request: PageRequest, cut: Option<u64>) -> PageReply {
+        let (names, owner) = (request.names(), request.owner);
+        if names.len() > TABLE_PAGES_PER_REQUEST {
+            return Err(Refusal::new(Reason::TooBig, format!("a request has at most {TABLE_PAGES_PER_REQUEST} pages")));
+        }
+        match (request.action, cut) {
+            (PageAction::Write { id, type_name, pages, .. }, _) => {
+                self.use_tables().await?;
+                let save =
+                    |(name, (_, state))| StateSave { name, id, type_name: type_name.clone(), at: unix_now(), state };
+                let saves = names.into_iter().zip(pages).map(save).collect();
+                self.commit_all(saves).await.map(|()| Vec::new()).map_err(|why| match why.reason {
+                    Reason::Fenced => {
+                        Refusal::new(why.reason, format!("{owner}: a newer instance has taken over the table"))
+                    }
+                    _ => why,
+                })
+            }
+            (_, Some(cut)) => self.cuts.read(cut, names).await,
+            (PageAction::Read(table, pointers), None) => self.read_pages(table, &pointers, names).await,
+            (PageAction::ReadState, None) => Ok(vec![self.read(owner).await?.and_then(|save| save.state)]),
+        }
+    }
+
+    /// Asks a quorum only for the pages that this host's replica lacks.
+    async fn read_pages(&self, table: TableId, pointers: &[PagePointer], names: Vec<Arc<str>>) -> PageReply {
+        let (mut local, mut pages, mut asked) = (self.read_local(&names).await.into_iter(), Vec::new(), Vec::new());
+        for (pointer, name) in pointers.iter().zip(names) {
+            let page = local.next().and_then(|save| save?.state).filter(|page| pointer.matches(table, page));
+            if page.is_none() {
+                asked.push((pages.len(), self.request(StateRequest::Read { name })));
+            }
+            pages.push(page);
+        }
+        for (index, read) in asked {
+            if let StateOutcome::Read(Some(save)) = read.await? {
+                pages[index] = save.state;
+            }
+        }
+        Ok(pages)
+    }
+
+    pub(super) async fn commit_all(&self, saves: Vec<StateSave>) -> Result<(), Refusal> {
+        let sent = Vec::from_iter(saves.into_iter().map(|save| self.request(StateRequest::Save(save))));
+        for save in sent {
+            save.await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the store may contain pages.
+    pub(super) fn uses_tables(&self) -> bool {
+        self.convention.directory(Directory::level) >= TABLES_LEVEL
+    }
+
+    /// Fails unless every host supports tables, and keeps older hosts from joining afterwards.
+    pub(super) async fn use_tables(&self) -> Result<(), Refusal> {
+        if !self.uses_tables() {
+            self.convention.propose(Command::Replicas(ReplicaCommand::UseTables)).await?;
+        }
+        Ok(())
+    }
+}
