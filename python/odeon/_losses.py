@@ -17,8 +17,17 @@ TESTED: dict[object, list[str]] = {}
 """Each running `TestSystem`, with the warnings that it has not shown yet."""
 
 
+class CopyContext:
+    """Stands for `ctx` in a copy of a saved state, which does not run."""
+
+    def __init__(self, system: object) -> None:
+        self.system = system
+
+
 def report(actor: Actor, losses: Iterable[Loss]) -> None:
     """Warns once for each type and field: in the log, in `odeon doctor`, and in a test."""
+    if isinstance(actor.ctx, CopyContext):
+        return
     context = actor.ctx._raw
     for field, text in losses:
         if _native.ActorType.warn_of_state(context, field, text):

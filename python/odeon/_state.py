@@ -32,6 +32,15 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
     return {name: factory(value) for name, value in values.items() if not inspect.isdatadescriptor(value)}
 
 
+def blank(cls: type[Actor], system: object) -> Any:
+    """Returns an object with the defaults of its class, into which a copy of a state can be loaded."""
+    actor: Any = cls.__new__(cls)
+    actor.ctx = _losses.CopyContext(system)
+    for name, make in defaults(cls).items():
+        setattr(actor, name, make())
+    return actor
+
+
 class State:
     """The durable part of an actor class: one attribute, or else all declared attributes without an underscore."""
 
@@ -126,7 +135,7 @@ class State:
 
     def _differences(self, actor: Actor, saved: bytes) -> list[Loss]:
         try:
-            loaded = self._attributes_of(self.codec.load(saved, actor.ctx._raw))
+            loaded = self._attributes_of(self.codec.load(saved, actor.ctx.system._system))
             names = [name for name, value in loaded.items() if not _losses.is_equal(getattr(actor, name), value)]
         except Exception as error:
             return [(self.name, f"it cannot be loaded: {error}")]

@@ -15,6 +15,7 @@ from ._live import Inbox, Members, Topic
 from ._loop import wait
 from ._message import TYPES, Message
 from ._reference import Ref, optional
+from ._state import blank
 
 A = TypeVar("A", bound=Actor)
 M = TypeVar("M", bound=Message[Any])
@@ -124,6 +125,16 @@ class System(Access):
         keys = self._system.keys(definition_of(actor).native)
         while (key := await wait(keys.next())) is not None:
             yield key
+
+    async def states(self, actor: type[A]) -> AsyncIterator[tuple[str, A]]:
+        """Yields the key of each saved actor of a type, and an object with its saved fields. It wakes none of them.
+
+        Upgrades apply, but `__init__` and the hooks do not run. The object's tables cannot be read.
+        """
+        if (states := self._system.states(definition_of(actor).native)) is None:
+            raise TypeError(f"{actor.__name__} is not durable, so it has no saved states")
+        while (key := await wait(states.next(copy := blank(actor, self)))) is not None:
+            yield key, copy
 
     def watch(self, actor: Ref[Any]) -> Coroutine[Any, Any, Terminated]:
         """Begins to watch an actor at once. Await the result for the actor's exit."""

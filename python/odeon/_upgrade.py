@@ -154,7 +154,7 @@ class Upgrade:
                     self._report_reset(actor, field.reset_parts([state], parts))
                 continue
             if field.has_same_type and field.old_name not in read:
-                copies[field.name] = field.codec.load(stored, actor.ctx._raw)
+                copies[field.name] = field.codec.load(stored, actor.ctx.system._system)
             else:
                 self._report(actor, field, field.old_name in read)
         self._state.assign(actor, copies if attribute is None else {attribute: _replaced(state, copies)})

@@ -134,3 +134,18 @@ async def test_other_versions_read_a_state_or_refuse_it(tmp_path):
         await run(Incompatible, lambda _: None)
     assert await run(First, lambda actor: repr(actor.extra)) == repr(extra), "the other version has carried it"
     assert await run(Upgraded, lambda actor: actor.cents) == "200 cents"
+
+
+async def test_saved_states_are_read_by_other_versions_without_their_actors(tmp_path):
+    async def read(version):
+        async with odeon.local(states=tmp_path) as system:
+            return {key: actor async for key, actor in system.states(version)}
+
+    async with odeon.local(states=tmp_path) as system:
+        await system.named(First, 1).ask(call(lambda actor: vars(actor).update(cents=200, notes=["kept"])))
+    renamed, upgraded = (await read(Renamed))["1"], (await read(Upgraded))["1"]
+    assert (renamed.balance, renamed.currency, upgraded.cents, upgraded.notes) == (200, "EUR", "200 cents", ["kept"])
+    with pytest.raises(odeon.Decode, match="field `cents`"):
+        await read(Incompatible)
+    with pytest.raises(TypeError, match="not durable"):
+        await read(Scripted)

@@ -204,6 +204,9 @@ pub(crate) trait Names {
     fn move_declined(&self, serial: Serial);
 }
 
+/// The key and the saved state of an actor, or why that state cannot be read.
+pub(crate) type ListedState = Result<(String, StateBytes), Refusal>;
+
 /// Stores the states of durable actors.
 pub(crate) trait States {
     /// Loads the state of a name for the instance with this epoch. From then on, saves from earlier epochs are rejected.
@@ -211,6 +214,13 @@ pub(crate) trait States {
 
     /// Persists a state and completes the receipt.
     fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+
+    /// Returns the next saved states of a type in the order of their keys.
+    fn list_states(
+        &self,
+        type_name: &'static str,
+        after: Option<String>,
+    ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>>;
 
     /// Reads or writes the pages of a table.
     fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply>;

@@ -120,7 +120,7 @@ pub use state::{Durable, Keepable};
 pub use supervision::{ChildExited, OnStop, Options, Restart, Returned, Troupe};
 pub use system::{
     Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
-    Rollout, Stats, System,
+    Rollout, States, Stats, System,
 };
 pub use table::{Rows, Table, TableKey};
 pub use task::{Task, TaskFailed, TaskHandler};

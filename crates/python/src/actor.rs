@@ -12,7 +12,6 @@ use crate::{
     fork::ProcessLocal,
     hosting::running_host,
     reference::Ref,
-    table::Table,
 };
 use odeon::dynamic::{
     self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, RawTable, Restore, ReturnedMessage, Scope,
@@ -120,7 +119,7 @@ impl PythonInstance {
 }
 
 /// The calling thread holds the interpreter's lock already, because Python has called into Rust.
-fn attached<T>(call: impl FnOnce(Python<'_>) -> PyResult<T>) -> Result<T, String> {
+pub(crate) fn attached<T>(call: impl FnOnce(Python<'_>) -> PyResult<T>) -> Result<T, String> {
     Python::attach(|py| call(py).map_err(|error| error.to_string()))
 }
 
@@ -141,17 +140,13 @@ impl Instance for PythonInstance {
     fn load_state(&self, bytes: &[u8], upgrade: Option<usize>) -> Result<(), String> {
         let state = self.state()?;
         attached(|py| {
-            let value =
-                upgrade.map_or(state.codec, |index| state.earlier[index]).decode(py, bytes, Some(&self.connection))?;
+            let value = state.codec_of(upgrade).decode(py, bytes, Some(&self.connection))?;
             self.run.call1(py, (&state.load, &self.actor, value, upgrade)).map(drop)
         })
     }
 
-    /// Errors are ignored, because the save of the same attributes reports them.
     fn tables(&self) -> Vec<RawTable> {
-        let Ok(state) = self.state() else { return Vec::new() };
-        let tables = attached(|py| state.tables.call1(py, (&self.actor,))?.extract::<Vec<Table>>(py));
-        tables.unwrap_or_default().into_iter().map(|table| table.0).collect()
+        self.state().map(|state| state.tables(&self.actor)).unwrap_or_default()
     }
 
     fn field_name(&self, field: usize) -> String {

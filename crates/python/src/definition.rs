@@ -5,6 +5,7 @@ use crate::{
     codec::Codec,
     context::Context,
     errors::Seconds,
+    table::Table,
 };
 use odeon::{
     OnStop, Options,
@@ -127,11 +128,22 @@ pub(crate) struct State {
     has_unsaved_fields: bool,
     pub(crate) get: Py<PyAny>,
     pub(crate) load: Py<PyAny>,
-    pub(crate) tables: Py<PyAny>,
+    tables: Py<PyAny>,
     report: Py<PyAny>,
 }
 
 impl State {
+    /// Returns the codec of the state, or of one of its earlier types.
+    pub(crate) fn codec_of(&self, upgrade: Option<usize>) -> Codec {
+        upgrade.map_or(self.codec, |index| self.earlier[index])
+    }
+
+    /// Errors are ignored, because the save of the same attributes reports them.
+    pub(crate) fn tables(&self, actor: &Py<PyAny>) -> Vec<dynamic::RawTable> {
+        let tables = Python::attach(|py| self.tables.call1(py, (actor,))?.extract::<Vec<Table>>(py));
+        tables.unwrap_or_default().into_iter().map(|table| table.0).collect()
+    }
+
     /// Encodes an actor's state for a save, and reports what that loses.
     pub(crate) fn write(&self, actor: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
         let (fields, losses) = self.codec.save(&self.get.bind(actor.py()).call1((actor,))?)?;
@@ -146,6 +158,7 @@ impl State {
 pub(crate) struct ActorType {
     pub(crate) kind: DynamicType,
     pub(crate) args: Codec,
+    pub(crate) state: Option<&'static State>,
 }
 
 #[pymethods]
@@ -168,7 +181,7 @@ impl ActorType {
             async_hooks: AsyncHooks { stopping: true, returned: true, child_exited: true },
             factory: Box::new(move |context| PythonInstance::create(class, context)),
         });
-        Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args })
+        Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args, state: class.state.as_ref() })
     }
 
     #[staticmethod]

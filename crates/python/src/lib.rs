@@ -19,6 +19,7 @@ mod operation;
 mod receiver;
 mod reference;
 mod scope;
+mod states;
 mod system;
 mod table;
 
@@ -38,6 +39,7 @@ mod _native {
         receiver::{Keys, Receiver, Returns},
         reference::{Members, Ref},
         scope::{Scope, TaskGuard},
+        states::States,
         system::System,
         table::{Rows, Table, TableType},
     };

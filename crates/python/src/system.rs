@@ -11,6 +11,7 @@ use crate::{
     operation::Operation,
     receiver::{Keys, Receiver, Returns},
     reference::Ref,
+    states::States,
 };
 use odeon::{Address, dynamic::CreateOptions};
 use pyo3::{exceptions::PyValueError, prelude::*};
@@ -133,6 +134,11 @@ impl System {
 
     fn keys(&self, py: Python<'_>, actor: &ActorType) -> PyResult<Keys> {
         Ok(Keys(ProcessLocal::new(Arc::new(self.0.get(py)?.keys(actor.kind).into())), self.0.clone()))
+    }
+
+    fn states(&self, py: Python<'_>, actor: &ActorType) -> PyResult<Option<States>> {
+        let saved = ProcessLocal::new(Arc::new(self.0.get(py)?.states(actor.kind).into()));
+        Ok(actor.state.map(|state| States { saved, kind: actor.kind, state, connection: self.0.clone() }))
     }
 
     fn returned(&self, py: Python<'_>, capacity: Option<NonZeroUsize>) -> PyResult<Returns> {

@@ -8,7 +8,8 @@
 use super::agent::AgentLocation;
 use crate::{
     backend::{
-        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+        Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
+        SendOutcome, States,
     },
     core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
     error::Error,
@@ -196,6 +197,7 @@ impl States for Rejoining {
     delegate! {
         fn load_state(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>>;
         fn save_state(&self, save: StateSave, receipt: SaveReceipt);
+        fn list_states(&self, type_name: &'static str, after: Option<String>) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>>;
         fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply>;
         fn deactivated(&self, serial: Serial);
         fn reactivate(&self, serial: Serial, id: SaveId);

@@ -39,6 +39,7 @@ mod value;
 pub use crate::{
     core::scheduler::HostedRunner,
     hidden::AsyncHooks,
+    system::SavedStates,
     table::{RawRange, RawTable},
     task::TaskOptions,
     worker::{Attachment, Interpreter},

@@ -1,14 +1,15 @@
 //! Saves and loads a dynamic actor, in the same format as a Rust one.
 
-use super::{ActorContext, DynamicActor, Instance, ValueType};
+use super::{ActorContext, DynamicActor, DynamicSystem, DynamicType, Instance, ValueType};
 use crate::{
     error::Result,
     shape::ShapeWriter,
     state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, actor_ref, unreadable},
+    system::SavedStates,
     table::RawTable,
 };
 use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
-use std::{any::Any, collections::BTreeMap, time::Duration};
+use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The equivalent of a [`Durable`](crate::Durable).
 #[derive(Debug)]
@@ -51,6 +52,21 @@ impl ActorContext {
         let head = self.head();
         let warning = StateWarning { type_name: head.kind.name.to_owned(), field, actor: head.label(), text };
         head.system.state_warnings.lock().add(warning)
+    }
+}
+
+impl DynamicSystem {
+    /// Reads the saved states of a type's actors.
+    #[must_use]
+    pub fn states(&self, kind: DynamicType) -> SavedStates {
+        self.0.saved_states(kind.0.name)
+    }
+}
+
+impl DynamicType {
+    /// Loads one of those states into an instance that does not run.
+    pub fn read_copy(self, instance: Arc<dyn Instance>, key: &str, saved: &[u8]) -> Result {
+        self.0.state().map_or(Ok(()), |durable| durable.read_copy(&mut DynamicActor::view(instance), key, saved))
     }
 }
 

@@ -3,7 +3,8 @@
 use super::{Link, LinkState, check_size, names::Lookup};
 use crate::{
     backend::{
-        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+        Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
+        SendOutcome, States,
     },
     core::{
         AnyCell, Envelope, MessageOrigin, current, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt, wire,
@@ -14,14 +15,14 @@ use crate::{
 use bytes::BytesMut;
 use odeon_protocol::{
     Address, DeadLetter, Direct, ExitCause, FailureDetail, Reason, Serial,
-    api::{DeleteReply, ForgetReply, Page},
+    api::{DeleteReply, ForgetReply, Page, StoredState, StoredStates},
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     erase::boxed,
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
     shape::strip_shape,
-    state::{SaveId, StateBytes, StateSave},
+    state::{SaveId, StateBytes, StateSave, unhex},
     table::{PageReply, PageRequest},
 };
 use serde::de::DeserializeOwned;
@@ -259,6 +260,26 @@ impl States for LinkBackend {
 
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.0.save_state(save, receipt);
+    }
+
+    fn list_states(
+        &self,
+        type_name: &'static str,
+        after: Option<String>,
+    ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>> {
+        // The first page starts just before the prefix, which is itself the name of the empty key.
+        let (prefix, after) = (format!("{type_name}/"), after.or_else(|| Some(format!("{type_name}.~"))));
+        let answer = self.operate(&OperatorCommand::States { after, whole: true, reads_tables: true });
+        Box::pin(async move {
+            let StoredStates { states, next } = parse(answer.await)?;
+            let listed = |stored: &StoredState| {
+                let key = stored.name.strip_prefix(&prefix).filter(|_| stored.type_name == type_name)?;
+                let state = stored.state.as_deref().and_then(unhex).ok_or_else(unexpected_response);
+                Some(state.map(|state| (key.to_owned(), state.into())))
+            };
+            let next = next.filter(|next| *next < prefix || next.starts_with(&prefix));
+            Ok(Page { next, ..Page::whole(states.iter().filter_map(listed).collect()) })
+        })
     }
 
     fn pages(&self, pages: PageRequest) -> BoxFuture<'static, PageReply> {

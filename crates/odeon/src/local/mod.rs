@@ -14,7 +14,8 @@ mod workflows;
 
 use crate::{
     backend::{
-        Agent, BoxFuture, Figures, FoundActor, Messaging, Names, OutgoingAnswer, OutgoingMessage, SendOutcome, States,
+        Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
+        SendOutcome, States,
     },
     core::{
         ActorType, AnyCell, Envelope,
@@ -413,6 +414,15 @@ impl States for LocalSystem {
     fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         self.states.save(save, receipt);
         self.schedule_wakes(Duration::ZERO);
+    }
+
+    fn list_states(
+        &self,
+        type_name: &'static str,
+        after: Option<String>,
+    ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>> {
+        let (states, keys) = (self.states.clone(), self.page_of_keys(type_name, after.as_deref()));
+        Box::pin(async move { Ok(states.read_page(type_name, keys).await) })
     }
 
     fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply> {

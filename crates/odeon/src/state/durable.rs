@@ -298,6 +298,13 @@ impl ErasedDurable {
         Ok(carried)
     }
 
+    /// Loads the state of the actor with this key into a value that does not run.
+    pub(crate) fn read_copy(&self, actor: &mut dyn Any, key: &str, saved: &[u8]) -> Result {
+        self.read(actor, saved).map_err(|error| Error::new(Reason::Decode, format!("{key}: {}", error.text())))?;
+        self.tables(actor).iter().for_each(RawTable::mark_as_copy);
+        Ok(())
+    }
+
     /// The review of a build refuses a suspected rename, but a state can also be imported or saved after that review.
     fn warn_of_defaults(&self, saved: &[ShapeField], route: Route) {
         if self.has_warned.load(Ordering::Relaxed) {

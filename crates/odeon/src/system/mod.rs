@@ -9,6 +9,7 @@ mod letters;
 mod life_cycle;
 mod returns;
 mod shutdown;
+mod states;
 
 pub use creation::{Create, Creation};
 pub use deploy::{Deploy, Deployed, Rollout};
@@ -17,6 +18,7 @@ pub(crate) use inner::{ServicePhase, SystemConfig, SystemInner, own_serial};
 pub use letters::DeadLetters;
 pub use life_cycle::Keys;
 pub use returns::ReturnedMessages;
+pub use states::{SavedStates, States};
 
 use crate::{
     actor::Actor,

@@ -46,6 +46,10 @@ impl TableResources {
     }
 }
 
+pub(super) fn not_the_owner() -> Refusal {
+    Refusal::new(Reason::Unsupported, "a table can be read only by its actor")
+}
+
 /// It is empty outside of a named actor, where only a table without pages can be read.
 pub(super) struct ActorPages(Option<(Arc<SystemInner>, Pages)>);
 
@@ -64,7 +68,7 @@ impl ActorPages {
 
     fn parts(&self) -> Result<(&TableResources, &Pages), Refusal> {
         let parts = self.0.as_ref().map(|(system, pages)| (&system.tables, pages));
-        parts.ok_or_else(|| Refusal::new(Reason::Unsupported, "a table can be read only by its actor"))
+        parts.ok_or_else(not_the_owner)
     }
 }
 

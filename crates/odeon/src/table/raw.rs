@@ -1,6 +1,6 @@
 //! A table without its types.
 
-use super::pages::ActorPages;
+use super::pages::{ActorPages, not_the_owner};
 use crate::{
     backend::BoxFuture,
     core::current,
@@ -28,6 +28,8 @@ pub(super) struct TableCell {
     pub(super) damage: Option<TableError>,
     /// Whether the state that has the table as a field is being serialized.
     is_in_save: bool,
+    /// Whether it is a part of a copied state. Its actor may replace its pages at any time, so it cannot be read.
+    is_copy: bool,
 }
 
 fn failed(error: impl Into<TableError>) -> Error {
@@ -68,6 +70,10 @@ impl RawTable {
         let written = write();
         tables.iter().for_each(|table| table.lock().is_in_save = false);
         written
+    }
+
+    pub(crate) fn mark_as_copy(&self) {
+        self.lock().is_copy = true;
     }
 
     pub(super) fn may_be_serialized(&self) -> bool {
@@ -114,6 +120,9 @@ impl RawTable {
     fn read<Q: Send + Sync + 'static, T: 'static>(&self, query: Q, read: Read<Q, T>) -> BoxFuture<'static, Result<T>> {
         let (table, pages) = (self.clone(), ActorPages::current());
         Box::pin(async move {
+            if table.lock().is_copy {
+                return Err(not_the_owner().into());
+            }
             for _ in 0..TABLE_READ_ATTEMPTS {
                 let root = table.lock().root.clone();
                 match read(&pages, &root, &query).await {

@@ -22,6 +22,7 @@ mod review;
 mod round_trips;
 #[cfg(feature = "cron")]
 mod schedules;
+mod states;
 mod stop;
 mod streams;
 mod tables;

@@ -5,7 +5,7 @@ mod decode;
 mod encode;
 mod node;
 
-use crate::{connection::Connection, context::Context, errors::exception};
+use crate::{connection::Connection, errors::exception, system::System};
 use audit::{Audit, Loss};
 use encode::Observer;
 use node::Node;
@@ -68,9 +68,9 @@ impl Codec {
         Ok((fields, losses))
     }
 
-    /// Decodes a value for the actor with this context.
-    fn load<'py>(&self, py: Python<'py>, bytes: &[u8], context: &Context) -> PyResult<Bound<'py, PyAny>> {
-        self.decode(py, bytes, Some(&context.connection))
+    /// Decodes a value whose references belong to this system.
+    fn load<'py>(&self, py: Python<'py>, bytes: &[u8], system: &System) -> PyResult<Bound<'py, PyAny>> {
+        self.decode(py, bytes, Some(&system.0))
     }
 }
 

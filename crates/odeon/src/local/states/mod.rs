@@ -10,7 +10,7 @@ mod review;
 mod scan;
 
 use crate::{
-    backend::BoxFuture,
+    backend::{BoxFuture, ListedState},
     core::saves::SaveReceipt,
     error::{Error, Result},
 };
@@ -22,7 +22,9 @@ use index::StateIndex;
 use memory::MemoryStates;
 use odeon_protocol::{
     Reason,
+    api::Page,
     control::Refusal,
+    limits::STATE_PAGE_BYTES,
     state::{SaveId, StateSave},
     table::{PageAction, PageReply, PageRequest},
     workflow::{UnixMillis, due_of},
@@ -163,6 +165,21 @@ impl LocalStates {
             Place::Closed => drop(reply),
         }
         Box::pin(async move { loaded.await.unwrap_or_else(|_| Err(closed())) })
+    }
+
+    /// Reads the states of some keys. The page ends earlier than that of the keys if they are large.
+    pub(super) async fn read_page(&self, type_name: &str, keys: Page<String>) -> Page<ListedState> {
+        let (mut page, mut bytes) = (Page { next: keys.next, ..Page::whole(Vec::new()) }, 0);
+        for key in keys.items {
+            let name = format!("{type_name}/{key}");
+            let Some(state) = self.read(name.as_str().into()).await.transpose() else { continue };
+            bytes += state.as_ref().map_or(0, |state| state.0.len());
+            page.items.push(state.map(|state| (key, state)).map_err(|why| Refusal::new(Reason::Decode, why.text)));
+            if bytes >= STATE_PAGE_BYTES {
+                return Page { next: Some(name), ..page };
+            }
+        }
+        page
     }
 
     /// Stores how a new instance was created and reads its state. The saves of earlier instances are refused from now on.
