@@ -171,3 +171,39 @@ async def test_a_dict_becomes_a_table_whose_rows_then_get_a_field(tmp_path):
     await run(Small, call(lambda actor: actor.saved.lines.update((key, Line("x" * 300)) for key in range(3000))))
     assert await run(Converted, awaiting(lambda actor: actor.lines.count())) == 3000
     assert await run(Liked, awaiting(likes)) == 21_000
+
+
+class Twins(Scripted, name="test.twins", durable=True):
+    left: odeon.Table[int, str] = odeon.Table()
+    right: odeon.Table[int, str] = odeon.Table()
+
+
+async def test_several_tables_together_cannot_make_a_state_too_large(system):
+    twins, rows = system.named(Twins, 1), dict.fromkeys(range(50), "x" * 50_000)
+    with pytest.raises(odeon.Handler, match="Change fewer rows"):
+        await twins.ask(call(lambda actor: (actor.left.update(rows), actor.right.update(rows))))
+    await twins.ask(awaiting(lambda actor: actor.right.update(rows) or actor.ctx.save()))
+    await system.crash(twins)
+    assert await twins.ask(awaiting(lambda actor: actor.right.count())) == 50
+
+
+class OtherKeys(Scripted, name="test.room", durable="always"):
+    lines: odeon.Table[str, LikedLine] = odeon.Table()
+
+    @odeon.upgrades
+    def from_numbers(self, old: InTable): ...
+
+
+class SameKeys(OtherKeys, name="test.room"):
+    lines: odeon.Table[int, LikedLine] = odeon.Table()
+
+
+async def test_an_upgrade_keeps_a_table_that_it_leaves_alone_and_cannot_drop_one(tmp_path):
+    async def run(version, message):
+        async with odeon.local(states=tmp_path) as system:
+            return await system.named(version, 1).ask(message)
+
+    await run(Liked, call(lambda actor: actor.saved.lines.insert(1, LikedLine(""))))
+    with pytest.raises(odeon.StartFailed, match="does not keep the table `lines`"):
+        await run(OtherKeys, NOTES)
+    assert await run(SameKeys, awaiting(lambda actor: actor.lines.count())) == 1

@@ -72,7 +72,7 @@ pub const TABLE_BUFFERS_BYTES: usize = 256 << 10;
 pub const TABLE_PAGES_AT_ONCE: usize = 256;
 /// The maximum number of pages in one request to an agent. The saves of states can pass between two requests.
 pub const TABLE_PAGES_PER_REQUEST: usize = 64;
-/// A table refuses changes while its buffer has this size. That is enough to convert any map that fits into a state.
+/// An actor's tables refuse changes while their buffers have this size. That is enough to convert any map that fits into a state.
 pub const TABLE_CHANGES_BYTES_MAX: usize = 3 << 20;
 /// The room that a saved state has for the roots of its tables, beside that for its other fields.
 pub const TABLE_ROOTS_BYTES_MAX: usize = 4 << 20;

@@ -1,10 +1,17 @@
 //! A replica's files while no agent runs: inspected by `odeon recover`, and written by `odeon restore`.
 
-use super::engine::{Engine, EngineError};
+use super::engine::{Engine, EngineError, Snapshot};
 use crate::StoreError;
-use odeon_cluster::states::{Condition, ReplicaMark, StateSave};
-use odeon_protocol::ConventionId;
-use odeon_sys::medium::Medium;
+use odeon_cluster::{
+    states::{Condition, ReplicaMark, StateSave},
+    table::{KeyRange, PageName, PageRequest, Pages, StoredTable, TableWalk, has_tables, run_now},
+};
+use odeon_protocol::{ConventionId, control::Refusal};
+use odeon_sys::{medium::Medium, task::boxed};
+use std::{future::ready, sync::Arc};
+
+/// The check of a replica's tables ends once it has found this many lost ranges.
+const LOST_RANGES_MAX: usize = 100;
 
 /// The replica in a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +24,8 @@ pub struct StoredReplica {
     pub last_saved: Option<u64>,
     /// Why it cannot be read, or what it has lost.
     pub problem: Option<String>,
+    /// The ranges of keys that its tables lack. A replica is repaired name by name, so it may have a root without its pages.
+    pub lost_rows: Vec<String>,
 }
 
 /// Describes the replica, or returns `None` if there is none.
@@ -26,13 +35,49 @@ pub fn inspect(medium: &Medium, convention: ConventionId) -> Option<StoredReplic
         let (totals, problem) = (engine.totals(), engine.loss().map(str::to_owned));
         let states = totals.states().count;
         let last_saved = (states > 0).then_some(totals.last_saved);
-        let replica =
-            StoredReplica { was_complete: engine.mark().condition.was_complete(), states, last_saved, problem };
+        let lost_rows =
+            find_lost_rows(engine.snapshot()).unwrap_or_else(|error| vec![format!("the check has failed: {error}")]);
+        let replica = StoredReplica {
+            was_complete: engine.mark().condition.was_complete(),
+            states,
+            last_saved,
+            problem,
+            lost_rows,
+        };
         engine.close().map(|()| replica)
     };
     let unreadable =
         |error: EngineError| StoredReplica { problem: Some(error.to_string()), ..StoredReplica::default() };
     Some(Engine::open(medium, convention).and_then(describe).unwrap_or_else(unreadable))
+}
+
+fn find_lost_rows(snapshot: &Snapshot) -> Result<Vec<String>, Refusal> {
+    let (mut lost, mut after) = (Vec::new(), Some(Arc::from(PageName::END)));
+    while after.is_some() && lost.len() < LOST_RANGES_MAX {
+        let records = snapshot.page(after.as_deref(), false).map_err(StoreError::Engine)?;
+        after = records.last().map(|(name, _)| name.clone());
+        let states = records.into_iter().filter_map(|(name, record)| Some((name, record.save?.state?)));
+        for (name, state) in states.filter(|(_, state)| has_tables(&state.0)) {
+            let pages = pages_in(snapshot.clone(), name);
+            for table in StoredTable::all(&state.0).unwrap_or_default() {
+                let (_, damage) = run_now(TableWalk::new(&pages, &table, KeyRange::default()).check())?;
+                lost.extend(
+                    damage.iter().map(|damage| format!("{}, table `{}`: {damage}", pages.owner, table.current_name)),
+                );
+            }
+        }
+    }
+    lost.truncate(LOST_RANGES_MAX);
+    Ok(lost)
+}
+
+fn pages_in(snapshot: Snapshot, owner: Arc<str>) -> Pages {
+    let send = move |request: PageRequest| {
+        // A page that the disk cannot return is lost too.
+        let read = |name| snapshot.records(&[name]).ok()?.pop()?.1.save?.state;
+        boxed(ready(Ok(request.names().into_iter().map(read).collect())))
+    };
+    Pages { owner, type_name: "".into(), send: Box::new(send) }
 }
 
 /// A replica that is being written from a backup.
@@ -54,5 +99,50 @@ impl NewReplica {
     pub fn finish(mut self) -> Result<(), StoreError> {
         let marked = self.0.set_mark(ReplicaMark { condition: Condition::Complete, ..ReplicaMark::default() });
         marked.and_then(|()| self.0.close()).map_err(StoreError::Engine)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::{
+        control::encode,
+        shape::{Plain, SavedField, Shape, append_field, begin_state, tag},
+        state::SaveId,
+        table::{Page, Row, RowShape, Slot, TableId, TableRoot, Tree},
+    };
+
+    /// Returns a state whose table has one row, and the page with that row.
+    fn state_and_page() -> [StateSave; 2] {
+        let (table, slot, byte) = (TableId { epoch: 1, number: 1 }, Slot::first(0), || Shape::Plain(Plain::U8));
+        let row = Row { shape: RowShape::new(&byte().to_bytes()), value: vec![7].into() };
+        let (child, page) = Page::Leaf(vec![(1.into(), row)]).seal(table, slot);
+        let (mut root, mut state) = (TableRoot::default(), Vec::new());
+        root.tree = Some(Tree { top: Some(child.pointer), ..Tree::new(table) });
+        let parts = vec![Shape::Array(0, Shape::Map((byte(), byte()).into()).into()), Shape::List(byte().into())];
+        let shape = Shape::Library(tag::TABLE.into(), Shape::Tuple(parts).into()).to_bytes();
+        begin_state(&mut state);
+        append_field(
+            &mut state,
+            &SavedField { name: "rows".into(), shape, ..SavedField::default() },
+            &encode(&root.encode()),
+        );
+        let id = SaveId { epoch: 1, number: 1 };
+        [("a".to_owned(), state.into()), (PageName { owner: "a", table, slot }.to_string(), page)]
+            .map(|(name, bytes)| StateSave { name: name.into(), id, type_name: "t".into(), at: 1, state: Some(bytes) })
+    }
+
+    #[test]
+    fn a_replica_that_has_a_root_without_its_page_names_the_lost_rows() {
+        let lost = "a, table `rows`: the whole table cannot be read, because page 0.0 is missing (stored rows: 1)";
+        for (records, expected) in [(2, ""), (1, lost)] {
+            let folder = tempfile::tempdir().unwrap();
+            let (medium, convention) = (Medium::File(folder.path().join("states.redb")), ConventionId::default());
+            let mut replica = NewReplica::create(&medium, convention).unwrap();
+            replica.write(&state_and_page()[..records]).unwrap();
+            replica.finish().unwrap();
+            let found = inspect(&medium, convention).unwrap();
+            assert_eq!((found.states, &*found.lost_rows.concat()), (1, expected));
+        }
     }
 }

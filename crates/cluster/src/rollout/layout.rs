@@ -10,7 +10,8 @@ use super::{
 use odeon_protocol::{
     rollout::Severity,
     shape::{
-        ChangeKind, Comparison, Misfit, Route, Shape, ShapeChange, ShapeField, StateSchema, pair, suspected_renames,
+        ChangeKind, Comparison, Conversion, Misfit, Route, Shape, ShapeChange, ShapeField, StateSchema, pair,
+        suspected_renames,
     },
 };
 
@@ -160,6 +161,7 @@ impl Layout {
         let bytes = |fields: &[ShapeField]| Shape::Struct(fields.to_vec()).to_bytes();
         layout.is_covered = old.as_ref().is_some_and(|old| bytes(&old.schema.own) == bytes(saved));
         layout.find_new_changes(|name| new.is_purged(name));
+        layout.list_dropped_tables(&new);
         if new.route.is_ok() && !layout.is_covered {
             layout.list_conflicts(old.as_ref(), &new);
             layout.list_leftovers(&new);
@@ -247,6 +249,17 @@ impl Layout {
             self.findings.push((Severity::DataLoss, text));
         }
         self
+    }
+
+    /// Lists the tables for which the result of an upgrade has no field.
+    fn list_dropped_tables(&mut self, new: &Reading<'_>) {
+        for table in new.route.iter().flat_map(|route| new.schema.tables_to_keep(&new.saved, *route)) {
+            let can_hold =
+                |own: &ShapeField| own.shape.table().is_some() && Conversion::between(&table.shape, &own.shape).is_ok();
+            if !new.schema.own.iter().any(can_hold) {
+                self.findings.push((Severity::Incompatible, StateSchema::describe_dropped_table(table)));
+            }
+        }
     }
 
     fn list_misplaced(&mut self, shapes: [&Shape; 3]) {

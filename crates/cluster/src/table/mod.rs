@@ -45,7 +45,7 @@ pub use cursor::{Cursor, Order, read_batch};
 pub use flush::{Flush, FlushOutcome};
 pub use flusher::{FlushStep, Flusher, Pressure, Versions};
 pub use odeon_protocol::table::*;
-pub use pages::{PageFuture, Pages};
+pub use pages::{PageFuture, Pages, run_now};
 pub use read::{count, get};
 pub use sweep::{SweepStore, Swept, sweep};
 pub use walk::TableWalk;

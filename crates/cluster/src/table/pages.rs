@@ -8,10 +8,26 @@ use odeon_protocol::{
     limits::TABLE_PAGES_PER_REQUEST,
     state::{SaveId, StateBytes},
 };
-use std::{fmt, pin::Pin, sync::Arc};
+use std::{
+    fmt,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
 
 /// A request to a store that is in flight.
 pub type PageFuture = Pin<Box<dyn Future<Output = PageReply> + Send>>;
+
+/// Runs an operation on pages whose store answers at once, as local files do.
+///
+/// # Panics
+/// Panics if the operation has to wait.
+pub fn run_now<T>(operation: impl Future<Output = T>) -> T {
+    match pin!(operation).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => output,
+        Poll::Pending => unreachable!("operations on tables wait only for their store"),
+    }
+}
 
 /// The pages of one actor, in any kind of store.
 pub struct Pages {

@@ -39,6 +39,24 @@ impl<'a> TableWalk<'a> {
         Err(Refusal::new(Reason::Deadline, "the table changes faster than it can be read. Try again").into())
     }
 
+    /// Reads the rest of the range. Returns the number of its readable rows, and its lost pages.
+    ///
+    /// # Errors
+    /// Fails if the store fails.
+    pub async fn check(mut self) -> Result<(usize, Vec<Damage>), TableError> {
+        let (mut count, mut lost) = (0, Vec::new());
+        loop {
+            match self.next_rows().await {
+                Ok(rows) if rows.is_empty() => return Ok((count, lost)),
+                Err(TableError::Damaged(damage)) => {
+                    count += self.skip(&damage).len();
+                    lost.push(*damage);
+                }
+                rows => count += rows?.len(),
+            }
+        }
+    }
+
     /// Moves past a lost page. Returns those of its rows that are still in the buffer.
     pub fn skip(&mut self, damage: &Damage) -> Vec<(Key, Row)> {
         let buffered = self.root.buffer().range(damage.keys.intersection(&self.rest));

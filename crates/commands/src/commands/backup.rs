@@ -2,7 +2,7 @@
 
 use super::{
     backup_pipes::{self, PIPE, TemporaryFile},
-    recovery::{CHECK_TABLES, NOT_EXACTLY_ONCE, ago},
+    recovery::{NOT_EXACTLY_ONCE, ago},
     settings::join_address,
 };
 use crate::{
@@ -137,7 +137,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
     let are_restored = matches!(done.states, RestoredStates::BuiltIn | RestoredStates::Database(_));
     if are_restored && !done.contents.is_consistent {
         output::note(format!(
-            "warning: the backup was taken without a quorum of the replicas. {NOT_EXACTLY_ONCE}\n{CHECK_TABLES}"
+            "warning: the backup was taken without a quorum of the replicas. {NOT_EXACTLY_ONCE}\n\
+             If your actors have tables, run `odeon state check` once the agent is ready."
         ));
     }
     if as_json {

@@ -94,6 +94,12 @@ fn explain(data: &Path, kept: &SurvivingData) {
     if let Some(consequence) = consequence_for_states(kept) {
         output::line(consequence);
     }
+    if let Some(replica) = kept.replica.as_ref().filter(|replica| !replica.lost_rows.is_empty()) {
+        output::line(
+            "This replica lacks at least these rows. If you can, recover another host instead, or restore a backup.",
+        );
+        replica.lost_rows.iter().for_each(|range| output::line(output::printable(range)));
+    }
 }
 
 fn stored_states(kept: &SurvivingData) -> String {
@@ -101,11 +107,18 @@ fn stored_states(kept: &SurvivingData) -> String {
         (StoreAtRecovery::Unused, _) => "none, because no durable actor has run".to_owned(),
         (StoreAtRecovery::Database(database), _) => format!("in {database}, which is not touched"),
         (StoreAtRecovery::BuiltIn { .. }, None) => "this host has no replica".to_owned(),
-        (StoreAtRecovery::BuiltIn { .. }, Some(StoredReplica { was_complete, states, last_saved, problem })) => {
+        (
+            StoreAtRecovery::BuiltIn { .. },
+            Some(StoredReplica { was_complete, states, last_saved, problem, lost_rows }),
+        ) => {
             let saved = last_saved.map(|time| SystemTime::UNIX_EPOCH + Duration::from_secs(time));
             let saved = saved.map(|time| format!(", the newest saved {}", ago(Some(time)))).unwrap_or_default();
             let problem = problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
-            let condition = if *was_complete { "a complete" } else { "an INCOMPLETE" };
+            let condition = match (was_complete, lost_rows.is_empty()) {
+                (true, true) => "a complete",
+                (true, false) => "a DAMAGED",
+                (false, _) => "an INCOMPLETE",
+            };
             format!("{condition} replica with {}{saved}{problem}", many(*states as usize, "state"))
         }
     }
@@ -128,21 +141,20 @@ fn consequence_for_states(kept: &SurvivingData) -> Option<String> {
         2 => "It acknowledged every save while it was connected. Saves after it lost contact are lost.".to_owned(),
         _ => format!("Saves that only the other replicas received are lost. The replicas were on {replicas}."),
     };
-    Some(format!("Durable actors will continue from this host's replica. {loss}\n{NOT_EXACTLY_ONCE}\n{CHECK_TABLES}"))
+    Some(format!("Durable actors will continue from this host's replica. {loss}\n{NOT_EXACTLY_ONCE}"))
 }
 
 /// The warning for states that are not a consistent cut.
 pub(super) const NOT_EXACTLY_ONCE: &str = "The states of different actors may be from different moments, so the \
     effect of a message may be missing or repeated.";
-/// Replicas are repaired name by name, so one alone may have a root without its pages.
-pub(super) const CHECK_TABLES: &str = "If your actors have tables, run `odeon state check` once the agent is ready.";
 
 fn states_json(kept: &SurvivingData) -> Value {
     match &kept.store {
         StoreAtRecovery::Unused => Value::Null,
         StoreAtRecovery::Database(database) => json!({ "database": database }),
         StoreAtRecovery::BuiltIn { hosts, is_member } => {
-            let StoredReplica { was_complete, states, last_saved, problem } = kept.replica.clone().unwrap_or_default();
+            let StoredReplica { was_complete, states, last_saved, problem, lost_rows } =
+                kept.replica.clone().unwrap_or_default();
             json!({
                 "hosts": hosts,
                 "member": is_member,
@@ -150,6 +162,7 @@ fn states_json(kept: &SurvivingData) -> Value {
                 "count": states,
                 "last_saved": last_saved,
                 "problem": problem,
+                "lost_rows": lost_rows,
             })
         }
     }

@@ -16,6 +16,7 @@ use odeon_protocol::{
     Reason,
     deployment::{StateDescription, ValueDetails, ValueRole},
     shape::{Route, StateSchema, append_field, suspected_renames},
+    table::{StoredTable, TableRoot},
 };
 use serde::de::DeserializeSeed;
 use std::{
@@ -267,8 +268,8 @@ impl ErasedDurable {
     }
 
     /// Replaces the actor's state with a saved one. Returns the fields that this version has to carry.
-    pub(crate) fn read(&self, actor: &mut dyn Any, saved: &[u8]) -> Result<Vec<SavedField>> {
-        let saved = read_fields(saved)?;
+    pub(crate) fn read(&self, actor: &mut dyn Any, bytes: &[u8]) -> Result<Vec<SavedField>> {
+        let saved = read_fields(bytes)?;
         let parsed: Vec<_> = saved.iter().map(SavedField::parsed).collect();
         let route = caught(|| {
             let mut first_error = None;
@@ -291,11 +292,26 @@ impl ErasedDurable {
         if parsed == self.schema.own {
             return Ok(Vec::new());
         }
+        self.schema
+            .tables_to_keep(&parsed, route)
+            .into_iter()
+            .try_for_each(|table| self.check_kept(actor, table, bytes))?;
         self.warn_of_defaults(&parsed, route);
         let mut carried = self.schema.carried(saved, &parsed, route);
         let skipped = self.schema.skipped_marker(&parsed).filter(|_| route == Route::Direct);
         carried.extend(skipped.map(|name| SavedField { name, ..SavedField::default() }));
         Ok(carried)
+    }
+
+    /// Refuses the result of an upgrade that has dropped a saved table with rows.
+    fn check_kept(&self, actor: &dyn Any, field: &ShapeField, saved: &[u8]) -> Result {
+        let is_kept = |root: &TableRoot| {
+            *root == TableRoot::default() || self.tables(actor).iter().any(|table| table.continues(root))
+        };
+        match StoredTable::all(saved).iter().flatten().any(|table| table.name == field.name && is_kept(&table.root)) {
+            true => Ok(()),
+            false => Err(unreadable(self.access.type_name(), "be loaded", &StateSchema::describe_dropped_table(field))),
+        }
     }
 
     /// Loads the state of the actor with this key into a value that does not run.

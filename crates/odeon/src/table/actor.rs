@@ -21,6 +21,8 @@ pub(crate) struct ActorTables {
     flusher: Flusher,
     /// The tables that every state has named since they got their ids. The pages of any other may have been swept (TB-6).
     ids: Vec<TableId>,
+    /// The size of all buffers. Changes are refused before it makes the state too large, because no flush could then begin.
+    pub(super) buffered_bytes: usize,
     running: Option<oneshot::Receiver<FlushOutcome>>,
     /// When the latest timer for a retry expires.
     retry_at: Option<Time>,
@@ -48,7 +50,16 @@ impl ActorTables {
     /// Takes over the tables that an instance has loaded.
     pub(crate) fn new(epoch: u64, reactivations: u8, tables: &[RawTable]) -> Self {
         let flusher = Flusher::new(epoch, reactivations);
-        Self { flusher, ids: ids_of(tables), running: None, retry_at: None, is_failing: false, refusal: None }
+        let buffered_bytes = tables.iter().map(|table| table.lock().root.buffered_bytes()).sum();
+        Self {
+            flusher,
+            ids: ids_of(tables),
+            buffered_bytes,
+            running: None,
+            retry_at: None,
+            is_failing: false,
+            refusal: None,
+        }
     }
 
     /// Refuses a state in which a table would lose its pages or share them.
@@ -98,6 +109,7 @@ impl ActorTables {
             }
             FlushStep::RetryAt(_) | FlushStep::Wait => {}
         }
+        self.buffered_bytes = cells.iter().map(|cell| cell.root.buffered_bytes()).sum();
         let full =
             |why: &str| Some(Error::Full(format!("the tables of {} take no more changes: {why}", cell.head().label())));
         match self.pressure(cells) {

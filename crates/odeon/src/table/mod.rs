@@ -87,7 +87,7 @@ impl<K: TableKey + Schema, V: Schema + 'static> Table<K, V> {
     /// # Errors
     ///
     /// Returns `Error::TooBig` if the key has more than 4 KiB, if the value has more than 64 KiB, or if the handler has already changed
-    /// about 3 MiB of the table. Returns `Error::Decode` if the value cannot be serialized, or if a lost page keeps changes from being stored.
+    /// about 3 MiB of rows. Returns `Error::Decode` if the value cannot be serialized, or if a lost page keeps changes from being stored.
     pub fn try_insert(&mut self, key: K, value: V) -> Result {
         let value = wire::write(Codec::Postcard, &value)?;
         if self.format().has_opaque_rows {

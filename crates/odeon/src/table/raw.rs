@@ -14,7 +14,7 @@ use odeon_protocol::{
     limits::{TABLE_CHANGES_BYTES_MAX, TABLE_RANGE_BYTES_MAX, TABLE_READ_ATTEMPTS},
 };
 use parking_lot::{Mutex, MutexGuard};
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, mem, sync::Arc};
 
 /// A handle through which the runtime and the actor's code reach the same table.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,15 @@ pub(super) struct TableCell {
 
 fn failed(error: impl Into<TableError>) -> Error {
     Refusal::from(error.into()).into()
+}
+
+/// Updates the running actor's total for a buffer that has changed. The table must not be locked.
+fn note_resize(before: usize, after: usize) {
+    current::with_head(|head| {
+        if let Some(mut tables) = head.tables().map(Mutex::lock) {
+            tables.buffered_bytes = (tables.buffered_bytes + after).saturating_sub(before);
+        }
+    });
 }
 
 impl RawTable {
@@ -61,7 +70,8 @@ impl RawTable {
 
     /// Removes all rows.
     pub fn clear(&self) {
-        *self.lock() = TableCell::default();
+        let cleared = mem::take(&mut *self.lock());
+        note_resize(cleared.root.buffered_bytes(), 0);
     }
 
     /// Lets `write` serialize these tables. Anywhere else, a sweep would not find their roots, and would delete their pages.
@@ -83,16 +93,16 @@ impl RawTable {
 
     /// Sets or removes a row.
     pub(crate) fn change(&self, key: Key, row: Option<Row>) -> Result {
+        // An actor that is not saved has no limit, because it keeps all its rows in the buffer.
+        let of_actor = current::with_head(|head| Some(head.tables()?.lock().buffered_bytes)).flatten();
         let mut cell = self.lock();
         if let Some(damage) = &cell.damage {
             return Err(failed(damage.clone()));
         }
-        // An actor that is not saved keeps all its rows in the buffer.
-        if cell.root.buffered_bytes() >= TABLE_CHANGES_BYTES_MAX
-            && current::with_head(|head| head.tables().is_some()) == Some(true)
-        {
+        let before = cell.root.buffered_bytes();
+        if of_actor.is_some_and(|bytes| bytes.max(before) >= TABLE_CHANGES_BYTES_MAX) {
             let text = format!(
-                "a table has {TABLE_CHANGES_BYTES_MAX} bytes of changes that are not stored yet. Change fewer rows in one handler"
+                "the tables have {TABLE_CHANGES_BYTES_MAX} bytes of changes that are not stored yet. Change fewer rows in one handler"
             );
             return Err(Error::new(Reason::TooBig, text));
         }
@@ -101,7 +111,17 @@ impl RawTable {
             Some(row) => root.insert(key, row).map_err(failed)?,
             None => root.remove(key),
         }
+        let after = root.buffered_bytes();
+        drop(cell);
+        note_resize(before, after);
         Ok(())
+    }
+
+    /// Returns whether this is the table that was loaded from a root, even if it has changed since.
+    pub(crate) fn continues(&self, loaded: &TableRoot) -> bool {
+        let root = &self.lock().root;
+        root.id() == loaded.id()
+            && (root.id().is_some() || loaded.buffer().keys().any(|key| root.buffer().contains_key(key)))
     }
 
     pub(crate) fn get(&self, key: &Key) -> BoxFuture<'static, Result<Option<Row>>> {

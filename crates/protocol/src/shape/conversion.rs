@@ -108,7 +108,7 @@ impl Conversion {
         if let Some(((written_key, written_row), (key, row))) = written.table().zip(own.table()) {
             if written_key != key {
                 return Err(format!(
-                    "the keys of a table cannot change, but they were {written_key} and are {key} here"
+                    "the keys of a table cannot change, but they were {written_key} and are {key} here. An upgrade cannot convert rows either, so add a second table"
                 ));
             }
             // The root stays as it is, because each row is converted when it is read.

@@ -276,6 +276,25 @@ impl StateSchema {
         carried
     }
 
+    /// Returns the saved tables that the route's upgrade has to keep. It cannot read their rows, so dropping one would delete them all.
+    #[must_use]
+    pub fn tables_to_keep<'a>(&self, saved: &'a [ShapeField], route: Route) -> Vec<&'a ShapeField> {
+        let consumed =
+            saved.iter().zip(pair(saved, self.fields(route))).filter_map(|(field, index)| index.and(Some(field)));
+        consumed
+            .filter(|field| route != Route::Direct && field.shape.table().is_some() && !self.is_purged(field))
+            .collect()
+    }
+
+    /// Explains why an upgrade that drops one of those tables is refused.
+    #[must_use]
+    pub fn describe_dropped_table(table: &ShapeField) -> String {
+        let name = table.current_name();
+        format!(
+            "the upgrade does not keep the table `{name}`, so its rows would be deleted. Move it into the new state, or name it in `purge`"
+        )
+    }
+
     /// Returns whether a saved field is removed instead of being carried.
     #[must_use]
     pub fn is_purged(&self, field: &ShapeField) -> bool {

@@ -141,19 +141,10 @@ async fn walk_all(client: &AgentClient) -> Result<Checked, CommandFailure> {
     for owner in owners {
         let pages = pages_of(client, &owner, "", None);
         for table in read(&pages).await?.unwrap_or_default().0 {
-            let mut walk = TableWalk::new(&pages, &table, KeyRange::default());
-            checked.tables += 1;
-            loop {
-                checked.rows += match walk.next_rows().await {
-                    Ok(rows) if rows.is_empty() => break,
-                    Ok(rows) => rows.len(),
-                    Err(TableError::Damaged(damage)) => {
-                        checked.lost.push(describe(&pages, &table, &damage));
-                        walk.skip(&damage).len()
-                    }
-                    Err(error) => return Err(failure(&pages, &table, &error)),
-                };
-            }
+            let walked = TableWalk::new(&pages, &table, KeyRange::default()).check().await;
+            let (rows, lost) = walked.map_err(|error| failure(&pages, &table, &error))?;
+            (checked.tables, checked.rows) = (checked.tables + 1, checked.rows + rows);
+            checked.lost.extend(lost.iter().map(|damage| describe(&pages, &table, damage)));
         }
     }
     Ok(checked)

@@ -12,7 +12,7 @@ use odeon_cluster::rollout::{
     WorkerSchema,
     start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
 };
-use odeon_cluster::table::{Pages, has_tables};
+use odeon_cluster::table::{Pages, has_tables, run_now};
 use odeon_protocol::{Reason, control::Refusal, erase::boxed};
 use parking_lot::Mutex;
 use std::{
@@ -22,9 +22,7 @@ use std::{
     io,
     ops::Bound,
     path::{Path, PathBuf},
-    pin::pin,
     sync::Arc,
-    task::{Context, Poll, Waker},
     time::UNIX_EPOCH,
 };
 
@@ -146,10 +144,7 @@ fn check_tables(
 ) -> Result<(), Refusal> {
     let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&folder, request))));
     let pages = Pages { owner: file.name.clone(), type_name: kind.name.into(), send };
-    match pin!(review.check_tables(&pages, &file.state.0)).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(checked) => checked,
-        Poll::Pending => unreachable!("the check waits only for its pages, which are read at once"),
-    }
+    run_now(review.check_tables(&pages, &file.state.0))
 }
 
 /// Without usable records, the review relies on the schemas in the states.

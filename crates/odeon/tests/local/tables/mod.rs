@@ -151,3 +151,30 @@ async fn a_range_can_be_limited_or_reversed_after_its_first_rows() {
     assert_eq!(rows.next().await.unwrap(), Some((7, ())));
     assert_eq!(rows.limit(2).await.unwrap(), [(6, ()), (5, ())]);
 }
+
+#[tokio::test]
+async fn several_tables_together_cannot_make_a_state_too_large() {
+    #[data]
+    #[derive(Default)]
+    struct Twins {
+        left: Table<u64, String>,
+        right: Table<u64, String>,
+    }
+    #[actor("tables.twins", durable)]
+    impl Twins {
+        async fn append(&mut self, Append(count, bytes): Append) -> odeon::Result<u64> {
+            for key in 0..count {
+                self.left.try_insert(key, "x".repeat(bytes))?;
+                self.right.try_insert(key, "x".repeat(bytes))?;
+            }
+            self.right.count(..).await
+        }
+    }
+
+    let system = TestSystem::new();
+    let twins = system.named::<Twins>("a");
+    assert_fails(twins.ask(Append(50, 50_000)).await, "Change fewer rows");
+    assert_eq!(twins.ask(Append(30, 50_000)).await.unwrap(), 31);
+    system.crash(&twins).await;
+    assert_eq!(twins.ask(Append(0, 0)).await.unwrap(), 31);
+}

@@ -95,3 +95,40 @@ async fn a_map_that_fills_a_state_becomes_a_table() {
     assert_eq!(run::<Map>(folder.path(), 0, 260_000).await.unwrap(), 260_000);
     assert_eq!(run::<Converted>(folder.path(), 260_000, 270_000).await.unwrap(), 270_000);
 }
+
+#[tokio::test]
+async fn an_upgrade_has_to_keep_a_table_or_purge_it() {
+    macro_rules! upgrade {
+        ($actor:ident, $convert:expr $(, $($options:tt)*)?) => {
+            #[data]
+            #[derive(Default)]
+            struct $actor {
+                moved: Table<u32, Cents>,
+            }
+            impl From<First> for $actor {
+                fn from(old: First) -> Self {
+                    Self { moved: $convert(old.rows) }
+                }
+            }
+            #[actor("tables.versions", durable = "always", upgrade_from = First $(, $($options)*)?)]
+            impl $actor {
+                async fn set(&self, _: Set) -> odeon::Result<u64> {
+                    self.moved.count(..).await
+                }
+            }
+        };
+    }
+    upgrade!(Drops, |_| Table::new());
+    upgrade!(Keeps, |rows| rows);
+    upgrade!(Purges, |_| Table::new(), purge = "rows");
+
+    for rows in [3, 40_000] {
+        let [kept, purged] = [(); 2].map(|()| tempdir().unwrap());
+        for folder in [&kept, &purged] {
+            run::<First>(folder.path(), 0, rows).await.unwrap();
+            assert_fails(run::<Drops>(folder.path(), 0, 0).await, "does not keep the table `rows`");
+        }
+        assert_eq!(run::<Keeps>(kept.path(), 0, 0).await.unwrap(), u64::from(rows));
+        assert_eq!(run::<Purges>(purged.path(), 0, 0).await.unwrap(), 0);
+    }
+}
