@@ -203,6 +203,7 @@ impl Controller {
                 event_log: parts.event_log.clone(),
                 operations: Operations::default(),
                 backup_streams: BackupStreams::default(),
+                move_targets: Default::default(),
             },
             dead_letters: DeadLetterHub::new(&parts.convention, &parts.router, &parts.metrics),
             parts,

@@ -17,6 +17,7 @@ mod states;
 mod tokens;
 
 pub(crate) use hosts::Removal;
+pub(crate) use moves::MoveTargets;
 pub(crate) use scheduled_backups::ScheduledBackups;
 pub(crate) use tokens::TokenRequest;
 
@@ -34,4 +35,5 @@ pub(crate) struct OperatorService {
     /// The long commands that are running.
     pub(crate) operations: Operations,
     pub(crate) backup_streams: BackupStreams,
+    pub(crate) move_targets: MoveTargets,
 }

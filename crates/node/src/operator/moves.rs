@@ -5,7 +5,7 @@ use crate::host_query::MoveReport;
 use odeon_cluster::{HostView, Liveness, names::by_key};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
-    Address, Reason,
+    Address, NodeId, Reason,
     api::{Moved, RebalanceHost},
     control::Refusal,
     level::TIERS_LEVEL,
@@ -13,12 +13,35 @@ use odeon_protocol::{
 };
 use odeon_store::KnownName;
 use odeon_sys::task::boxed;
+use parking_lot::Mutex;
 use serde::Deserialize;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
+
+type Target = Mutex<NodeId>;
+
+/// The latest target of each name that this agent is moving. Without it, the retry of an earlier command could undo a later one.
+#[derive(Clone, Default)]
+pub(crate) struct MoveTargets(Arc<Mutex<BTreeMap<Arc<str>, Weak<Target>>>>);
+
+impl MoveTargets {
+    /// Sets the target, and returns the place in which later commands for the name will set theirs.
+    fn set(&self, name: &Arc<str>, to: NodeId) -> Arc<Target> {
+        let mut all = self.0.lock();
+        all.retain(|_, target| target.strong_count() > 0);
+        let target = all.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        *target.lock() = to;
+        all.insert(name.clone(), Arc::downgrade(&target));
+        target
+    }
+}
 
 impl OperatorService {
     /// Moves a named actor to a host, and returns when it has started there.
     pub(crate) async fn move_name(self, target: String, host: String) -> Result<Moved, Refusal> {
-        let Self { convention, states, .. } = self;
+        let Self { convention, states, move_targets, .. } = self;
         let Ok(Address::Named { name, .. }) = target.parse() else {
             return Err(Refusal::new(
                 Reason::Unsupported,
@@ -26,7 +49,7 @@ impl OperatorService {
             ));
         };
         let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
-        let mut anew = false;
+        let (mut anew, latest) = (false, move_targets.set(name, to));
         // The actor may stop or start by itself in the meantime.
         for attempt in 0..6 {
             let unknown = || {
@@ -50,6 +73,12 @@ impl OperatorService {
                 }
                 (Some(holder), _) if holder.node == to => {
                     return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
+                }
+                _ if *latest.lock() != to => {
+                    return Err(Refusal::new(
+                        Reason::NoHost,
+                        format!("a later command moves {name} to another host than {host}"),
+                    ));
                 }
                 (_, Some(on)) if on != host => {
                     return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
@@ -108,5 +137,22 @@ impl OperatorService {
             reports.extend(asked.await.ok());
         }
         Ok(reports)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_move_sees_the_target_of_a_later_one_that_has_finished() {
+        let (targets, [name, other]) = (MoveTargets::default(), ["a", "b"].map(Arc::from));
+        let earlier = targets.set(&name, NodeId(1));
+        targets.set(&name, NodeId(2));
+        targets.set(&other, NodeId(3));
+        assert_eq!(*earlier.lock(), NodeId(2));
+        drop(earlier);
+        targets.set(&other, NodeId(3));
+        assert_eq!(targets.0.lock().len(), 1);
     }
 }
