@@ -33,3 +33,10 @@ fn a_table_is_exported_loses_a_page_is_repaired_and_is_deleted() {
         (server.query("SELECT count(state) FROM odeon_states").trim() == "0").then_some(())
     });
 }
+
+#[test]
+#[ignore = "needs Postgres"]
+fn a_backlog_is_counted_reviewed_exported_and_imported() {
+    let server = Postgres::new();
+    crate::tables::overflow::backlog_survives_an_export(&["--state", &server.url()]);
+}

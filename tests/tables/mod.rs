@@ -1,6 +1,7 @@
 //! Tables on real processes. `.ci/long tables` runs the large ones.
 
 mod files;
+pub(crate) mod overflow;
 mod scale;
 
 use crate::{

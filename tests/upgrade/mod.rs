@@ -211,3 +211,27 @@ fn from_0_1_2_a_worker_keeps_the_tasks_and_schedules_of_a_later_one() {
     });
     assert!(notes.contains("saved by the old worker") && notes.matches(&id).count() == 1, "{notes}");
 }
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_2_a_backlog_drains_beside_older_agents_and_a_table_waits_for_their_upgrade() {
+    use crate::tables::{JOURNAL, overflow};
+    let mut convention = Convention::of(&previous(RELEASE_0_1_2, "odeon"), 3, &[]);
+    let [journal, survey] =
+        ["journal v1", "survey whole"].map(|words| format!("{} {words}", text(&executable("probe"))));
+    let upgrade = |agent: &mut Agent| {
+        assert!(agent.stop());
+        agent.again_as(&executable("odeon"), &["--worker", &journal, "--worker", &survey]);
+        agent.ready();
+    };
+    upgrade(&mut convention.agents[0]);
+    let h1 = &convention.agents[0];
+    overflow::begin(h1, 1200, 4, 1000);
+    overflow::assert_exact(h1, 1200);
+    h1.ask(JOURNAL, "Append", "3000");
+    says(&h1.odeon(&["ask", JOURNAL, "Append", "1"]), false, "h2");
+    convention.agents[1..].iter_mut().for_each(upgrade);
+    let h1 = &convention.agents[0];
+    wait_for("the table to be written", || (h1.odeon(&["ask", JOURNAL, "Append", "0"]).code == 0).then_some(()));
+    assert_eq!(h1.ask(JOURNAL, "Audit", "null"), 3000);
+}

@@ -36,15 +36,16 @@ pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
 pub const STATE_BYTES_MAX: usize = 1 << 20;
 /// Fields of this size are reported as a problem.
 pub const STATE_BYTES_LARGE: usize = STATE_BYTES_MAX / 4 * 3;
-/// The size of an actor's reminders, tasks and outbox above which a transaction is undone, and of an outbox above which no delivery is taken.
+/// The size of an actor's reminders and tasks above which a transaction is undone, and of an outbox above which it overflows.
 pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
-/// The maximum size of a saved state, including its reminders, outbox, receipts and idempotency keys.
-pub const SAVE_BYTES_MAX: usize = 4 << 20;
+/// The maximum size of a saved state, including its workflow data and the roots of its tables.
+pub const SAVE_BYTES_MAX: usize = 10 << 20;
 const _: () = assert!(
-    STATE_BYTES_MAX + WORKFLOW_BYTES_MAX + OUTBOX_BYTES + RECEIPTS_BYTES_MAX + 3 * IDEMPOTENCY_BYTES_MAX
+    STATE_BYTES_MAX + 2 * WORKFLOW_BYTES_MAX + RECEIPTS_BYTES + 3 * IDEMPOTENCY_BYTES_MAX + OVERFLOW_PAUSE_BYTES
         < SAVE_BYTES_MAX,
     "the bookkeeping must never make a state too large"
 );
+const _: () = assert!(STATE_REQUEST_BYTES + SAVE_BYTES_MAX < CONTROL_BYTES_MAX, "every save must fit into a request");
 /// The maximum total size of the states that wait in one agent to be saved.
 pub const STATES_WAITING_BYTES: usize = 128 << 20;
 /// The maximum number of saves and loads in one request to a replica.
@@ -365,8 +366,22 @@ pub const OUTBOX_DELIVERIES: usize = 512;
 pub const OUTBOX_BYTES: usize = 128 << 10;
 /// The maximum number of deliveries that one actor has in flight. At most half of them are retries after a timeout.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
+/// A cycle of deliveries stops when its outboxes have this many entries, or [`OUTBOX_BYTES_MAX`] of messages.
+pub const OUTBOX_DELIVERIES_MAX: usize = 1 << 19;
+/// See [`OUTBOX_DELIVERIES_MAX`].
+pub const OUTBOX_BYTES_MAX: usize = OUTBOX_DELIVERIES_MAX * (OUTBOX_BYTES / OUTBOX_DELIVERIES);
+/// The size at which an actor's receipts overflow.
+pub const RECEIPTS_BYTES: usize = 1 << 20;
 /// The maximum size of one actor's receipts. Further deliveries wait at their senders.
-pub const RECEIPTS_BYTES_MAX: usize = 1 << 20;
+pub const RECEIPTS_BYTES_MAX: usize = 32 << 20;
+/// The maximum stored size of the deliveries of one transaction.
+pub const OVERFLOW_CHANGES_BYTES_MAX: usize = 3 << 20;
+/// An actor takes no messages that could change it while this much of its overflow is not in pages.
+pub const OVERFLOW_BUFFER_BYTES: usize = 2 << 20;
+/// Beyond this, it also stops removing entries from its overflow, because a removal takes room until it is flushed.
+pub const OVERFLOW_PAUSE_BYTES: usize = OVERFLOW_BUFFER_BYTES + OVERFLOW_CHANGES_BYTES_MAX;
+/// The room that a saved state has for the root of its overflow.
+pub const OVERFLOW_ROOT_BYTES_MAX: usize = 6 << 20;
 /// How long after its sender has lost track of it an attempt of a delivery may still arrive.
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.

@@ -22,10 +22,12 @@ pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMil
 
 fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
     let mut open = record.outbox.iter().filter_map(|(id, delivery)| Some((id, delivery, delivery.message.as_ref()?)));
-    let (id, delivery @ Delivery { error, .. }, message) = open.next()?;
+    let Some((id, delivery @ Delivery { error, .. }, message)) = open.next() else {
+        return backlog(name, record, wake_error);
+    };
     let unknown = "no outcome is saved yet. One of the two is busy or restarts";
     let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
-    let (message, to, others) = (&message.name, delivery.receiver(), and_more(open.count()));
+    let (message, to, others) = (&message.name, delivery.receiver(), and_more(record.open_deliveries() - 1));
     let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");
     let remedy = if delivery.has_hook_failed && wake_error.is_none() {
         let actor = quoted(name);
@@ -34,6 +36,15 @@ fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         remedy(name, "deliveries return", &id.to_string(), wake_error.is_none())
     };
     Some(Problem::new(ProblemKind::StuckDelivery, name, cause, remedy).since(record.since(delivery.made_at)))
+}
+
+/// Returns the problem of deliveries that are all still in the backlog.
+fn backlog(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
+    let count @ 1.. = record.overflow.deliveries else { return None };
+    let why = wake_error.unwrap_or("the actor is busy, or its pages cannot be written");
+    let cause = format!("the deliveries of {name} are stuck ({count} in total): {why}");
+    let remedy = format!("They are retried without a time limit. Read `odeon logs --actor {}`", quoted(name));
+    Some(Problem::new(ProblemKind::StuckDelivery, name, cause, remedy).since(record.resume_at))
 }
 
 fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
@@ -77,6 +88,7 @@ fn deletion(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         _ if !record.is_deleting => "it has expired, but has not run since".to_owned(),
         _ if !record.tasks.is_empty() => format!("it waits for {}", many(record.tasks.len(), "task")),
         (.., Some(((sender, _), _))) => format!("it waits for {sender} to finish a delivery"),
+        _ if !record.overflow.is_empty() => "it waits for many deliveries to finish".to_owned(),
         _ => "a restart has interrupted a delivery to it, so it waits for two minutes".to_owned(),
     };
     let remedy =
@@ -91,7 +103,7 @@ fn large(name: &str, bytes: usize) -> Option<Problem> {
         bytes >> 10,
         STATE_BYTES_MAX >> 10
     );
-    let remedy = "Store less in it, or split it across several actors";
+    let remedy = "Store less in it, keep its rows in a table, or split it across several actors";
     (bytes >= STATE_BYTES_LARGE).then(|| Problem::new(ProblemKind::LargeState, name, cause, remedy))
 }
 

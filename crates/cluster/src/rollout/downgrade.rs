@@ -3,7 +3,8 @@
 use super::schema::WorkerSchema;
 use odeon_protocol::{
     limits::STATE_BYTES_MAX,
-    workflow::{UnixMillis, WorkflowRecord},
+    shape::value_of_field,
+    workflow::{OVERFLOW_FIELD, UnixMillis, WorkflowRecord},
 };
 
 /// The check for a new version that was built with such a release.
@@ -23,7 +24,7 @@ impl<'a> Downgrade<'a> {
     /// Returns what the new version would do to a stored state.
     pub(super) fn check(&self, type_name: &str, state: &[u8]) -> Option<&'static str> {
         self.new.types.get(type_name)?.state.as_ref()?;
-        if state.len() > STATE_BYTES_MAX {
+        if state.len() > STATE_BYTES_MAX || value_of_field(state, OVERFLOW_FIELD).is_some() {
             return Some(
                 "the new version was built with Odeon 0.1.2 or earlier, which cannot save more than 1 MiB of fields, reminders and \
                  deliveries together. Rebuild it with the current release, or shrink the state",

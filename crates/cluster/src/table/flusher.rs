@@ -75,6 +75,14 @@ impl Flusher {
         Self { last_id, is_running: false, outcome: None, awaited: 0, failures: BTreeMap::new() }
     }
 
+    /// Does the same for the table into which the instance's workflow overflows. Its ids differ from those of the other flusher.
+    #[must_use]
+    pub fn of_overflow(epoch: u64, reactivations: u8) -> Self {
+        let mut flusher = Self::new(epoch, reactivations);
+        flusher.last_id.number |= 1 << (REACTIVATION_SHIFT - 1);
+        flusher
+    }
+
     /// Keeps the outcome of the running flush for the next poll. It may be called during a handler.
     pub fn finish(&mut self, outcome: FlushOutcome) {
         (self.is_running, self.outcome) = (false, Some(outcome));

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
 //! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
+//! | [`overflow`] | stores the deliveries and receipts that do not fit into the record |
 //! | [`reminders`] | schedules, retries and expiry |
 //! | [`tasks`] | the attempts and outcomes of durable tasks |
 //! | [`crashes`] | backoff for work that crashes its process |
@@ -33,14 +34,16 @@
 //! - **WF-6.** An actor is deleted only when it has no outbox, receipts or tasks. A returned delivery cancels the deletion. So does
 //!   the delivery of a blocked sender while the actor is blocked too, because the two may be waiting for each other.
 //! - **WF-7.** An actor with an overfull outbox still takes the deliveries of senders that are at least as full. Every cycle has such a
-//!   pair, so it cannot deadlock. Senders outside the cycle are less full, and have to wait.
+//!   pair, so it cannot deadlock. Senders outside the cycle are less full, and have to wait if their deliveries would enlarge the outbox.
 //! - **WF-8.** Late work that may have crashed its process commits a note before each attempt, so that the next instance backs off.
 //! - **WF-9.** Each attempt of a task begins only after the record that announces it is committed.
 //! - **WF-10.** A task is removed in the same commit as the effect of the handler for its outcome.
+//! - **WF-11.** A delivery in the backlog is sent only after its move to the record is committed. So a stored backlog is never in doubt.
 
 pub mod clock;
 pub mod crashes;
 pub mod outbox;
+pub mod overflow;
 pub mod receipts;
 pub mod reminders;
 pub mod replies;

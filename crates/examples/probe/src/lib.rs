@@ -50,6 +50,7 @@ pub mod siblings;
 pub mod sleeper;
 pub mod slow;
 mod steward;
+pub mod survey;
 pub mod updater;
 mod watch;
 mod witness;

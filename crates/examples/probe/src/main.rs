@@ -18,6 +18,7 @@ fn main() -> odeon::Result {
         Some("remote") => probe::live::ask_remotely(&std::env::args().nth(2).unwrap_or_default()),
         Some("siblings") => probe::siblings::run(),
         Some("sleepers") => probe::sleeper::worker().run(),
+        Some("survey") => probe::survey::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("workflows") => probe::workflow::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("updater") => odeon::worker![probe::updater::Updater].run(),
         _ => probe::worker().run(),

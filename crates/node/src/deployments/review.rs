@@ -10,6 +10,7 @@ use odeon_cluster::{
     directory::Command,
     rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
     states::ListedState,
+    workflow::overflow::with_backlog,
 };
 use odeon_convention::{ConventionHandle, ProposeError};
 use odeon_protocol::{
@@ -237,7 +238,9 @@ impl Review {
         let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
         loop {
             let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
-            check_page(&states, |save, state| scan.check_state(&save.name, &save.type_name, state)).await;
+            check_page(&self.states, &states, |save, state| scan.check_state(&save.name, &save.type_name, state))
+                .await
+                .map_err(ReviewError::StatesUnreadable)?;
             for ListedState { save, .. } in &states {
                 if let Some((pages, state)) = self.states.pages_of(save) {
                     self.state.lock().progress =
@@ -312,13 +315,21 @@ impl Review {
 }
 
 /// Passes each state of a page to `check`, and lets other tasks run in between.
-pub(super) async fn check_page(page: &[ListedState], mut check: impl FnMut(&StateSave, &[u8])) {
+pub(super) async fn check_page(
+    states: &StateKeeper,
+    page: &[ListedState],
+    mut check: impl FnMut(&StateSave, &[u8]),
+) -> Result<(), Refusal> {
     for listed in page.chunks(CHECKS_PER_TURN) {
         for ListedState { save, .. } in listed {
-            save.state.iter().for_each(|state| check(save, &state.0));
+            match states.pages_of(save) {
+                Some((pages, state)) => check(save, with_backlog(&pages, state).await?.as_deref().unwrap_or(state)),
+                None => save.state.iter().for_each(|state| check(save, &state.0)),
+            }
         }
         yield_now().await;
     }
+    Ok(())
 }
 
 fn progress(count: u64, total: Option<u64>) -> String {

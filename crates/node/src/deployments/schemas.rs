@@ -96,7 +96,10 @@ impl WorkerReview {
             let (page, next) = states.page(after, true).await?;
             // A load stores the old bytes again, as save 0 of its epoch.
             let epoch = |save: &StateSave| if save.id.number == 0 { 0 } else { save.id.epoch };
-            check_page(&page, |save, state| review.check_state(&save.name, &save.type_name, epoch(save), state)).await;
+            check_page(states, &page, |save, state| {
+                review.check_state(&save.name, &save.type_name, epoch(save), state)
+            })
+            .await?;
             for listed in &page {
                 if let Some((pages, state)) = states.pages_of(&listed.save) {
                     review.check_tables(&pages, state).await?;

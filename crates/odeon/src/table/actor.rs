@@ -48,8 +48,7 @@ fn ids_of(tables: &[RawTable]) -> Vec<TableId> {
 
 impl ActorTables {
     /// Takes over the tables that an instance has loaded.
-    pub(crate) fn new(epoch: u64, reactivations: u8, tables: &[RawTable]) -> Self {
-        let flusher = Flusher::new(epoch, reactivations);
+    pub(crate) fn new(flusher: Flusher, tables: &[RawTable]) -> Self {
         let buffered_bytes = tables.iter().map(|table| table.lock().root.buffered_bytes()).sum();
         Self {
             flusher,

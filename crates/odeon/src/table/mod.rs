@@ -18,7 +18,7 @@ mod rows;
 pub(crate) use actor::ActorTables;
 pub(crate) use format::{TableFormat, fingerprint};
 pub use key::TableKey;
-pub(crate) use pages::TableResources;
+pub(crate) use pages::{ActorPages, TableResources};
 pub use raw::{RawRange, RawTable};
 pub use rows::Rows;
 

@@ -51,10 +51,10 @@ pub(super) fn not_the_owner() -> Refusal {
 }
 
 /// It is empty outside of a named actor, where only a table without pages can be read.
-pub(super) struct ActorPages(Option<(Arc<SystemInner>, Pages)>);
+pub(crate) struct ActorPages(Option<(Arc<SystemInner>, Pages)>);
 
 impl ActorPages {
-    pub(super) fn of(head: &Head) -> Self {
+    pub(crate) fn of(head: &Head) -> Self {
         Self(head.identity.as_ref().map(|identity| {
             let system = head.system.clone();
             let send = Box::new(move |request| system.backend().pages(request));

@@ -54,6 +54,11 @@ impl RawTable {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Lets the runtime change the root of a table that no handler can reach.
+    pub(crate) fn with_root<T>(&self, change: impl FnOnce(&mut TableRoot) -> T) -> T {
+        change(Arc::make_mut(&mut self.lock().root))
+    }
+
     /// Serializes the root.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {

@@ -14,6 +14,7 @@ mod life_cycle;
 mod macros;
 mod members;
 mod messages;
+mod overflow;
 mod pipes;
 mod poll;
 mod progress;

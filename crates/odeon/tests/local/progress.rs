@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 use odeon::{prelude::*, testing::TestSystem};
-use odeon_protocol::limits::WORKFLOW_BYTES_MAX;
+use odeon_protocol::limits::OVERFLOW_CHANGES_BYTES_MAX;
 
 #[message]
 #[derive(Clone)]
@@ -122,10 +122,10 @@ async fn receipts_do_not_push_a_state_over_its_limit() {
 async fn a_transaction_with_too_many_deliveries_is_undone_and_a_smaller_one_succeeds() {
     let system = TestSystem::new();
     let depot = system.named::<Depot>("0");
-    let ship = |count| Ship(load(1..2, WORKFLOW_BYTES_MAX / 16), count, false);
-    let error = depot.ask(ship(17)).await.unwrap_err();
-    assert!(error.to_string().contains("reminders and deliveries"), "{error}");
-    depot.ask(ship(2)).await.unwrap();
+    let ship = |bytes| Ship(load(1..2, bytes), 2, false);
+    let error = depot.ask(ship(OVERFLOW_CHANGES_BYTES_MAX)).await.unwrap_err();
+    assert!(error.to_string().contains("deliveries of this handler"), "{error}");
+    depot.ask(ship(OVERFLOW_CHANGES_BYTES_MAX - 1000)).await.unwrap();
     assert_eq!(stocktake(&system, 1).await, (2, 0));
 }
 

@@ -14,7 +14,7 @@ use super::{
     Plain, Shape, ShapeField,
     tree::{names_entry, parse_names_entry},
 };
-use crate::workflow::WORKFLOW_FIELD;
+use crate::workflow::{OVERFLOW_FIELD, WORKFLOW_FIELD};
 
 /// The only version so far.
 const VERSION: u8 = 1;
@@ -99,6 +99,16 @@ pub fn value_of_field<'a>(state: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
     raw_fields(state).find(|[name, ..]| *name == wanted.as_bytes()).map(|[.., value]| value)
 }
 
+/// Returns a copy of a state that lacks one field.
+#[must_use]
+pub fn without_field(state: &[u8], unwanted: &str) -> Vec<u8> {
+    let mut copy = vec![VERSION];
+    raw_fields(state)
+        .filter(|[name, ..]| *name != unwanted.as_bytes())
+        .for_each(|parts| append_parts(&mut copy, parts));
+    copy
+}
+
 /// Reads the fields of a state, apart from its workflow data.
 ///
 /// # Errors
@@ -119,7 +129,7 @@ pub fn read_fields(bytes: &[u8]) -> Result<Vec<SavedField>, SavedStateError> {
                     field.aliases = aliases;
                 }
             }
-            None if name == WORKFLOW_FIELD => {}
+            None if name == WORKFLOW_FIELD || name == OVERFLOW_FIELD => {}
             None => fields.push(SavedField {
                 name: name.into(),
                 aliases: Vec::new(),

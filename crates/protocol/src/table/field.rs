@@ -5,21 +5,26 @@ use crate::{
     control::{decode, encode},
     shape::{SavedField, Shape, append_parts, begin_state, raw_fields, read_fields},
     state::StateBytes,
+    workflow::OVERFLOW_FIELD,
 };
 
 /// How the shape of every table begins. It also identifies a table whose rows have a schema that this release cannot parse.
 const SHAPE_PREFIX: &[u8] = b"\x16\x01\x00\x12\x00#type:odeon::Table";
 
-/// Returns the size of the tables' roots in a saved state.
+/// Returns the size of the tables' roots in a saved state, without that of its overflow.
 #[must_use]
 pub fn size_of_roots(state: &[u8]) -> usize {
-    raw_fields(state).filter(|[_, shape, _]| shape.starts_with(SHAPE_PREFIX)).map(|[.., value]| value.len()).sum()
+    table_fields(state).filter(|[name, ..]| *name != OVERFLOW_FIELD.as_bytes()).map(|[.., value]| value.len()).sum()
+}
+
+fn table_fields(state: &[u8]) -> impl Iterator<Item = [&[u8]; 3]> {
+    raw_fields(state).filter(|[_, shape, _]| shape.starts_with(SHAPE_PREFIX))
 }
 
 /// Returns whether a saved state has a table.
 #[must_use]
 pub fn has_tables(state: &[u8]) -> bool {
-    size_of_roots(state) > 0
+    table_fields(state).next().is_some()
 }
 
 /// A field of a saved state that is a table.
@@ -38,13 +43,22 @@ pub struct StoredTable {
 }
 
 impl StoredTable {
-    /// Returns the tables of a state, including those that it only carries.
+    /// Returns the tables of a state, including its overflow and those that it only carries.
     ///
     /// # Errors
     /// Fails if the state or one of its tables cannot be parsed.
     pub fn all(state: &[u8]) -> Result<Vec<Self>, Unreadable> {
         let fields = read_fields(state).map_err(|_| Unreadable::Malformed)?;
-        fields.iter().filter(|field| field.shape.starts_with(SHAPE_PREFIX)).map(Self::parse).collect()
+        let own = fields.iter().filter(|field| field.shape.starts_with(SHAPE_PREFIX));
+        own.map(Self::parse).chain(Self::overflow(state)).collect()
+    }
+
+    /// Returns the table with the deliveries and receipts that do not fit into a state, if it has one.
+    #[must_use]
+    pub fn overflow(state: &[u8]) -> Option<Result<Self, Unreadable>> {
+        let [_, shape, value] = raw_fields(state).find(|[name, ..]| *name == OVERFLOW_FIELD.as_bytes())?;
+        let (name, shape, value) = (OVERFLOW_FIELD.into(), shape.into(), value.into());
+        Some(Self::parse(&SavedField { name, aliases: Vec::new(), shape, value }))
     }
 
     /// Returns the ids of the tables whose pages a state needs, or `None` if that cannot be told.

@@ -10,7 +10,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-const FINGERPRINT: u64 = u64::MAX;
+pub(super) const FINGERPRINT: u64 = u64::MAX;
 
 #[derive(Serialize, Deserialize)]
 struct Additions {

@@ -4,17 +4,22 @@
 //! |---|---|
 //! | `record`, `task` | the data that is saved with an actor's state |
 //! | `additions`, `wrapping`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
+//! | `overflow`, `batch` | the table with the deliveries and receipts that do not fit into a state |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
 //!
 //! `odeon_cluster::workflow` has the rules.
 
 mod additions;
+mod batch;
+mod overflow;
 mod record;
 mod request;
 mod size;
 mod task;
 mod wrapping;
 
+pub use batch::DeliveryBatch;
+pub use overflow::{OVERFLOW_FIELD, Overflow, OverflowKey, append_overflow, overflow_row};
 pub use record::{
     CronSchedule, Delivery, DeliveryId, Expiry, InvalidDeliveryId, Receipt, Rejection, Reminder, StoredMessage,
     StoredReply, StoredValue, WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,

@@ -5,13 +5,17 @@
 //!
 //! ```text
 //! due: u64, little-endian     when the actor has work to do, or u64::MAX. Stores index it without decoding the rest
-//! version: u8 = 1
+//! version: u8 = 1 or 2
 //! the record, as postcard
+//! in version 2: the counts of its overflow
 //! ```
+//!
+//! Only a record with an [`Overflow`] has version 2. Release 0.1.2 refuses it, which it must, because it would miss the entries there.
 
-use super::{StoredTask, UnixMillis, additions, wrapping};
+use super::{Overflow, StoredTask, UnixMillis, additions, wrapping};
 use crate::{
     Address, Reason,
+    control::{decode, encode},
     shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
     state::StateBytes,
 };
@@ -27,6 +31,7 @@ use std::{
 pub const WORKFLOW_FIELD: &str = "#workflow";
 
 const VERSION: u8 = 1;
+const OVERFLOW_VERSION: u8 = 2;
 const NEVER: UnixMillis = UnixMillis::MAX;
 /// Stored error texts are cut to this length, because every save writes them again.
 const ERROR_BYTES_MAX: usize = 400;
@@ -64,6 +69,9 @@ pub struct WorkflowRecord {
     /// The tasks, by their keys.
     #[serde(skip)]
     pub tasks: BTreeMap<Arc<str>, StoredTask>,
+    /// The further deliveries and receipts that are stored in a table.
+    #[serde(skip)]
+    pub overflow: Overflow,
 }
 
 /// A serialized message or reply.
@@ -269,7 +277,20 @@ impl WorkflowRecord {
     /// Returns whether deleting the record could lose a delivery or a task, or let a delivery run twice.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
-        !self.outbox.is_empty() || !self.receipts.is_empty() || !self.tasks.is_empty()
+        !self.outbox.is_empty() || !self.receipts.is_empty() || !self.tasks.is_empty() || !self.overflow.is_empty()
+    }
+
+    /// Returns whether some delivery of this actor is not finished.
+    #[must_use]
+    pub fn is_delivering(&self) -> bool {
+        !self.outbox.is_empty() || self.overflow.deliveries > 0
+    }
+
+    /// Returns the number of the deliveries that have no outcome yet.
+    #[must_use]
+    pub fn open_deliveries(&self) -> usize {
+        let own = self.outbox.values().filter(|delivery| delivery.message.is_some());
+        own.count().saturating_add(self.overflow.deliveries)
     }
 
     /// Returns the messages that the record's own actor has to read: those of its reminders, and the inputs and results of its tasks.
@@ -294,7 +315,7 @@ impl WorkflowRecord {
             return Some(self.resume_at);
         }
         let reminders = self.reminders.values().map(Reminder::next_attempt);
-        let outbox = (!self.outbox.is_empty()).then_some(self.resume_at);
+        let outbox = self.is_delivering().then_some(self.resume_at);
         reminders.chain(outbox).chain(self.tasks.values().map(StoredTask::due)).chain(self.expires_at()).min()
     }
 
@@ -319,13 +340,14 @@ impl WorkflowRecord {
 
     /// Appends the record to a saved state, unless it is empty. It first drops the schemas that no value needs any more.
     pub fn append_to(&mut self, state: &mut Vec<u8>) {
-        let Self { reminders, outbox, replies, shapes, tasks, .. } = self;
+        let Self { reminders, outbox, replies, shapes, tasks, overflow, .. } = self;
         shapes.retain(|fingerprint, _| {
             let reminders = reminders.values().map(|reminder| &reminder.message.value);
             let outbox = outbox.values().filter_map(|delivery| Some(&delivery.message.as_ref()?.value));
             let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
             let inputs = tasks.values().map(|task| &task.input.value);
             reminders.chain(inputs).chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
+                || overflow.deliveries > 0 && *fingerprint != additions::FINGERPRINT
         });
         drop_excess(outbox.values_mut().map(|delivery| &mut delivery.error));
         drop_excess(reminders.values_mut().map(|reminder| &mut reminder.error));
@@ -335,10 +357,13 @@ impl WorkflowRecord {
         additions::store(self);
         let mut value = Vec::with_capacity(256);
         value.extend(self.due().unwrap_or(NEVER).to_le_bytes());
-        value.push(VERSION);
+        value.push(if self.overflow.is_empty() { VERSION } else { OVERFLOW_VERSION });
         let own_reminders = wrapping::wrap(self).map(|stored| std::mem::replace(&mut self.reminders, stored));
         // Serializing these types into memory cannot fail.
-        let value = postcard::to_extend(&*self, value).unwrap_or_default();
+        let mut value = postcard::to_extend(&*self, value).unwrap_or_default();
+        if !self.overflow.is_empty() {
+            value.extend(encode(&self.overflow));
+        }
         own_reminders.into_iter().for_each(|own| self.reminders = own);
         append_serialized(state, &value);
     }
@@ -350,15 +375,13 @@ impl WorkflowRecord {
     pub fn of_state(state: &[u8]) -> Result<Option<Self>, SavedStateError> {
         let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
         let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
-        match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
-            [VERSION, record @ ..] => crate::control::decode(record)
-                .map(additions::restore)
-                .and_then(wrapping::unwrap)
-                .map(Some)
-                .map_err(|_| damaged),
-            [later, ..] => Err(SavedStateError::Format(*later)),
-            [] => Err(damaged),
-        }
+        let record = match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
+            [VERSION, record @ ..] => decode(record),
+            [OVERFLOW_VERSION, record @ ..] => decode(record).map(|(record, overflow)| Self { overflow, ..record }),
+            [later, ..] => return Err(SavedStateError::Format(*later)),
+            [] => return Err(damaged),
+        };
+        record.map(additions::restore).and_then(wrapping::unwrap).map(Some).map_err(|_| damaged)
     }
 }
 
@@ -408,6 +431,7 @@ mod tests {
             deleting_since: 0,
             merged_until: 0,
             tasks: BTreeMap::new(),
+            overflow: Overflow::default(),
         }
     }
 
@@ -463,6 +487,15 @@ mod tests {
         assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(record)));
     }
 
+    #[test]
+    fn a_record_with_only_an_overflow_has_version_2_is_due_and_keeps_its_schemas() {
+        let overflow = Overflow { deliveries: 5, receipts: 6 };
+        let record = WorkflowRecord { overflow, resume_at: 7, shapes: full().shapes, ..WorkflowRecord::default() };
+        let state = saved(record.clone());
+        assert!(matches!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8..], [2, .., 5, 6]));
+        assert_eq!((due_of(&state), WorkflowRecord::of_state(&state)), (Some(7), Ok(Some(record))));
+    }
+
     fn with_task_and_cron() -> WorkflowRecord {
         let message = |fingerprint| StoredMessage {
             name: "m".into(),
@@ -494,8 +527,7 @@ mod tests {
     fn tasks_and_cron_reminders_survive_a_save_by_a_worker_that_does_not_know_them() {
         let state = saved(with_task_and_cron());
         assert_eq!(due_of(&state), Some(MUST_RUN));
-        let as_seen: WorkflowRecord =
-            crate::control::decode(&value_of_field(&state, WORKFLOW_FIELD).unwrap()[9..]).unwrap();
+        let as_seen: WorkflowRecord = decode(&value_of_field(&state, WORKFLOW_FIELD).unwrap()[9..]).unwrap();
         assert_eq!((as_seen.reminders.len(), as_seen.tasks.len()), (2, 0));
         assert_eq!(WorkflowRecord::of_state(&saved(as_seen)), Ok(Some(with_task_and_cron())));
     }
@@ -509,7 +541,7 @@ mod tests {
             state[index] = byte;
             WorkflowRecord::of_state(&state)
         };
-        assert_eq!(altered(version, 2), Err(SavedStateError::Format(2)));
+        assert_eq!(altered(version, 3), Err(SavedStateError::Format(3)));
         assert!(matches!(altered(version + 1, 100), Err(SavedStateError::Damaged(_))));
     }
 }

@@ -1,16 +1,13 @@
 //! The size limits of a saved state. The workflow data and the tables have their own room, so they cannot make the actor's fields too large.
 
-use super::WORKFLOW_FIELD;
+use super::{OVERFLOW_FIELD, WORKFLOW_FIELD};
 use crate::{
-    limits::{SAVE_BYTES_MAX, STATE_BYTES_MAX, TABLE_ROOTS_BYTES_MAX},
-    shape::value_of_field,
+    limits::{OVERFLOW_ROOT_BYTES_MAX, SAVE_BYTES_MAX, STATE_BYTES_MAX, TABLE_ROOTS_BYTES_MAX},
+    shape::{raw_fields, value_of_field},
     table::size_of_roots,
 };
 
-/// The three lengths, the name and the shape of the reserved field.
-const FRAMING_BYTES: usize = 3 * size_of::<u32>() + WORKFLOW_FIELD.len() + 1;
-
-/// A state, or its fields alone, exceed their limit.
+/// A state, or a part of it, exceeds its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("its state has {bytes} bytes, and the limit is {limit}")]
 pub struct StateTooBig {
@@ -23,7 +20,9 @@ pub struct StateTooBig {
 /// Returns the size of a saved state without its workflow data and its tables.
 #[must_use]
 pub fn size_of_fields(state: &[u8]) -> usize {
-    let workflow = value_of_field(state, WORKFLOW_FIELD).map_or(0, |record| FRAMING_BYTES + record.len());
+    let is_reserved = |name: &[u8]| name == WORKFLOW_FIELD.as_bytes() || name == OVERFLOW_FIELD.as_bytes();
+    let reserved = raw_fields(state).filter(|[name, ..]| is_reserved(name)).flatten();
+    let workflow: usize = reserved.map(|part| size_of::<u32>() + part.len()).sum();
     state.len().saturating_sub(workflow + size_of_roots(state))
 }
 
@@ -35,11 +34,11 @@ pub fn check_state_size(state: &[u8]) -> Result<(), StateTooBig> {
     if state.len() <= STATE_BYTES_MAX {
         return Ok(());
     }
-    let roots = size_of_roots(state);
     let sizes = [
         (size_of_fields(state), STATE_BYTES_MAX),
-        (roots, TABLE_ROOTS_BYTES_MAX),
-        (state.len() - roots, SAVE_BYTES_MAX),
+        (size_of_roots(state), TABLE_ROOTS_BYTES_MAX),
+        (value_of_field(state, OVERFLOW_FIELD).map_or(0, <[u8]>::len), OVERFLOW_ROOT_BYTES_MAX),
+        (state.len(), SAVE_BYTES_MAX),
     ];
     let excess = sizes.into_iter().find(|(bytes, limit)| bytes > limit);
     excess.map_or(Ok(()), |(bytes, limit)| Err(StateTooBig { bytes, limit }))

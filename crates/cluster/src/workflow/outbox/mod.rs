@@ -3,14 +3,16 @@
 //! The caller numbers the versions of the actor's state. Each change here names the first version that contains it, and
 //! [`Outbox::poll`] is told the latest version that is committed.
 
+mod backlog;
 mod operator;
 mod pressure;
 mod progress;
 mod returns;
 mod suspects;
 
+pub(super) use backlog::Backlog;
 pub use operator::{InterventionError, RecallStatus, returned_by_operator};
-pub use pressure::Pressure;
+pub use pressure::{Pressure, size_of_entry};
 pub use returns::{ReturnedDelivery, fail_returned_hook};
 
 use super::{
@@ -21,6 +23,7 @@ use odeon_protocol::{
     limits::DELIVERIES_IN_FLIGHT_MAX,
     planted::{self, Fault},
 };
+use pressure::Growth;
 use progress::{Form, Progress, Stage, is_gone};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -37,8 +40,10 @@ pub struct Outbox {
     progress: BTreeMap<DeliveryId, Progress>,
     /// The number of deliveries that this instance has made.
     made: u64,
-    /// The size of the messages in the outbox.
+    /// The size of the messages in the record.
     bytes: usize,
+    pub(super) backlog: Backlog,
+    growth: Growth,
     /// Whether a receiver has refused a delivery since the outbox was last empty.
     was_refused: bool,
 }
@@ -75,7 +80,7 @@ impl Outbox {
         let mut outbox = Self::default();
         for (id, delivery) in &mut record.outbox {
             delivery.is_in_doubt |= delivery.message.is_some();
-            outbox.bytes += delivery.message.as_ref().map_or(0, size_of_message);
+            outbox.bytes += size_of_delivery(delivery);
             outbox.progress.insert(*id, Progress { in_doubt_since: Some(now), ..Progress::default() });
         }
         outbox.suspect_loaded(record, now);
@@ -84,13 +89,25 @@ impl Outbox {
 
     /// Adds a delivery that is part of `version`.
     pub fn add(&mut self, record: &mut WorkflowRecord, delivery: Delivery, epoch: u64, version: u64) {
-        if let Some((last, _)) = record.outbox.last_key_value().filter(|_| self.made == 0) {
+        let id = self.register(record, &delivery, epoch);
+        self.insert(record, id, delivery, version);
+    }
+
+    /// Counts a new delivery, and returns its id.
+    fn register(&mut self, record: &mut WorkflowRecord, delivery: &Delivery, epoch: u64) -> DeliveryId {
+        self.note_growth(delivery);
+        if self.made == 0
+            && let Some(last) = record.outbox.keys().next_back().max(self.backlog.deliveries.keys().next_back())
+        {
             // The last id is only this high if it was made in another cluster.
             record.epoch_offset = record.epoch_offset.max(last.epoch.saturating_add(1).saturating_sub(epoch));
         }
         self.made += 1;
-        let id = DeliveryId { epoch: epoch.saturating_add(record.epoch_offset), number: self.made };
-        self.bytes += delivery.message.as_ref().map_or(0, size_of_message);
+        DeliveryId { epoch: epoch.saturating_add(record.epoch_offset), number: self.made }
+    }
+
+    fn insert(&mut self, record: &mut WorkflowRecord, id: DeliveryId, delivery: Delivery, version: u64) {
+        self.bytes += size_of_delivery(&delivery);
         record.outbox.insert(id, delivery);
         let needs = if planted::is(Fault::DeliverBeforeSave) { 0 } else { version };
         self.progress.insert(id, Progress { needs, ..Progress::default() });
@@ -233,7 +250,9 @@ impl Outbox {
         } else {
             record.outbox.remove(&id);
             self.progress.remove(&id);
-            self.was_refused &= !self.progress.is_empty();
+            if !record.is_delivering() {
+                (self.was_refused, self.growth) = (false, Growth::default());
+            }
         }
     }
 }
@@ -268,6 +287,10 @@ impl Attempt {
             deliveries.push((id, is_in_doubt));
         }
     }
+}
+
+fn size_of_delivery(delivery: &Delivery) -> usize {
+    delivery.message.as_ref().map_or(0, size_of_message)
 }
 
 fn size_of_message(message: &StoredMessage) -> usize {

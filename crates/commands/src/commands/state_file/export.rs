@@ -164,5 +164,5 @@ impl Export<'_> {
 
 fn is_delivering(state: Option<&str>) -> bool {
     let record = state.and_then(unhex).and_then(|state| WorkflowRecord::of_state(&state).ok().flatten());
-    record.is_some_and(|record| !record.outbox.is_empty())
+    record.is_some_and(|record| record.is_delivering())
 }

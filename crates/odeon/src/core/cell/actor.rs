@@ -23,6 +23,7 @@ use crate::{
     system::SystemInner,
     table::{ActorTables, RawTable},
 };
+use odeon_cluster::table::Flusher;
 use odeon_protocol::{
     Reason,
     control::WireCodec,
@@ -134,11 +135,12 @@ impl Head {
             };
             if let Some(saved) = saved {
                 let carried = durable.read(actor, &saved.0)?;
-                saves.workflow.load(self, &saved.0)?;
+                saves.workflow.load(self, &saved.0).await?;
                 saves.loaded(&saved.0, carried);
             }
             if let Some(tables) = &saves.tables {
-                *tables.lock() = ActorTables::new(identity.epoch, saves.reactivations(), &durable.tables(actor));
+                *tables.lock() =
+                    ActorTables::new(Flusher::new(identity.epoch, saves.reactivations()), &durable.tables(actor));
             }
             if saves.end_load() {
                 untyped::save(&cell, actor, SavePoint::MidHandler).await?;

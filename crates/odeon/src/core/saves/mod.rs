@@ -53,6 +53,7 @@ use crate::{
 };
 use capture::{Capture, CaptureBudget};
 use machine::{Save, SaveMachine, Step, Verdict, Version};
+use odeon_cluster::table::Flusher;
 use odeon_protocol::{
     Reason,
     limits::STATES_SAVING_BYTES,
@@ -186,7 +187,7 @@ impl ActorSaves {
         Self {
             policy,
             workflow: WorkflowSlot::default(),
-            tables: policy.has_tables.then(|| Box::new(ActorTables::new(0, 0, &[]).into())),
+            tables: policy.has_tables.then(|| Box::new(ActorTables::new(Flusher::new(0, 0), &[]).into())),
             stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),

@@ -11,7 +11,7 @@ use crate::{
 use odeon_protocol::{
     Reason,
     control::Refusal,
-    limits::STATE_BYTES_LARGE,
+    limits::{OVERFLOW_ROOT_BYTES_MAX, STATE_BYTES_LARGE},
     simulated,
     state::{SaveId, StateBytes, StateSave},
     workflow::{StateTooBig, check_state_size, size_of_fields},
@@ -63,11 +63,11 @@ pub(super) fn hash_of(bytes: &[u8]) -> u64 {
 }
 
 fn too_big(head: &Head, StateTooBig { bytes, limit }: StateTooBig) -> Error {
-    let text = format!(
-        "the state of {} is {bytes} bytes, but the limit is {limit}. Store less in it, or split it \
-         across several actors",
-        head.label()
-    );
+    let advice = match limit {
+        OVERFLOW_ROOT_BYTES_MAX => "Make fewer deliveries in one handler",
+        _ => "Store less in it, keep its rows in a table, or split it across several actors",
+    };
+    let text = format!("the state of {} is {bytes} bytes, but the limit is {limit}. {advice}", head.label());
     Error::new(Reason::TooBig, text)
 }
 

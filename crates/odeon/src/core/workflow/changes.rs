@@ -3,15 +3,16 @@
 //! They are collected while the handler runs, so that a transaction can discard them, and so that `start` can make them before the record
 //! is loaded.
 
-use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState, cron, steps::Job};
+use super::{AWAITS_COMMIT, STARTED, STRICT, WorkflowState, cron};
 use crate::{
     core::{cell::Head, saves::ActorSaves},
     error::{Error, Result},
 };
 use odeon_cluster::workflow::{
-    self, CronSchedule, Delivery, SentMessage, StoredMessage, StoredTask, UnixMillis, reminders, task_type_id, tasks,
+    self, CronSchedule, Delivery, DeliveryBatch, SentMessage, StoredMessage, StoredTask, UnixMillis,
+    outbox::size_of_entry, reminders, task_type_id, tasks,
 };
-use odeon_protocol::{Address, limits::OUTBOX_BYTES};
+use odeon_protocol::Address;
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 /// The due index wakes an actor this long after its outbox last made progress. A running actor has finished by then.
@@ -43,7 +44,7 @@ impl Change {
         Ok(Self::Remind { key: key.into(), due, period: 0, cron: Some(Arc::new(schedule)), message })
     }
 
-    /// Returns by how much the change can grow the saved state, at most.
+    /// Returns by how much the change can grow the reminders and tasks, at most.
     fn size(&self) -> usize {
         const OVERHEAD: usize = 100;
         let of = |SentMessage { message, shape }: &SentMessage| {
@@ -51,9 +52,8 @@ impl Change {
         };
         match self {
             Self::Remind { key, message, .. } => key.len() + of(message),
-            Self::Deliver { to, message, .. } => to.name().map_or(0, |name| name.len()) + of(message),
             Self::RunTask { key, input } => 2 * key.len() + of(input),
-            Self::Cancel(_) | Self::CancelTask(_) | Self::Delete => 0,
+            Self::Cancel(_) | Self::CancelTask(_) | Self::Deliver { .. } | Self::Delete => 0,
         }
     }
 
@@ -78,6 +78,7 @@ impl WorkflowState {
             return;
         }
         let (now, (version, _)) = (head.system.clock.now(), saves.versions());
+        let overflows = self.outbox.overflows_with(self.size_of_staged_deliveries());
         for change in mem::take(&mut self.staged) {
             match change {
                 Change::Remind { key, due, period, cron, message } => {
@@ -97,11 +98,14 @@ impl WorkflowState {
                     self.new_reminders.remove(&key);
                 }
                 Change::Deliver { to, is_to_durable, message } => {
-                    if self.record.outbox.is_empty() {
+                    if !self.record.is_delivering() {
                         self.record.resume_at = workflow::after(now, RESUME_DELAY);
                     }
                     let delivery = Delivery::new(to, is_to_durable, self.keep_shape(message), now);
-                    self.outbox.add(&mut self.record, delivery, head.instance_epoch(), version);
+                    match overflows {
+                        true => self.outbox.add_to_backlog(&mut self.record, delivery, head.instance_epoch()),
+                        false => self.outbox.add(&mut self.record, delivery, head.instance_epoch(), version),
+                    }
                 }
                 Change::RunTask { key, input } => {
                     let input =
@@ -119,29 +123,40 @@ impl WorkflowState {
         }
     }
 
-    /// Returns roughly the size of the reminders, the tasks and the outbox after the staged changes, or `None` if these add nothing.
-    ///
-    /// The deliveries of a reminder's handler have additional room, because otherwise no reminder of a full actor could finish.
-    pub(super) fn size_with_staged(&self) -> Option<usize> {
-        let (mut reminders, mut deliveries, mut replaced) = (0, 0, BTreeSet::new());
-        for change in &self.staged {
-            match change {
-                Change::Remind { key, .. } | Change::Cancel(key) => {
-                    reminders += change.size();
-                    replaced.insert(key);
-                }
-                Change::RunTask { .. } | Change::CancelTask(_) => reminders += change.size(),
-                Change::Deliver { .. } | Change::Delete => deliveries += change.size(),
+    /// Returns roughly the size of the reminders and the tasks after the staged changes, or 0 if these add nothing.
+    pub(super) fn size_with_staged(&self) -> usize {
+        let added @ 1.. = self.staged.iter().map(Change::size).sum::<usize>() else { return 0 };
+        let replaced = BTreeSet::from_iter(self.staged.iter().filter_map(|change| match change {
+            Change::Remind { key, .. } | Change::Cancel(key) => Some(key),
+            _ => None,
+        }));
+        let kept = self.record.reminders.iter().filter(|(key, _)| !replaced.contains(key));
+        let kept =
+            kept.map(|(key, of)| REMINDER_BYTES + key.len() + of.message.name.len() + of.message.value.bytes.0.len());
+        added + kept.sum::<usize>() + tasks::size(&self.record)
+    }
+
+    fn staged_deliveries(&self) -> impl Iterator<Item = (&Address, bool, &StoredMessage)> {
+        self.staged.iter().filter_map(|change| match change {
+            Change::Deliver { to, is_to_durable, message } => Some((to, *is_to_durable, &message.message)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn size_of_staged_deliveries(&self) -> usize {
+        self.staged_deliveries().map(|(to, _, message)| size_of_entry(to.name().map_or("", |name| name), message)).sum()
+    }
+
+    /// Returns the size that the staged deliveries have in the overflow.
+    pub(super) fn stored_size_of_staged_deliveries(&self) -> usize {
+        let (mut batch, mut bytes) = (DeliveryBatch::default(), 0);
+        for (to, is_to_durable, message) in self.staged_deliveries() {
+            if batch.is_full() {
+                bytes += mem::take(&mut batch).bytes.len();
             }
+            batch.push(to, is_to_durable, message);
         }
-        if reminders + deliveries == 0 {
-            return None;
-        }
-        for (key, kept) in self.record.reminders.iter().filter(|(key, _)| !replaced.contains(key)) {
-            reminders += REMINDER_BYTES + key.len() + kept.message.name.len() + kept.message.value.bytes.0.len();
-        }
-        let room = if matches!(self.job, Some(Job::Reminder { .. } | Job::Task { .. })) { OUTBOX_BYTES } else { 0 };
-        Some(reminders + tasks::size(&self.record) + (deliveries + self.outbox.size()).saturating_sub(room))
+        bytes + batch.bytes.len()
     }
 
     fn keep_shape(&mut self, SentMessage { message, shape }: SentMessage) -> StoredMessage {

@@ -31,7 +31,7 @@ impl Workflow<'_> {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the tasks of an actor that is deleted by force");
         }
         (state.record.tasks, state.tasks, state.task_attempts) = Default::default();
-        let discarded = state.record.outbox.values().filter(|delivery| delivery.message.is_some()).count();
+        let discarded = state.record.open_deliveries();
         if discarded > 0 {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the deliveries of an actor that is deleted by force");
         }
@@ -39,7 +39,7 @@ impl Workflow<'_> {
         state.returns.drain(..).for_each(|pending| pending.asker.fail(error.clone()));
         state.record.outbox.clear();
         state.record.receipts.clear();
-        (state.outbox, state.receipts, state.attempts) = Default::default();
+        (state.outbox, state.receipts, state.attempts, state.record.overflow) = Default::default();
     }
 
     /// Keeps an actor that has to run another handler or hook, because that may put something of value into the state.

@@ -9,6 +9,7 @@
 //! | `requests`, `keyed` | deliveries, releases and keyed asks that arrive |
 //! | `steps` | what happens before and after a handler |
 //! | `poll` | what happens between two messages: sending, housekeeping and alarms |
+//! | `overflow` | the table with the deliveries and receipts that do not fit into the record |
 //! | `new_reminders` | makes a reminder wait for its commit |
 //! | `cron` | finds the next time of a cron reminder |
 //! | `tasks` | starts the attempts of tasks, and takes their outcomes |
@@ -32,6 +33,7 @@ mod keyed;
 mod message;
 mod new_reminders;
 mod operator;
+mod overflow;
 mod poll;
 mod requests;
 mod steps;
@@ -61,6 +63,7 @@ use new_reminders::NewReminders;
 use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox, receipts::Receipts, tasks::Tasks};
 use odeon_protocol::Time;
 use operator::PendingReturn;
+use overflow::OverflowTable;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::{
     collections::BTreeMap,
@@ -107,6 +110,10 @@ struct WorkflowState {
     record: WorkflowRecord,
     outbox: Outbox,
     receipts: Receipts,
+    overflow: Option<Box<OverflowTable>>,
+    /// Whether the next refill from the backlog has to wait for a tick. Refills take turns with the mailbox, because a fan-out would
+    /// otherwise cause answers faster than the actor handles them.
+    refill_waits: bool,
     new_reminders: NewReminders,
     tasks: Tasks,
     task_attempts: BTreeMap<Arc<str>, Attempt>,
@@ -231,19 +238,21 @@ impl WorkflowSlot {
                 let state = self.lock();
                 let is_awaited =
                     !state.releases.is_empty() || !state.pending_keys.is_empty() || self.has_waiting_reminder();
-                is_awaited
-                    || state.housekeeping.is_some()
-                    || !state.record.outbox.is_empty()
-                    || state.record.is_deleting
+                is_awaited || state.housekeeping.is_some() || state.record.is_delivering() || state.record.is_deleting
             }
     }
 
     /// Takes the record from the state that the actor starts with.
-    pub(crate) fn load(&self, head: &Head, saved: &[u8]) -> Result {
+    pub(crate) async fn load(&self, head: &Head, saved: &[u8]) -> Result {
         if let Some(mut record) = WorkflowRecord::of_state(saved).map_err(state::unreadable_state)? {
+            let (reader, root) = match record.overflow.is_empty() {
+                true => Default::default(),
+                false => Box::pin(overflow::read(head, saved, record.overflow)).await?,
+            };
+            let (outbox, receipts, writer) = reader.load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
             let mut state = self.lock();
-            state.outbox = Outbox::load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
-            state.receipts = Receipts::load(&record);
+            (state.outbox, state.receipts) = (outbox, receipts);
+            state.overflow = root.map(|root| OverflowTable::new(head, writer, root));
             odeon_cluster::workflow::tasks::load(&mut record, head.system.clock.now());
             // Release 0.1.2 stores no ages, so they count from now.
             let ages = record.outbox.values_mut().map(|delivery| &mut delivery.made_at);
@@ -258,7 +267,7 @@ impl WorkflowSlot {
         if !self.is_present() {
             return;
         }
-        let (mut state, fields) = (self.lock(), bytes.len());
+        let mut state = self.lock();
         state.apply_staged(head, saves);
         if let Some(Job::Reminder { before, .. } | Job::Returned { before, .. } | Job::Task { before, .. }) =
             &mut state.job
@@ -266,6 +275,8 @@ impl WorkflowSlot {
             // The handler has committed a part of its work, which a later panic must not undo.
             *before = None;
         }
+        state.append_overflow(head, bytes);
+        let fields = bytes.len();
         state.record.append_to(bytes);
         state.size = bytes.len() - fields;
     }

@@ -19,7 +19,10 @@ use odeon_cluster::workflow::{
     outbox::{Attempt, Pressure},
     reminders, tasks,
 };
-use odeon_protocol::{Failure, limits::WORK_STUCK};
+use odeon_protocol::{
+    Failure,
+    limits::{OVERFLOW_PAUSE_BYTES, WORK_STUCK},
+};
 use std::{
     pin::Pin,
     sync::{Arc, Weak},
@@ -68,9 +71,9 @@ impl Workflow<'_> {
         self.send(committed);
         self.finish_returns();
         self.poll_tasks(committed);
-        let state = &mut *self.state;
-        if state.receipts.expire(&mut state.record, self.head.system.clock.now()) {
-            self.note_housekeeping(false);
+        self.flush_overflow();
+        if self.may_drain() {
+            self.drain();
         }
         let now = self.head.system.clock.monotonic();
         if self.state.housekeeping.take_if(|(_, at)| *at <= now).is_some() {
@@ -83,12 +86,31 @@ impl Workflow<'_> {
             return true;
         }
         let awaits_commit = !record.outbox.is_empty()
+            || !record.overflow.is_empty()
             || !self.state.releases.is_empty()
             || self.saves.workflow.has_waiting_reminder()
             || self.state.tasks.awaits_commit();
         self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
         self.schedule();
         false
+    }
+
+    /// Returns whether the overflow has room to record that entries have left it.
+    fn may_drain(&self) -> bool {
+        self.state.unflushed_bytes() <= OVERFLOW_PAUSE_BYTES
+    }
+
+    /// Drops the receipts that have expired, and takes the next deliveries from the backlog.
+    fn drain(&mut self) {
+        let (time, state) = (self.head.system.clock.now(), &mut *self.state);
+        let has_expired = state.receipts.expire(&mut state.record, time);
+        let is_refilled = state.record.overflow.deliveries > 0
+            && !state.refill_waits
+            && state.outbox.refill(&mut state.record, self.saves.versions().0 + 1, time);
+        state.refill_waits |= is_refilled;
+        if has_expired || is_refilled {
+            self.note_housekeeping(is_refilled);
+        }
     }
 
     /// Takes the answers that have come, and sends the requests that are ready.
@@ -208,7 +230,7 @@ impl Workflow<'_> {
         let (time, due) = (&self.head.system.clock, self.next_due());
         let is_due = due.is_some_and(|due| due <= time.now());
         let has_work = is_due || self.state.outbox.next_returned().is_some() || self.has_task_outcome();
-        if has_work && !self.saves.workflow.has(TICK_QUEUED) {
+        if (has_work || self.state.refill_waits) && !self.saves.workflow.has(TICK_QUEUED) {
             self.saves.workflow.set(TICK_QUEUED, true);
             // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
             _ = cell::push(self.cell, MailboxEntry::Tick(WORKFLOW_TICK), true);
@@ -217,7 +239,8 @@ impl Workflow<'_> {
         self.saves.workflow.set(FULL, is_full);
         self.state.waits_until.take_if(|_| !is_full);
         let (now, record) = (self.monotonic(), &self.state.record);
-        let receipts = self.state.receipts.next_expiry().filter(|_| record.is_deleting);
+        let awaits_expiry = (record.is_deleting || record.overflow.receipts > 0) && self.may_drain();
+        let receipts = self.state.receipts.next_expiry().filter(|_| awaits_expiry);
         let times = [
             due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
             receipts.map(|expires| time.monotonic_at(expires)),
@@ -244,6 +267,8 @@ impl Workflow<'_> {
             self.head.system.timers.arm(until, alarm(self.cell, signal));
             until
         });
+        // The tick is behind the message that waits for the backlog.
+        self.state.refill_waits &= now >= until;
         now < until
     }
 }

@@ -15,7 +15,10 @@ use odeon_cluster::workflow::{
     outbox::{Pressure, returned_by_operator},
     receipts::Admission,
 };
-use odeon_protocol::Reason;
+use odeon_protocol::{
+    Reason,
+    limits::{OVERFLOW_BUFFER_BYTES, OVERFLOW_PAUSE_BYTES},
+};
 use parking_lot::Mutex;
 use std::{mem, sync::Arc};
 
@@ -62,6 +65,11 @@ impl Workflow<'_> {
             }
             WorkflowRequest::Intervene(intervention) => self.take_intervention(&intervention, asker),
             WorkflowRequest::Release { sender, deliveries, is_urgent } => {
+                let has_overflowed = self.state.record.overflow.receipts > 0;
+                if has_overflowed && let Err(error) = self.check_overflow_room(OVERFLOW_PAUSE_BYTES) {
+                    asker.fail(error);
+                    return None;
+                }
                 let state = &mut *self.state;
                 state.receipts.release(&mut state.record, &sender, &deliveries, self.head.system.clock.now());
                 let is_urgent = is_urgent || self.state.releases.len() >= RELEASES_WAITING_MAX;
@@ -105,7 +113,7 @@ impl Workflow<'_> {
             self.note_housekeeping(true);
         }
         if let Err(error) = self
-            .refuse_unless(self.state.outbox.has_room_for_delivery(senders_fill))
+            .refuse_unless(self.state.outbox.has_room_for_delivery(message.type_id, senders_fill))
             .and_then(|()| self.check_task_room(message.type_id))
         {
             asker.fail(error);
@@ -113,6 +121,7 @@ impl Workflow<'_> {
         }
         match message::decode_tell(self.head, message, shape) {
             Ok(mut envelope) => {
+                self.state.outbox.note_handler(Some(message.type_id));
                 envelope.origin = message::origin(sender.clone(), Arc::new(Unreported));
                 Some((envelope, Job::Delivery { sender, id, asker, origin }))
             }
@@ -158,11 +167,11 @@ impl Workflow<'_> {
     fn refuse_unless(&self, has_room: bool) -> Result {
         self.check_not_deleting()?;
         if has_room {
-            return self.saves.check_table_room();
+            return self.saves.check_table_room().and_then(|()| self.check_overflow_room(OVERFLOW_BUFFER_BYTES));
         }
         let name = self.head.label();
         Err(Error::Full(format!(
-            "the outbox of {name} is full, because its receivers are not taking its deliveries. See `odeon inspect {name}`"
+            "the outbox of {name} is full, because its receivers have not yet taken its deliveries. See `odeon inspect {name}`"
         )))
     }
 

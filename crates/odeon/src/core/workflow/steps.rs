@@ -154,6 +154,7 @@ impl Workflow<'_> {
     /// Returns the work that is due now that its tick has reached the front of the mailbox.
     pub(crate) fn take_tick(&mut self) -> Option<DueWork> {
         self.saves.workflow.set(TICK_QUEUED, false);
+        self.state.refill_waits = false;
         let now = self.head.system.clock.now();
         if let Some(id) = self.state.outbox.next_returned() {
             return Some(DueWork::Returned { may_be_retry: self.state.record.outbox.get(&id)?.is_in_doubt });
@@ -276,6 +277,11 @@ impl Workflow<'_> {
             (Some(Job::Reminder { .. } | Job::Returned { .. } | Job::Task { .. }) | None, _) => {}
         }
         self.state.apply_staged(self.head, self.saves);
+        self.state.outbox.note_handler(None);
+        if !self.state.record.overflow.is_empty() {
+            // A flush begins after a commit.
+            self.saves.workflow.set(AWAITS_COMMIT, true);
+        }
         if self.saves.workflow.is_strict() {
             self.saves.end_strict_step();
         }

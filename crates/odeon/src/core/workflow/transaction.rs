@@ -8,7 +8,7 @@ use crate::{
     error::{Error, Result},
 };
 use odeon_protocol::{
-    limits::WORKFLOW_BYTES_MAX,
+    limits::{OUTBOX_BYTES_MAX, OVERFLOW_CHANGES_BYTES_MAX, WORKFLOW_BYTES_MAX},
     workflow::{StateTooBig, check_state_size},
 };
 use std::any::Any;
@@ -108,10 +108,12 @@ fn write(head: &Head, actor: &dyn Any) -> Result<Vec<u8>> {
 fn check_size(head: &Head, actor: &dyn Any) -> Result<(), CannotCommit> {
     check_state_size(&write(head, actor).map_err(CannotCommit::Unserializable)?)
         .map_err(|StateTooBig { bytes, limit }| CannotCommit::TooLarge { part: "state", size: bytes, limit })?;
-    let saves = head.saves.as_ref().filter(|saves| saves.workflow.is_present());
-    let (part, size, limit) = match saves.and_then(|saves| saves.workflow.lock().size_with_staged()) {
-        Some(size) if size > WORKFLOW_BYTES_MAX => ("tasks, reminders and deliveries", size, WORKFLOW_BYTES_MAX),
-        _ => return Ok(()),
-    };
-    Err(CannotCommit::TooLarge { part, size, limit })
+    let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return Ok(()) };
+    let check =
+        |part, size, limit| if size > limit { Err(CannotCommit::TooLarge { part, size, limit }) } else { Ok(()) };
+    let workflow = saves.workflow.lock();
+    check("tasks and reminders", workflow.size_with_staged(), WORKFLOW_BYTES_MAX)?;
+    let deliveries @ OVERFLOW_CHANGES_BYTES_MAX.. = workflow.size_of_staged_deliveries() else { return Ok(()) };
+    check("deliveries of this handler", deliveries, OUTBOX_BYTES_MAX)?;
+    check("stored deliveries of this handler", workflow.stored_size_of_staged_deliveries(), OVERFLOW_CHANGES_BYTES_MAX)
 }

@@ -10,9 +10,10 @@ use super::{
 use crate::core::ActorType;
 use odeon_cluster::rollout::{
     WorkerSchema,
-    start::{ChangedTypes, SchemaRecords, StartReview, StartTerms, Verdict},
+    start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},
 };
 use odeon_cluster::table::{Pages, has_tables, run_now};
+use odeon_cluster::workflow::overflow::with_backlog;
 use odeon_protocol::{Reason, control::Refusal, erase::boxed};
 use parking_lot::Mutex;
 use std::{
@@ -112,12 +113,15 @@ fn review(
     // A damaged file is reported when its actor starts.
     let read = |name: &Arc<str>| StateFile::read(&path_of(folder, name)).ok();
     for file in others.iter().filter_map(read) {
-        review.check_messages(&file.name, "", &file.state.0);
+        let whole = run_now(with_backlog(&pages_of(folder, kind, &file), &file.state.0))?;
+        review.check_messages(&file.name, "", whole.as_deref().unwrap_or(&file.state.0));
     }
     for file in own.iter().filter_map(read) {
-        review.check_state(&file.name, kind.name, file.id.epoch, &file.state.0);
+        let pages = pages_of(folder, kind, &file);
+        let whole = run_now(with_backlog(&pages, &file.state.0))?;
+        review.check_state(&file.name, kind.name, file.id.epoch, whole.as_deref().unwrap_or(&file.state.0));
         if has_tables(&file.state.0) {
-            check_tables(&mut review, folder.to_owned(), kind, &file)?;
+            run_now(review.check_tables(&pages, &file.state.0))?;
         }
     }
     let is_true = |value: String| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase());
@@ -136,15 +140,10 @@ fn review(
     Ok(accepted)
 }
 
-fn check_tables(
-    review: &mut StartReview<'_>,
-    folder: PathBuf,
-    kind: &ActorType,
-    file: &StateFile,
-) -> Result<(), Refusal> {
+fn pages_of(folder: &Path, kind: &ActorType, file: &StateFile) -> Pages {
+    let folder = folder.to_owned();
     let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&folder, request))));
-    let pages = Pages { owner: file.name.clone(), type_name: kind.name.into(), send };
-    run_now(review.check_tables(&pages, &file.state.0))
+    Pages { owner: file.name.clone(), type_name: kind.name.into(), send }
 }
 
 /// Without usable records, the review relies on the schemas in the states.

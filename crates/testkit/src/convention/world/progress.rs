@@ -9,7 +9,7 @@ use crate::convention::{
 use odeon_protocol::{Time, planted};
 use std::{ops::Range, time::Duration};
 
-/// An outbox is then full with 8 deliveries, and an actor has room for about 500 receipts.
+/// An outbox is then full with 8 deliveries, and overflows at 16 KiB. An actor has room for about 250 receipts, which overflow at 8.
 const LIMIT_DIVISOR: usize = 64;
 /// The keys of the relays that only deliver to the sink, of those that feed the graph, and of those in the graph.
 const FAN_IN: Range<u64> = 801..817;
@@ -30,7 +30,9 @@ impl ConventionWorld {
         let (size, is_ring) = (1 + self.random.below(GRAPH.end - GRAPH.start), self.random.chance(50));
         let has_slow_disks = self.random.chance(30);
         for key in SOURCES {
-            self.dispatch(key, 20, |world| world.route(size, is_ring));
+            // The outboxes of two sources overflow just before a fault.
+            let padding = if key % 4 == 0 { 900 } else { 0 };
+            self.dispatch(key, 20, |world| world.route(size, is_ring, padding));
             if key % 4 == 0 {
                 self.idle_for(150)?;
                 has_slow_disks.then(|| self.slow_down_disks());
@@ -52,18 +54,21 @@ impl ConventionWorld {
     }
 
     /// Returns a route with cycles and the size of its package. A few routes end at a key that is not valid.
-    fn route(&mut self, size: u64, is_ring: bool) -> (Vec<String>, u64) {
+    fn route(&mut self, size: u64, is_ring: bool, padding: u64) -> (Vec<String>, u64) {
         let (first, hops) = (self.random.below(size), 2 + self.random.below(3));
         let keys = (0..hops).map(|hop| if is_ring { (first + hop) % size } else { self.random.below(size) });
         let mut route = Vec::from_iter(keys.map(|key| (GRAPH.start + key).to_string()));
         if self.random.chance(3) {
             route[0] = if self.random.chance(50) { "99\n".into() } else { "9".repeat(600) };
         }
-        (route, if self.random.chance(2) { 5000 } else { 0 })
+        (route, if self.random.chance(2) { 5000 } else { padding })
     }
 
     fn dispatch(&mut self, key: u64, count: usize, mut route: impl FnMut(&mut Self) -> (Vec<String>, u64)) {
-        let package = |(route, bytes)| Package { id: stage::number(), route, padding: vec![0; bytes as usize] };
+        let package = |(route, bytes)| {
+            let id = stage::number();
+            Package { id, route, padding: vec![id as u8; bytes as usize] }
+        };
         let packages = (0..count).map(|_| package(route(self))).collect();
         self.checks.allow_repeated_asks(count);
         self.in_some_worker(|system| relays::dispatch(system, key, packages));

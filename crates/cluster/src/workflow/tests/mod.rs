@@ -1,13 +1,21 @@
 //! Tests the sender's and the receiver's side of deliveries together.
 
+mod overflow;
+
 use super::{
     outbox::{Attempt, Outbox, Pressure, RecallStatus, returned_by_operator},
+    overflow::{OverflowReader, OverflowWriter},
     receipts::{Admission, Receipts},
     *,
 };
+use crate::table::TableRoot;
 use odeon_protocol::{
     Address, Failure, Reason, Time,
-    limits::{DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_DELIVERIES, RECEIPTS_BYTES_MAX},
+    limits::{
+        DELIVERIES_IN_FLIGHT_MAX, DELIVERY_LINGERS, OUTBOX_BYTES, OUTBOX_BYTES_MAX, OUTBOX_DELIVERIES,
+        RECEIPTS_BYTES_MAX,
+    },
+    planted,
 };
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -25,8 +33,35 @@ fn failure(reason: Reason, may_have_run: bool) -> Result<WorkflowReply, Failure>
     Err(Failure { reason, text: "no".into(), may_have_run })
 }
 
+/// An overflow that is never flushed.
+#[derive(Default)]
+struct Stored {
+    writer: OverflowWriter,
+    root: TableRoot,
+}
+
+impl Stored {
+    fn write(&mut self, outbox: &mut Outbox, receipts: &mut Receipts) {
+        self.writer.write(&mut self.root, outbox, receipts);
+    }
+
+    fn read(&self) -> OverflowReader {
+        let mut reader = OverflowReader::default();
+        reader.extend(&Vec::from_iter(self.root.buffer().iter().map(|(key, row)| (key.clone(), row.clone().unwrap()))));
+        reader
+    }
+
+    fn load(&mut self, record: &mut WorkflowRecord, now: Time) -> (Outbox, Receipts) {
+        assert_eq!(self.read().found(), record.overflow);
+        let (outbox, receipts, writer) = self.read().load(record, now);
+        self.writer = writer;
+        (outbox, receipts)
+    }
+}
+
 #[derive(Default)]
 struct Sender {
+    stored: Stored,
     record: WorkflowRecord,
     outbox: Outbox,
     /// The number of messages so far. It stands for the actor's own fields.
@@ -41,21 +76,31 @@ struct Sender {
 
 impl Sender {
     fn deliver(&mut self, to: &str) {
+        self.deliver_among(to, 0);
+    }
+
+    /// Makes one of the deliveries of a handler, which have this size together.
+    fn deliver_among(&mut self, to: &str, bytes: usize) {
         (self.sent, self.version) = (self.sent + 1, self.version + 1);
-        self.outbox.add(&mut self.record, delivery(to, message(self.sent)), self.epoch, self.version);
+        match self.outbox.overflows_with(bytes) {
+            true => self.outbox.add_to_backlog(&mut self.record, delivery(to, message(self.sent)), self.epoch),
+            false => self.outbox.add(&mut self.record, delivery(to, message(self.sent)), self.epoch, self.version),
+        }
     }
 
     fn commit(&mut self) {
         self.version += 1;
+        self.stored.write(&mut self.outbox, &mut Receipts::default());
         (self.saved, self.committed) = ((self.record.clone(), self.sent, self.returned.clone()), self.version);
     }
 
     fn restart(&mut self) {
         (self.record, self.sent, self.returned) = self.saved.clone();
-        (self.outbox, self.epoch) = (Outbox::load(&mut self.record, self.now), self.epoch + 1);
+        (self.outbox, self.epoch) = (self.stored.load(&mut self.record, self.now).0, self.epoch + 1);
     }
 
     fn poll(&mut self) -> Vec<Attempt> {
+        self.outbox.refill(&mut self.record, self.version + 1, 0);
         self.outbox.announce(&mut self.record, self.version + 1, (self.now, self.now.as_nanos() / 1_000_000));
         self.outbox.poll(&self.record, &"s".into(), self.committed, self.now)
     }
@@ -70,10 +115,17 @@ impl Sender {
 struct Receiver {
     record: WorkflowRecord,
     receipts: Receipts,
+    stored: Stored,
     effects: Vec<u64>,
 }
 
 impl Receiver {
+    fn restart(&mut self) {
+        self.stored.write(&mut Outbox::default(), &mut self.receipts);
+        let before = std::mem::replace(&mut self.receipts, self.stored.load(&mut self.record, Time::ZERO).1);
+        assert_eq!(self.receipts.overflow, before.overflow);
+    }
+
     fn take(&mut self, request: &WorkflowRequest) -> Result<WorkflowReply, Failure> {
         let (sender, id, previous, message) = match request {
             WorkflowRequest::Deliver { sender, id, previous, message } => (sender, *id, *previous, Some(message)),
@@ -126,6 +178,7 @@ impl World {
             (3..=5, _) => sender.commit(),
             (6, _) => {
                 sender.restart();
+                receiver.restart();
                 network.iter_mut().for_each(|(_, is_awaited)| *is_awaited = false);
             }
             (16, _) => {
@@ -163,7 +216,10 @@ proptest! {
         steps in prop::collection::vec((0_u8..16, any::<usize>()), 0..300),
         other_receipts in prop::sample::select(vec![0, 300]),
         recalls in prop::collection::vec(0_usize..300, 0..2),
+        overflows in any::<bool>(),
     ) {
+        // The receipts then overflow at 3, and the record takes 2 deliveries from the backlog.
+        planted::divide_limits(if overflows && other_receipts == 0 { 128 } else { 1 });
         let mut world = World::default();
         // With these, the receipts in doubt are merged into marks.
         for sender in (0..other_receipts).map(|number: u32| Arc::<str>::from(number.to_string())) {
@@ -171,17 +227,21 @@ proptest! {
         }
         for (index, (action, choice)) in steps.into_iter().enumerate() {
             world.step(action, choice);
+            if overflows && choice % 20 == 0 {
+                (0..5).for_each(|_| world.sender.deliver_among("r", OUTBOX_BYTES_MAX));
+            }
             if recalls.contains(&index) {
                 world.step(16, 0);
             }
         }
         for _ in 0..10_000 {
-            if world.sender.record.outbox.is_empty() && world.network.is_empty() {
+            if !world.sender.record.is_delivering() && world.network.is_empty() {
                 break;
             }
             world.step(3, 0);
             world.step(15, 0);
         }
+        planted::divide_limits(1);
         let kept = (1..=world.sender.sent).filter(|number| !world.sender.returned.contains(number));
         prop_assert_eq!(&world.receiver.effects, &Vec::from_iter(kept));
         world.receiver.receipts.expire(&mut world.receiver.record, millis(DELIVERY_LINGERS));
@@ -395,11 +455,14 @@ fn the_deliveries_in_doubt_leave_one_mark_for_each_sender() {
 #[test]
 fn an_overfull_outbox_takes_the_deliveries_of_fuller_senders_up_to_its_limit() {
     let mut sender = Sender::default();
+    sender.outbox.note_handler(Some(1));
     (0..1200).for_each(|_| sender.deliver("r"));
-    let takes = |fill| sender.outbox.has_room_for_delivery(fill);
+    let takes = |fill| sender.outbox.has_room_for_delivery(1, fill);
     assert_eq!([None, Some(1024), Some(1200)].map(takes), [false, false, true]);
-    (0..50_000).for_each(|_| sender.deliver("r"));
-    assert!(!sender.outbox.has_room_for_delivery(Some(usize::MAX)));
+    let value = StoredValue { fingerprint: 1, bytes: vec![0; OUTBOX_BYTES_MAX].into() };
+    sender.outbox.add_to_backlog(&mut sender.record, delivery("r", StoredMessage { value, ..message(0) }), 0);
+    assert!(!sender.outbox.has_room_for_delivery(1, Some(usize::MAX)));
+    assert!(sender.outbox.has_room_for_delivery(2, None), "the handler of this message has made no deliveries");
 }
 
 #[test]
