@@ -14,7 +14,7 @@ use std::{
 use tempfile::TempDir;
 
 /// The weakest token that opens each route: none, `read` or `full`.
-const ROUTES: [(&str, &str); 35] = [
+const ROUTES: [(&str, &str); 36] = [
     ("", "GET /"),
     ("", "GET /ui/"),
     ("", "GET /healthz"),
@@ -36,6 +36,7 @@ const ROUTES: [(&str, &str); 35] = [
     ("read", "GET /v1/deliveries"),
     ("read", "GET /v1/events"),
     ("read", "GET /v1/deployments"),
+    ("full", "GET /v1/rows/{target}"),
     ("full", "GET /v1/logs"),
     ("full", "GET /v1/dead-letters"),
     ("full", "GET /v1/topics/{topic}"),

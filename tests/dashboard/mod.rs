@@ -137,6 +137,23 @@ fn an_operator_finds_a_stuck_delivery_in_the_overview_and_returns_it() {
 
 #[test]
 #[ignore = "needs chromium and chromium-driver"]
+fn an_operator_pages_through_the_rows_of_a_table() {
+    let address = free_address("127.0.0.1");
+    let _convention = crate::tables::start(1, &["--http", &address], 3000);
+    let dashboard = Dashboard { browser: Browser::start(), address };
+    let browser = &dashboard.browser;
+    dashboard.show("actors/probe.journal%2Fa");
+    browser.wait_for_text("#rows tbody tr:last-child", r#""number":24,"#);
+    browser.click("#rows .pager button:last-of-type");
+    browser.wait_for_text("#rows tbody tr:first-child", r#""number":25,"#);
+    browser.fill("#rows input", "2996");
+    browser.wait_for_text("#rows tbody tr:first-child", r#""number":2997,"#);
+    assert_eq!((browser.count("#rows tbody tr"), browser.count("#rows .pager button")), (3, 0));
+    dashboard.assert_no_console_errors();
+}
+
+#[test]
+#[ignore = "needs chromium and chromium-driver"]
 fn an_operator_finds_a_failing_task_in_the_overview_and_gives_it_up() {
     use crate::workflows::tasks::{Payments, start_orders};
     let (address, payments) = (free_address("127.0.0.1"), Payments::start(0, 100));

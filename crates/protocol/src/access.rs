@@ -48,7 +48,7 @@ impl Access {
             Command::Move { .. } | Command::Rebalance { .. } | Command::ChangeCapabilities { .. } => Self::Admin,
             Command::Links | Command::CloseLink { .. } | Command::LogLevel { .. } => Self::Admin,
             Command::States { .. } | Command::ShowState { .. } | Command::ImportState(_) => Self::Admin,
-            Command::Pages { .. } | Command::OpenCut | Command::CloseCut { .. } => Self::Admin,
+            Command::Rows { .. } | Command::Pages { .. } | Command::OpenCut | Command::CloseCut { .. } => Self::Admin,
             Command::BeginImport(_) | Command::EndImport | Command::AdoptStore { .. } => Self::Admin,
             #[cfg(feature = "next-level")]
             Command::Note { .. } => Self::Admin,

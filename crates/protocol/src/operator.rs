@@ -339,6 +339,18 @@ pub enum OperatorCommand {
         #[serde(default)]
         reads_tables: bool,
     },
+    /// A [`Page`](crate::api::Page) of [`TableRow`](crate::api::TableRow)s. Its `next` is its last key as JSON.
+    #[serde(rename = "state rows")]
+    Rows {
+        /// The actor's global name.
+        name: String,
+        /// The field. It can be omitted if the actor has only one table.
+        table: Option<String>,
+        /// Begin after this key.
+        after: Option<String>,
+        /// The maximum number of rows.
+        limit: Option<usize>,
+    },
     /// Read or write the pages of a table. The reply has the contents of each page in hexadecimal.
     #[serde(rename = "state pages")]
     Pages {

@@ -219,6 +219,9 @@ impl Controller {
                 self.answer(reply, async move { states.list(after, whole, reads_tables).await })
             }
             OperatorCommand::Pages { request, cut } => self.answer(reply, service.pages(request, cut)),
+            OperatorCommand::Rows { name, table, after, limit } => {
+                self.answer(reply, async move { states.rows(&name, table.as_deref(), after.as_deref(), limit).await })
+            }
             OperatorCommand::OpenCut => self.answer(reply, async move { states.cuts.open(states.cut().await?) }),
             OperatorCommand::CloseCut { cut } => reply(Ok(json!(states.cuts.close(cut)))),
             OperatorCommand::BeginImport(imported) => {

@@ -40,6 +40,7 @@ const FILES: &[(&str, &str)] = files![
     "page-overview.js",
     "page-recent.js",
     "page-types.js",
+    "rows.js",
     "schema.js",
     "send.js",
     "style.css",

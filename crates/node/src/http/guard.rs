@@ -32,8 +32,8 @@ pub(super) struct AccessRules {
     pub(super) credentials: Credentials,
 }
 
-/// Returns whether the read-only token may get this path. Topics and dead letters contain messages. Logs and the arguments in a deployment's
-/// history may contain secrets.
+/// Returns whether the read-only token may get this path. Topics, dead letters and rows contain data. Logs and the arguments in a
+/// deployment's history may contain secrets.
 fn is_readable(path: &str) -> bool {
     let Some(list) = path.strip_prefix("/v1/") else { return matches!(path, "/metrics" | "/openapi.json") };
     matches!(list.split('/').next(), Some("actors" | "types"))

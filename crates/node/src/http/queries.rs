@@ -35,6 +35,7 @@ pub(super) struct Parameters {
     host: Option<String>,
     actor: Option<String>,
     level: Option<String>,
+    table: Option<String>,
 }
 
 /// Treats an empty parameter, as a form sends it, like a missing one.
@@ -97,6 +98,15 @@ pub(super) async fn deliveries(
 ) -> Result<Response, HttpError> {
     let stuck = switch("stuck", given(given_as.stuck).as_deref())?;
     Ok(respond(shared.get(OperatorCommand::Deliveries { stuck, after: given(given_as.after) }).await?))
+}
+
+pub(super) async fn rows(
+    State(shared): Shared,
+    Path(target): Path<String>,
+    Query(given_as): Query<Parameters>,
+) -> Result<Response, HttpError> {
+    let (table, after, limit) = (given(given_as.table), given(given_as.after), limit(given_as.limit)?);
+    Ok(respond(shared.get(OperatorCommand::Rows { name: shared.stored_name(target), table, after, limit }).await?))
 }
 
 pub(super) async fn recent(

@@ -9,7 +9,8 @@ use odeon_protocol::{
     erase::CollectTree,
     shape::{json, read_fields},
     state::StateSave,
-    workflow::WorkflowRecord,
+    table::StoredTable,
+    workflow::{WorkflowRecord, size_of_fields},
 };
 use odeon_store::KnownName;
 use serde_json::{Map, Value};
@@ -120,7 +121,8 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
         }
         Err(why) => detail.notes.push(why.to_string()),
     }
-    if state.0.len() > STATE_SHOWN_BYTES {
+    detail.tables = StoredTable::fields(&state.0).into_iter().flatten().map(|table| table.current_name).collect();
+    if size_of_fields(&state.0) > STATE_SHOWN_BYTES {
         return detail.notes.push(format!("the state has {} KiB. Use `odeon state show`", state.0.len() >> 10));
     }
     match read_fields(&state.0) {

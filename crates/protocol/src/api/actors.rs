@@ -195,6 +195,8 @@ pub struct ActorDetail {
     pub status: ActorStatus,
     /// The last saved state of a durable actor, by field.
     pub state: Option<Value>,
+    /// The fields of that state that are tables.
+    pub tables: Vec<String>,
     /// The number of messages that wait.
     pub mailbox: u64,
     /// The number of messages that this instance has handled.
@@ -211,6 +213,17 @@ pub struct ActorDetail {
     pub last_failures: Vec<HandlerFailure>,
     /// Why parts of this reply are missing.
     pub notes: Vec<String>,
+}
+
+/// A row of an actor's table.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct TableRow {
+    /// Its key.
+    pub key: Value,
+    /// Its value, with the fields of the version that has written it.
+    pub value: Value,
 }
 
 /// A handler or hook that has not finished.

@@ -36,7 +36,8 @@ mod types;
 mod workflows;
 
 pub use actors::{
-    ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TroupeRow,
+    ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TableRow,
+    TroupeRow,
 };
 pub use cluster::{
     BuildReview, DatabaseStatus, Health, HostRow, LinkRow, MissingLink, ReplicaStatus, StateStore, Status, StoreStatus,

@@ -9,7 +9,7 @@ use super::{
     DeleteReply, DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply,
     HostRow, ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved,
     NameRow, NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
-    StopReply, StoredStates, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply,
+    StopReply, StoredStates, TableRow, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply,
     WorkerReply, WorkerRow,
 };
 use crate::{
@@ -145,6 +145,7 @@ requests! {
 requests! {
     States { after: Option<String>, whole: bool, reads_tables: bool } -> StoredStates;
     Pages { request: String, cut: Option<u64> } -> Vec<Option<String>>;
+    Rows { name: String, table: Option<String>, after: Option<String>, limit: Option<usize> } -> Page<TableRow>;
     OpenCut -> u64;
     CloseCut { cut: u64 } -> bool;
     BeginImport(ImportedState) -> u64;

@@ -25,7 +25,7 @@ mod tests {
         let mut generator = settings.into_generator();
         generator.subschema_for::<(ActorDetail, ActorRow, CreatedActor, NameRow, TroupeRow, TypeDetail, TypeRow)>();
         generator.subschema_for::<(Deployment, Health, HostRow, InterveneReply, Rollout, Status, WorkerRow)>();
-        generator.subschema_for::<(DeadLetterRow, Event, LogLine, Stats)>();
+        generator.subschema_for::<(DeadLetterRow, Event, LogLine, Stats, TableRow)>();
         let lines = generator.take_definitions(true).into_iter().map(|(name, schema)| format!("{name:?}: {schema}"));
         let text = format!("{{\n{}\n}}\n", Vec::from_iter(lines).join(",\n"));
         if std::env::var_os("UPDATE_DOCS").is_none() {

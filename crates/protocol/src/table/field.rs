@@ -48,9 +48,16 @@ impl StoredTable {
     /// # Errors
     /// Fails if the state or one of its tables cannot be parsed.
     pub fn all(state: &[u8]) -> Result<Vec<Self>, Unreadable> {
+        Self::fields(state)?.into_iter().map(Ok).chain(Self::overflow(state)).collect()
+    }
+
+    /// Does the same without the overflow.
+    ///
+    /// # Errors
+    /// Fails like [`Self::all`].
+    pub fn fields(state: &[u8]) -> Result<Vec<Self>, Unreadable> {
         let fields = read_fields(state).map_err(|_| Unreadable::Malformed)?;
-        let own = fields.iter().filter(|field| field.shape.starts_with(SHAPE_PREFIX));
-        own.map(Self::parse).chain(Self::overflow(state)).collect()
+        fields.iter().filter(|field| field.shape.starts_with(SHAPE_PREFIX)).map(Self::parse).collect()
     }
 
     /// Returns the table with the deliveries and receipts that do not fit into a state, if it has one.

@@ -4,6 +4,7 @@
 //! under a [`PageName`]. Roots and pages begin with a format number, which is followed by their fields in postcard's encoding.
 
 mod field;
+mod json;
 mod key;
 mod key_value;
 mod name;
@@ -15,6 +16,7 @@ mod row;
 mod tests;
 
 pub use field::{StoredTable, has_tables, size_of_roots};
+pub use json::{RowError, RowFormat};
 pub use key::{Key, KeyPart, KeyRange};
 pub use name::{PageName, Slot, TableId};
 pub use page::{Child, Page, PagePointer};

@@ -8,6 +8,7 @@ mod handover;
 mod import;
 mod pages;
 mod reload;
+mod rows;
 mod sweeper;
 
 pub use archive::KnownName;

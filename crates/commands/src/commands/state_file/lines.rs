@@ -1,10 +1,7 @@
 //! Parses the lines of an export.
 
 use super::{TABLES_FORMAT, wrong};
-use crate::{
-    commands::tables::{ImportedRow, RowError, RowFormat},
-    failure::CommandFailure,
-};
+use crate::{commands::tables::ImportedRow, failure::CommandFailure};
 use odeon::client::state_from_json;
 use odeon_protocol::{
     ParseAddressError,
@@ -12,7 +9,7 @@ use odeon_protocol::{
     nesting,
     operator::ImportedState,
     state::hex,
-    table::{StoredTable, Unreadable},
+    table::{RowError, RowFormat, StoredTable, Unreadable},
     workflow::{StateTooBig, check_state_size},
 };
 use std::{

@@ -1,9 +1,7 @@
-//! `odeon state rows` and `odeon state check`, and the tables in exports and imports. The agent only reads and writes pages for them.
+//! `odeon state rows` and `odeon state check`, and the tables in exports and imports.
 
-mod json;
 mod transfer;
 
-pub(super) use json::{RowError, RowFormat};
 pub(super) use transfer::{ImportedRow, export_rows, import_rows};
 
 use super::{doctor::convention::many, lists::print_done, state};
@@ -12,17 +10,17 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
-use odeon_node::table::{Key, KeyRange, PageRequest, Pages, StoredTable, TableError, TableWalk, has_tables};
+use odeon_node::table::{KeyRange, PageRequest, Pages, StoredTable, TableError, TableWalk, has_tables};
 use odeon_protocol::{
     Reason,
-    api::{StoredState, request},
+    api::{StoredState, TableRow, request},
     control::{Refusal, encode},
     erase::boxed,
     state::{hex, unhex},
 };
 use serde::Serialize;
-use serde_json::{Value, json};
-use std::{fmt::Display, ops::Bound};
+use serde_json::json;
+use std::fmt::Display;
 
 const REMEDY: &str =
     "Restore a backup. To continue without those rows, run `odeon state export --skip-lost-rows` and import the result";
@@ -62,23 +60,6 @@ fn failure(pages: &Pages, table: &StoredTable, error: &TableError) -> CommandFai
     CommandFailure::failed(if matches!(error, TableError::Damaged(_)) { format!("{text}. {REMEDY}") } else { text })
 }
 
-fn choose(target: &str, mut tables: Vec<StoredTable>, wanted: Option<&str>) -> Result<StoredTable, CommandFailure> {
-    let names = Vec::from_iter(tables.iter().map(|table| &*table.current_name)).join(", ");
-    let index = match wanted {
-        _ if tables.is_empty() => {
-            return Err(CommandFailure::failed(format!("{target} has no tables. See `odeon state show`")));
-        }
-        Some(name) => tables
-            .iter()
-            .position(|table| table.current_name == name)
-            .or_else(|| tables.iter().position(|table| table.name == name)),
-        None => (tables.len() == 1).then_some(0),
-    };
-    index
-        .map(|index| tables.swap_remove(index))
-        .ok_or_else(|| CommandFailure::usage(format!("name one of the tables of {target}: {names}")))
-}
-
 /// Runs `odeon state rows`.
 pub(super) async fn print_rows(
     client: &AgentClient,
@@ -87,34 +68,22 @@ pub(super) async fn print_rows(
     limit: usize,
     as_json: bool,
 ) -> CommandOutcome {
-    let pages = pages_of(client, target, "", None);
-    let missing = || {
-        CommandFailure::reason(
-            Reason::NoSuchActor,
-            format!("{target}: no state is stored under this name. See `odeon state list`"),
-        )
-    };
-    let table = choose(target, read(&pages).await?.ok_or_else(missing)?.0, table)?;
-    let format = RowFormat::new(&table);
-    let after = after.map(|key| format.parse_typed_key(key)).transpose();
-    let start = after
-        .map_err(|why| CommandFailure::usage(format!("--after: {why}")))?
-        .map_or(Bound::Unbounded, Bound::<Key>::Excluded);
-    let (mut walk, mut rows) = (TableWalk::new(&pages, &table, KeyRange::new((start, Bound::Unbounded))), Vec::new());
-    while rows.len() <= limit {
-        let batch = walk.next_rows().await.map_err(|error| failure(&pages, &table, &error))?;
-        if batch.is_empty() {
+    let (mut rows, mut after) = (Vec::new(), after.map(str::to_owned));
+    loop {
+        let (name, table) = (target.to_owned(), table.map(str::to_owned));
+        let page = client.call(request::Rows { name, table, after, limit: Some(limit - rows.len()) }).await?;
+        rows.extend(page.items);
+        after = page.next;
+        if after.is_none() || rows.len() >= limit {
             break;
         }
-        rows.extend(batch.iter().map(|(key, row)| format.show(key, row)));
     }
-    let next = (rows.len() > limit).then(|| rows[limit - 1]["key"].clone());
-    rows.truncate(limit);
+    let next = after.and(rows.last()).map(|row| &row.key);
     if as_json || rows.is_empty() {
         print_done(&json!({ "rows": rows, "next": next }), as_json, "no rows");
         return Ok(());
     }
-    let cells = |row: &Value| Vec::from(["key", "value"].map(|part| output::printable(&row[part].to_string())));
+    let cells = |row: &TableRow| Vec::from([&row.key, &row.value].map(|part| output::printable(&part.to_string())));
     output::table(&["KEY", "VALUE"], &Vec::from_iter(rows.iter().map(cells)));
     if next.is_some() {
         output::note("There are more rows. Pass the last key to --after to see them");

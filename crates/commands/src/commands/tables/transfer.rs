@@ -1,12 +1,14 @@
 //! Exports and imports the rows of one actor.
 
-use super::{RowFormat, describe, failure, pages_of};
+use super::{describe, failure, pages_of};
 use crate::{
     client::AgentClient,
     failure::{CommandFailure, CommandOutcome},
     output,
 };
-use odeon_node::table::{Key, KeyRange, Pages, Row, StoredTable, TableBuilder, TableError, TableId, TableWalk};
+use odeon_node::table::{
+    Key, KeyRange, Pages, Row, RowFormat, StoredTable, TableBuilder, TableError, TableId, TableWalk,
+};
 use odeon_protocol::{
     api::request,
     operator::ImportedState,

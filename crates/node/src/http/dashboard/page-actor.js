@@ -4,6 +4,7 @@ import { encodeTarget, request, withQuery } from './api.js';
 import { h, patch } from './dom.js';
 import { count, duration, plural, sentence } from './format.js';
 import { isObject, pretty } from './json.js';
+import { rowsPanel } from './rows.js';
 import { sendPanel } from './send.js';
 import { failureTable, logList, waitingFor } from './tables.js';
 import {
@@ -74,6 +75,7 @@ export function actorPage(page, target) {
     : whenLoaded(feed, summarize)));
   const details = h('div', { class: 'page', hidden: true },
     columns('two', panel(page, { id: 'state', title: 'State', aside: 'As last saved', feed }, stateTable), sendPanel(page, target, feed)),
+    rowsPanel(page, feed),
     columns('two', panel(page, { title: 'Mailbox', feed }, senderTable), panel(page, { title: 'Timers', feed }, timerTable)),
     columns('two', panel(page, { id: 'reminders', title: 'Reminders', aside: 'As last saved', feed }, (actor) => reminderTable(actor, workButton)),
       panel(page, { id: 'deliveries', title: 'Deliveries', aside: 'As last saved', feed }, (actor) => deliveryTable(actor, workButton))),

@@ -54,6 +54,7 @@ fn meaning(name: &str) -> (Value, &'static str) {
         "sort" => (one_of(&["name", "mailbox", "handled"]), "The order. Only `name` can be combined with `after`"),
         "strict" => (switch, "Refuse a message with unknown fields"),
         "stuck" => (switch, "Only the deliveries that are stuck"),
+        "table" => (text, "The field that holds the table, if the actor has several"),
         "timeout" => (pattern(DURATION), "How long to wait, such as `5s`. A tell needs `settled` for this"),
         "type" => (text, "Only the entries of this actor type"),
         IDEMPOTENCY_KEY => (

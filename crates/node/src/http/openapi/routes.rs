@@ -43,6 +43,7 @@ pub(super) const ROUTES: &[Route] = &[
     ("get", "/v1/workers", List("WorkerRow"), &[], "List this host's workers"),
     ("get", "/v1/types", Page("TypeRow"), PAGING_ALL, "List the actor types"),
     ("get", "/v1/types/{name}", One("TypeDetail"), &[], "Describe an actor type"),
+    ("get", "/v1/rows/{target}", Page("TableRow"), &["table", "limit", "after"], "List the rows of a table"),
     ("get", "/v1/reminders", Page("ReminderRow"), &["type", "after"], "List the reminders"),
     ("post", "/v1/reminders/retry", DONE, &["actor!", "key!"], "Run an overdue reminder now"),
     ("post", "/v1/reminders/cancel", DONE, &["actor!", "key!"], "Cancel a reminder"),

@@ -3,8 +3,9 @@
 //! A row has a `key` and a `value`. In an export it also has a `shape` if another version than that of its state has written it, and its
 //! `exact` bytes if its JSON would be written back differently.
 
-use odeon_node::table::{Key, Row, RowShape, StoredTable, TableRoot, TooLarge};
-use odeon_protocol::{
+use super::{Key, Row, RowShape, StoredTable, TableRoot, TooLarge};
+use crate::{
+    api::TableRow,
     shape::{Postcard, Shape, json},
     state::{hex, unhex},
 };
@@ -13,7 +14,8 @@ use std::borrow::Cow;
 
 /// Why JSON is not a row of a table.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RowError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum RowError {
     #[error("the key does not fit the table: {0}")]
     Key(String),
     #[error("the value does not fit the table: {0}")]
@@ -27,7 +29,8 @@ pub(crate) enum RowError {
 }
 
 /// The types of one table.
-pub(crate) struct RowFormat {
+#[derive(Debug)]
+pub struct RowFormat {
     key: Shape,
     row: Shape,
     stored: RowShape,
@@ -44,7 +47,9 @@ fn written(shape: &Shape, value: &Value) -> Result<Vec<u8>, String> {
 }
 
 impl RowFormat {
-    pub(crate) fn new(table: &StoredTable) -> Self {
+    /// Takes the types from a stored table.
+    #[must_use]
+    pub fn new(table: &StoredTable) -> Self {
         Self { key: table.key.clone(), row: table.row.clone(), stored: RowShape::new(&table.row.to_bytes()) }
     }
 
@@ -55,13 +60,18 @@ impl RowFormat {
         }
     }
 
-    pub(super) fn show(&self, key: &Key, row: &Row) -> Value {
+    /// Converts a row for people.
+    #[must_use]
+    pub fn show(&self, key: &Key, row: &Row) -> TableRow {
         let key = shown(&self.key, &key.to_value(&self.key).unwrap_or_default());
-        Value::from_iter([("key", key), ("value", shown(&self.shape(&row.shape), &row.value))])
+        TableRow { key, value: shown(&self.shape(&row.shape), &row.value) }
     }
 
-    pub(super) fn export(&self, key: &Key, row: &Row) -> Value {
-        let mut line = self.show(key, row);
+    /// Converts a row so that [`Self::parse`] restores it exactly.
+    #[must_use]
+    pub fn export(&self, key: &Key, row: &Row) -> Value {
+        let TableRow { key, value } = self.show(key, row);
+        let mut line = Value::from_iter([("key", key), ("value", value)]);
         if row.shape != self.stored {
             line["shape"] = hex(row.shape.bytes()).into();
         }
@@ -76,13 +86,20 @@ impl RowFormat {
             .ok_or_else(|| RowError::Key(key.to_string()))
     }
 
-    /// Parses a key from the command line, where a string needs no quotes.
-    pub(super) fn parse_typed_key(&self, text: &str) -> Result<Key, RowError> {
+    /// Parses a key that a person has typed, so a string needs no quotes.
+    ///
+    /// # Errors
+    /// Fails if the key does not fit the table.
+    pub fn parse_typed_key(&self, text: &str) -> Result<Key, RowError> {
         let json = serde_json::from_str(text).unwrap_or_else(|_| text.into());
         self.parse_key(&json).or_else(|error| self.parse_key(&text.into()).map_err(|_| error))
     }
 
-    pub(crate) fn parse(&self, line: &Value) -> Result<(Key, Row), RowError> {
+    /// Parses a line of an export.
+    ///
+    /// # Errors
+    /// Fails if the row does not fit the table.
+    pub fn parse(&self, line: &Value) -> Result<(Key, Row), RowError> {
         let stored = match line.get("shape") {
             Some(shape) => RowShape::new(&shape.as_str().and_then(unhex).ok_or(RowError::Schema)?),
             None => self.stored.clone(),
@@ -100,7 +117,7 @@ impl RowFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_protocol::shape::Plain;
+    use crate::shape::Plain;
 
     #[test]
     fn a_row_of_any_version_is_imported_with_its_own_schema_and_bytes() {
