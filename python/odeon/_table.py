@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Generic, NoReturn, TypeVar, get_args, overload
 
 from . import _hints, _native
-from ._description import GENERIC, Description
+from ._description import GENERIC, Description, Loaded, Loss
 from ._loop import wait
 
 K = TypeVar("K")
@@ -13,6 +13,7 @@ V = TypeVar("V")
 D = TypeVar("D")
 
 _KEY_KINDS = {"string", "bytes", "uuid", *(f"{sign}{bits}" for sign in "iu" for bits in (8, 16, 32, 64, 128))}
+_LOSSES_MAX = 32
 _EMPTY = _native.Table().root()
 
 
@@ -26,10 +27,13 @@ class Table(Generic[K, V]):
     def __init__(self) -> None:
         self._raw = _native.Table()
         self._types: _Types | None = None
+        self._losses: dict[str, str] = {}
 
     def insert(self, key: K, value: V) -> None:
         """Adds or replaces a row. Raises `odeon.TooBig` and changes nothing if the row is too large."""
-        self._typed().insert(self._raw, key, value)
+        losses = self._typed().insert(self._raw, key, value)
+        if losses and len(self._losses) < _LOSSES_MAX:
+            self._losses.update(losses)
 
     def update(self, rows: Mapping[K, V] | Iterable[tuple[K, V]]) -> None:
         """Inserts several rows."""
@@ -87,7 +91,7 @@ class Table(Generic[K, V]):
         if self._raw.root() != _EMPTY:
             raise TypeError("a table cannot be copied. Copy its rows instead")
         copy: Table[K, V] = Table()
-        vars(copy).update(vars(self), _raw=copy._raw)
+        vars(copy).update(vars(self), _raw=copy._raw, _losses={})
         return copy
 
     __copy__ = __deepcopy__
@@ -139,7 +143,13 @@ def _types_of(hint: Any) -> _Types:
 
 def _describe(parts: list[Description], where: str) -> Description:
     types = _Types(parts, where)
-    return Description("table", parts, objects=[lambda table: types.adopt(table).root(), types.load, types.adopt])
+    objects = [lambda table: types.adopt(table).root(), types.load, types.adopt]
+    return Description("table", parts, objects=objects, loaded=Loaded(Table, check=_losses_of))
+
+
+def _losses_of(table: object) -> list[Loss]:
+    """Lets the next save warn of the parts of inserted rows that were not stored."""
+    return list(table._losses.items()) if isinstance(table, Table) else []
 
 
 GENERIC[Table] = _describe

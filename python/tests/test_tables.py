@@ -9,6 +9,7 @@ from uuid import UUID
 import pytest
 
 import odeon
+from odeon.testing import TestSystem
 from scripted import NOTES, Note, Scripted, awaiting, call
 
 
@@ -207,3 +208,11 @@ async def test_an_upgrade_keeps_a_table_that_it_leaves_alone_and_cannot_drop_one
     with pytest.raises(odeon.StartFailed, match="does not keep the table `lines`"):
         await run(OtherKeys, NOTES)
     assert await run(SameKeys, awaiting(lambda actor: actor.lines.count())) == 1
+
+
+async def test_a_row_that_is_not_stored_in_full_gives_a_warning():
+    line = Line("hi")
+    line.author = "ann"
+    with pytest.warns(UserWarning, match=r"Room\.lines\[\].*author"):
+        async with TestSystem() as system:
+            await system.named(Room, 1).ask(call(lambda actor: actor.lines.insert(1, line)))

@@ -119,6 +119,7 @@ fn stays_exact_through_operations(rows: u64, kills: usize) {
 
     let h1 = &convention.agents[0];
     says(&deploy(h1, "narrow"), false, "probe.journal/a, row 256 (field `number`: the value 256 does not fit in u8)");
+    says(&deploy(h1, "other-keys"), false, "the upgrade does not keep the table `entries`");
     says(&deploy(h1, "v2"), true, "entries.is_new");
     let (backup, before_backup) = (h1.data.with_extension("backup"), writer.continues());
     assert_eq!(h1.json(&["backup", text(&backup)])["states"], 1);

@@ -1,6 +1,11 @@
 //! The native parts of `odeon.Table`.
 
-use crate::{codec::Codec, connection::Connection, errors::exception, operation::Operation};
+use crate::{
+    codec::{Codec, Loss},
+    connection::Connection,
+    errors::exception,
+    operation::Operation,
+};
 use odeon::dynamic::{self, DynamicSystem, RawRange, RawTable};
 use pyo3::{IntoPyObjectExt, prelude::*};
 
@@ -43,8 +48,10 @@ impl TableType {
         Self { key, row, ty: dynamic::TableType::new(key.ty, row.ty) }
     }
 
-    fn insert(&self, table: &Table, key: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<()> {
-        self.ty.change(&table.0, &self.key.encode(key)?, Some(self.row.encode(value)?)).map_err(exception)
+    /// Returns what the stored row lacks, with paths that are relative to it.
+    fn insert(&self, table: &Table, key: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<Vec<Loss>> {
+        let (row, losses) = self.row.save_row(value)?;
+        self.ty.change(&table.0, &self.key.encode(key)?, Some(row)).map(|()| losses).map_err(exception)
     }
 
     fn remove(&self, table: &Table, key: &Bound<'_, PyAny>) -> PyResult<()> {

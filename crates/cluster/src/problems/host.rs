@@ -84,6 +84,23 @@ pub fn failing_table(host: &str, actor: &str, why: &str) -> Problem {
     Problem::new(ProblemKind::TableFailing, actor, format!("a table of {actor} on {host} is failing: {why}"), remedy)
 }
 
+/// Describes a table that lacks a page.
+#[must_use]
+pub fn lost_rows(actor: &str, table: &str) -> Problem {
+    let cause = format!("the table `{table}` of {actor} has lost rows: one of its pages cannot be read");
+    Problem::new(ProblemKind::LostRows, actor, cause, "`odeon state check` lists their keys and the remedies")
+}
+
+/// Describes the pages of an actor that has no state.
+#[must_use]
+pub fn orphaned_pages(actor: &str) -> Problem {
+    let cause = format!(
+        "{actor} has rows but no readable state: its import has not finished, or a recovery has lost the state"
+    );
+    let remedy = "Finish the import, or restore a backup. The rows are deleted once the actor saves a new state";
+    Problem::new(ProblemKind::OrphanedRows, actor, cause, remedy)
+}
+
 /// Describes a field that will not survive a restart.
 #[must_use]
 pub fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Problem {

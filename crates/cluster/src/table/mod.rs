@@ -21,6 +21,7 @@
 //! | `read` | gets a row, and counts a range |
 //! | `cursor` | reads a range in order, and finds its damaged parts |
 //! | `walk` | reads a stored table while its actor may change it |
+//! | `damage` | confirms that a page is lost, and reads its other versions |
 //! | `rewrite` | computes the pages that some changes produce |
 //! | `flush` | writes those pages, and installs their tree |
 //! | `flusher` | decides when an actor flushes, and when it has to wait |
@@ -29,6 +30,7 @@
 
 mod builder;
 mod cursor;
+mod damage;
 mod flush;
 mod flusher;
 mod pages;
@@ -42,6 +44,7 @@ mod walk;
 
 pub use builder::TableBuilder;
 pub use cursor::{Cursor, Order, read_batch};
+pub use damage::{AnyVersion, points_to};
 pub use flush::{Flush, FlushOutcome};
 pub use flusher::{FlushStep, Flusher, Pressure, Versions};
 pub use odeon_protocol::table::*;

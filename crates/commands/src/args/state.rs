@@ -42,6 +42,9 @@ pub(crate) enum StateCommand {
         /// Leave out the rows of tables that are lost, instead of failing.
         #[arg(long)]
         skip_lost_rows: bool,
+        /// Do the same, but take those rows from an older version of their page if there is one. They may be outdated.
+        #[arg(long)]
+        use_older_rows: bool,
     },
     /// Store the states of an exported file.
     ///

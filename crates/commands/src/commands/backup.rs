@@ -104,11 +104,13 @@ async fn write_file(
 pub(super) async fn warn_of_unsaved(client: &AgentClient, copy: &str) {
     // The file is complete, so a failure of this request does not fail the command.
     let Ok(status) = client.call(request::Status).await else { return };
-    for problem in status.problems.iter().filter(|problem| problem.kind == ProblemKind::UnsavedStates) {
-        output::note(format!(
-            "warning: the {copy} lacks recent changes, because {}",
-            output::printable(&problem.cause)
-        ));
+    for problem in status.problems {
+        let lacking = match problem.kind {
+            ProblemKind::UnsavedStates => "recent changes",
+            ProblemKind::LostRows => "some rows",
+            _ => continue,
+        };
+        output::note(format!("warning: the {copy} lacks {lacking}, because {}", output::printable(&problem.cause)));
     }
 }
 

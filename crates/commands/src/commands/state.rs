@@ -38,8 +38,13 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             tables::print_rows(client, (&target, table.as_deref()), after.as_deref(), limit as usize, as_json).await
         }
         StateCommand::Check => tables::check(client, as_json).await,
-        StateCommand::Export { file, no_count, skip_lost_rows } => {
-            state_file::export(client, &file, ExportOptions { is_counted: !no_count, skip_lost_rows }, as_json).await
+        StateCommand::Export { file, no_count, skip_lost_rows, use_older_rows } => {
+            let lost_rows = match (skip_lost_rows, use_older_rows) {
+                (_, true) => tables::LostRows::UseOlder,
+                (true, false) => tables::LostRows::Skip,
+                (false, false) => tables::LostRows::Fail,
+            };
+            state_file::export(client, &file, ExportOptions { is_counted: !no_count, lost_rows }, as_json).await
         }
         StateCommand::Import { file, replace, partial } => {
             state_file::import(client, &file, replace, partial, as_json).await

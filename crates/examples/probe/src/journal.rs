@@ -72,11 +72,28 @@ version!(v1, u32);
 version!(v2, u32, is_new);
 version!(narrow, u8);
 
+/// Its upgrade has no place for the rows.
+#[data]
+#[derive(Default)]
+struct WithOtherKeys {
+    entries: Table<String, u64>,
+}
+
+impl From<v1::Journal> for WithOtherKeys {
+    fn from(_: v1::Journal) -> Self {
+        Self::default()
+    }
+}
+
+#[actor("probe.journal", durable, upgrade_from = v1::Journal)]
+impl WithOtherKeys {}
+
 /// Returns the worker of a version. It also has the durable counter, for comparisons.
 pub fn worker(version: &str) -> odeon::Worker {
     match version {
         "v2" => odeon::worker![v2::Journal, Careful],
         "narrow" => odeon::worker![narrow::Journal, Careful],
+        "other-keys" => odeon::worker![WithOtherKeys, Careful],
         _ => odeon::worker![v1::Journal, Careful],
     }
 }

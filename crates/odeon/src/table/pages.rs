@@ -2,21 +2,23 @@
 
 use super::cache::{CachedPage, PageCache};
 use crate::{
-    core::{cell::Head, current},
+    core::{cell::Head, current, saves::RETRY},
+    error::Error,
     system::SystemInner,
 };
 use odeon_cluster::table::{
-    OpenedPage, Page, PagePointer, PageSink, PageSource, PageWrite, Pages, TableId, Unreadable,
+    OpenedPage, Page, PagePointer, PageReply, PageRequest, PageSink, PageSource, PageWrite, Pages, TableId, Unreadable,
 };
 use odeon_protocol::{
     Reason,
     control::Refusal,
+    erase::boxed,
     limits::TABLE_FLUSHES_AT_ONCE,
     state::{SaveId, StateBytes},
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::sleep};
 
 /// What the tables of one system share.
 pub(crate) struct TableResources {
@@ -55,20 +57,40 @@ pub(crate) struct ActorPages(Option<(Arc<SystemInner>, Pages)>);
 
 impl ActorPages {
     pub(crate) fn of(head: &Head) -> Self {
+        Self::new(head, false)
+    }
+
+    fn new(head: &Head, waits_for_store: bool) -> Self {
         Self(head.identity.as_ref().map(|identity| {
             let system = head.system.clone();
-            let send = Box::new(move |request| system.backend().pages(request));
+            let send = Box::new(move |request| match waits_for_store {
+                true => boxed(until_answered(system.clone(), request)),
+                false => system.backend().pages(request),
+            });
             (head.system.clone(), Pages { owner: identity.name.clone(), type_name: head.kind.name.into(), send })
         }))
     }
 
+    /// The error of a managed message is final, for example as the rejection of a delivery. So its handler waits during an outage.
     pub(super) fn current() -> Self {
-        current::with_head(Self::of).unwrap_or(Self(None))
+        let is_managed = |head: &Head| head.saves.as_ref().is_some_and(|saves| saves.workflow.is_managed());
+        current::with_head(|head| Self::new(head, is_managed(head))).unwrap_or(Self(None))
     }
 
     fn parts(&self) -> Result<(&TableResources, &Pages), Refusal> {
         let parts = self.0.as_ref().map(|(system, pages)| (&system.tables, pages));
         parts.ok_or_else(not_the_owner)
+    }
+}
+
+async fn until_answered(system: Arc<SystemInner>, request: PageRequest) -> PageReply {
+    loop {
+        let reply = system.backend().pages(request.clone()).await;
+        let is_temporary = reply.as_ref().is_err_and(|why| Error::from(why.clone()).is_temporary());
+        // The handler may run on a thread without timers.
+        if !is_temporary || system.tokio.spawn(boxed(async { sleep(RETRY).await })).await.is_err() {
+            return reply;
+        }
     }
 }
 

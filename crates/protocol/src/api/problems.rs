@@ -87,6 +87,10 @@ pub enum ProblemKind {
     StuckDeletion,
     /// A table cannot be written, or has lost a page.
     TableFailing,
+    /// A table lacks a page.
+    LostRows,
+    /// The store has pages of an actor that has no state.
+    OrphanedRows,
     /// An actor refuses asks, because it cannot keep up.
     Overloaded,
     /// A state is close to its size limit.

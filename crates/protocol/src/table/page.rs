@@ -98,6 +98,12 @@ impl Page {
         (page.height_and_rows() == (pointer.height, pointer.rows)).then_some(page).ok_or(Unreadable::Malformed)
     }
 
+    /// Decodes any version of a page.
+    #[must_use]
+    pub fn open_unverified(pointer: &PagePointer, stored: &StateBytes) -> Option<Self> {
+        Self::decode(&stored.0).ok().filter(|page| page.height_and_rows().0 == pointer.height)
+    }
+
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, Unreadable> {
         let page = match decode(bytes)? {
             StoredPage::Leaf(rows) => {

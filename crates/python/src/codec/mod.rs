@@ -6,7 +6,8 @@ mod encode;
 mod node;
 
 use crate::{connection::Connection, errors::exception, system::System};
-use audit::{Audit, Loss};
+use audit::Audit;
+pub(crate) use audit::Loss;
 use encode::Observer;
 use node::Node;
 use odeon::{
@@ -59,12 +60,7 @@ impl Codec {
     pub(crate) fn save(&self, value: &Bound<'_, PyAny>) -> PyResult<(Vec<Vec<u8>>, Vec<Loss>)> {
         let mut audit = Audit::new(self.ty.name, self.node);
         let (fields, losses) = (self.fields(value, &mut audit)?, audit.losses());
-        if !losses.is_empty() && self.node.has_compound_key(false) {
-            self.decode(value.py(), &fields.concat(), None).map_err(|why| {
-                let advice = "Use `tuple` and `frozenset` in the type hints of keys and of the items of sets";
-                PyTypeError::new_err(format!("{}. {advice}", why.value(value.py())))
-            })?;
-        }
+        self.check_keys(value.py(), &fields, &losses)?;
         Ok((fields, losses))
     }
 
@@ -75,6 +71,25 @@ impl Codec {
 }
 
 impl Codec {
+    /// Encodes the row of a table. It also returns what the row loses, and fails if the bytes could not be read.
+    pub(crate) fn save_row(&self, value: &Bound<'_, PyAny>) -> PyResult<(Vec<u8>, Vec<Loss>)> {
+        let (mut out, mut audit) = (Vec::with_capacity(128), Audit::new("[]", self.node));
+        self.node.encode(value, &mut out, &mut audit).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
+        let losses = audit.losses();
+        self.check_keys(value.py(), std::slice::from_ref(&out), &losses).map(|()| (out, losses))
+    }
+
+    /// A key that is loaded as another type may not be hashable.
+    fn check_keys(&self, py: Python<'_>, fields: &[Vec<u8>], losses: &[Loss]) -> PyResult<()> {
+        if !losses.is_empty() && self.node.has_compound_key(false) {
+            self.decode(py, &fields.concat(), None).map_err(|why| {
+                let advice = "Use `tuple` and `frozenset` in the type hints of keys and of the items of sets";
+                PyTypeError::new_err(format!("{}. {advice}", why.value(py)))
+            })?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn check_sendable(&self) -> PyResult<()> {
         match self.ty.has_table() {
             true => {

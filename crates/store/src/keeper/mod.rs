@@ -6,6 +6,7 @@ mod client;
 mod cuts;
 mod handover;
 mod import;
+mod losses;
 mod pages;
 mod reload;
 mod rows;
@@ -56,6 +57,7 @@ pub struct StateKeeper {
     replica: Arc<Replica>,
     /// The cuts that exports are reading.
     pub cuts: OpenCuts,
+    losses: Arc<losses::TableLosses>,
     /// The database of `--state`, for display.
     configured_database: Option<Arc<str>>,
     stopped: CancellationToken,
@@ -80,6 +82,7 @@ impl StateKeeper {
             backend,
             asked: Arc::default(),
             cuts: OpenCuts::default(),
+            losses: Arc::default(),
             replica: Replica::start(convention, metrics.clone()),
             configured_database: url.map(|url| url.to_string().into()),
             stopped: CancellationToken::new(),

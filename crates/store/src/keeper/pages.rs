@@ -38,13 +38,19 @@ impl StateKeeper {
                 })
             }
             (_, Some(cut)) => self.cuts.read(cut, names).await,
-            (PageAction::Read(table, pointers), None) => self.read_pages(table, &pointers, names).await,
+            (PageAction::Read(table, pointers), None) => self.read_pages(&owner, table, &pointers, names).await,
             (PageAction::ReadState, None) => Ok(vec![self.read(owner).await?.and_then(|save| save.state)]),
         }
     }
 
     /// Asks a quorum only for the pages that this host's replica lacks.
-    async fn read_pages(&self, table: TableId, pointers: &[PagePointer], names: Vec<Arc<str>>) -> PageReply {
+    async fn read_pages(
+        &self,
+        owner: &Arc<str>,
+        table: TableId,
+        pointers: &[PagePointer],
+        names: Vec<Arc<str>>,
+    ) -> PageReply {
         let (mut local, mut pages, mut asked) = (self.read_local(&names).await.into_iter(), Vec::new(), Vec::new());
         for (pointer, name) in pointers.iter().zip(names) {
             let page = local.next().and_then(|save| save?.state).filter(|page| pointer.matches(table, page));
@@ -56,6 +62,9 @@ impl StateKeeper {
         for (index, read) in asked {
             if let StateOutcome::Read(Some(save)) = read.await? {
                 pages[index] = save.state;
+            }
+            if !pages[index].as_ref().is_some_and(|page| pointers[index].matches(table, page)) {
+                self.losses.suspect(owner, table, pointers[index]);
             }
         }
         Ok(pages)

@@ -1,13 +1,14 @@
 //! While this agent leads, it deletes the pages of tables that no longer exist. [`sweep`] decides which those are.
+//! Every agent also checks the pages that it suspects to be lost.
 
-use super::StateKeeper;
+use super::{StateKeeper, losses::LOSSES_MAX};
 use odeon_cluster::{
     states::{StateBytes, StateRequest, StateSave},
     table::{PageName, StoredTable, SweepStore, Swept, TableId, sweep},
 };
 use odeon_protocol::control::Refusal;
 use odeon_sys::{clock::unix_now, task::boxed};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// The pause after a pass is this many times as long as the pass, within the limits below.
@@ -46,7 +47,8 @@ impl Sweeper {
 
     /// Looks at each table once. It lists all pages only of those that it deletes.
     async fn pass(&self) -> Result<(), Refusal> {
-        let mut after = None;
+        self.0.losses.check(&self.0).await?;
+        let (mut after, mut orphans) = (None, BTreeSet::new());
         while self.is_in_charge() {
             self.0.check_backend()?;
             let (listed, next) = self.0.backend.page(after, false).await?;
@@ -55,7 +57,7 @@ impl Sweeper {
             after = next;
             for names in tables {
                 if let Some(page) = PageName::parse(&names[0])
-                    && !self.delete_if_unused(page.owner, names).await
+                    && !self.delete_if_unused(page.owner, names, &mut orphans).await
                 {
                     after = after.max(Some(page.end_of_table().into()));
                 }
@@ -64,13 +66,18 @@ impl Sweeper {
                 break;
             }
         }
+        *self.0.losses.orphans.lock() = orphans;
         Ok(())
     }
 
     /// Returns whether it has deleted the pages. A failure does not end the pass, because other tables may free a full disk.
-    async fn delete_if_unused(&self, owner: &str, pages: &[Arc<str>]) -> bool {
+    async fn delete_if_unused(&self, owner: &str, pages: &[Arc<str>], orphans: &mut BTreeSet<String>) -> bool {
         let deleted = match sweep(self, owner, pages, unix_now()).await {
             Ok(Swept::Fenced) => self.finish_load(owner.into()).await.map(|()| false),
+            Ok(Swept::Orphaned) => {
+                orphans.extend((orphans.len() < LOSSES_MAX).then(|| owner.to_owned()));
+                Ok(false)
+            }
             swept => swept.map(|swept| matches!(swept, Swept::Deleted(1..))),
         };
         deleted.inspect_err(|error| tracing::debug!(actor = owner, %error, "failed to sweep a table")).unwrap_or(false)

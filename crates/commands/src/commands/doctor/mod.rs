@@ -135,7 +135,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::StuckDelivery => "stuck delivery",
         ProblemKind::StuckReminder => "stuck reminder",
         ProblemKind::StuckTask => "stuck task",
-        ProblemKind::TableFailing => "table",
+        ProblemKind::TableFailing | ProblemKind::LostRows | ProblemKind::OrphanedRows => "table",
         ProblemKind::StuckDeletion => "stuck deletion",
         ProblemKind::Overloaded => "overloaded",
         ProblemKind::LargeState => "large state",

@@ -22,7 +22,7 @@ use tempfile::NamedTempFile;
 #[derive(Clone, Copy)]
 pub(crate) struct ExportOptions {
     pub(crate) is_counted: bool,
-    pub(crate) skip_lost_rows: bool,
+    pub(crate) lost_rows: tables::LostRows,
 }
 
 /// Replaces the file only after the whole export has been written. Only its owner may read it.
@@ -131,7 +131,7 @@ impl Export<'_> {
             let Some((tables, state)) = tables::read(&pages).await? else { continue };
             self.write_state(StoredState { state: Some(hex(&state)), ..stored }, TABLES_FORMAT)?;
             for table in &tables {
-                tables::export_rows(&pages, table, self.options.skip_lost_rows, |mut line| {
+                tables::export_rows(&pages, table, self.options.lost_rows, |mut line| {
                     line["format"] = TABLES_FORMAT.into();
                     line["name"] = (*pages.owner).into();
                     line["table"] = (*table.name).into();

@@ -5,7 +5,7 @@ use super::{
     wrong,
 };
 use crate::{
-    client::AgentClient,
+    client::{AgentClient, INTERRUPTED},
     commands::{doctor::convention::many, lists::print_done, recovery::NOT_EXACTLY_ONCE, tables::import_rows},
     failure::{CommandFailure, CommandOutcome},
     output,
@@ -158,8 +158,24 @@ pub(crate) async fn import(
 ) -> CommandOutcome {
     let input = open(file).map_err(|error| wrong(file, error))?;
     let total = check(file, &input, &KnownNames::fetch(client, replace).await?, partial)?;
+    tokio::select! {
+        stored = store(client, (file, &input), total, replace, as_json) => stored,
+        _ = crate::signals::wait() => {
+            output::note("The import was interrupted. Each state is either imported whole or unchanged, and the command can be repeated");
+            std::process::exit(INTERRUPTED)
+        }
+    }
+}
+
+async fn store(
+    client: &AgentClient,
+    (file, input): (&Path, &File),
+    total: u64,
+    replace: bool,
+    as_json: bool,
+) -> CommandOutcome {
     let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
-    let (mut lines, mut warnings) = (lines(file, &input).peekable(), 0);
+    let (mut lines, mut warnings) = (lines(file, input).peekable(), 0);
     let interrupted = |number, count, CommandFailure { code, text, .. }| {
         let text = format!(
             "line {number}: {text}. At least {count} of {total} states were imported, and the command can be repeated"

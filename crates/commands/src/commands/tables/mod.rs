@@ -2,7 +2,7 @@
 
 mod transfer;
 
-pub(super) use transfer::{ImportedRow, export_rows, import_rows};
+pub(super) use transfer::{ImportedRow, LostRows, export_rows, import_rows};
 
 use super::{doctor::convention::many, lists::print_done, state};
 use crate::{

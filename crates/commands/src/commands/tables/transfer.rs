@@ -1,18 +1,20 @@
 //! Exports and imports the rows of one actor.
 
-use super::{describe, failure, pages_of};
+use super::{describe, failure, many, pages_of};
 use crate::{
     client::AgentClient,
     failure::{CommandFailure, CommandOutcome},
     output,
 };
 use odeon_node::table::{
-    Key, KeyRange, Pages, Row, RowFormat, StoredTable, TableBuilder, TableError, TableId, TableWalk,
+    AnyVersion, Cursor, Key, KeyRange, Order, Pages, Row, RowFormat, StoredTable, TableBuilder, TableError, TableId,
+    TableWalk,
 };
 use odeon_protocol::{
     api::request,
     operator::ImportedState,
     state::{hex, unhex},
+    workflow::OVERFLOW_FIELD,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -20,11 +22,19 @@ use std::collections::BTreeMap;
 /// A row, with the index of its table among those of its state.
 pub(crate) type ImportedRow = (usize, Key, Row);
 
+/// What an export does about a lost page.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LostRows {
+    Fail,
+    Skip,
+    UseOlder,
+}
+
 /// Passes the JSON of each row to `write`.
 pub(crate) async fn export_rows(
     pages: &Pages,
     table: &StoredTable,
-    skip_lost_rows: bool,
+    lost_rows: LostRows,
     mut write: impl FnMut(Value) -> CommandOutcome,
 ) -> CommandOutcome {
     let (format, mut walk) = (RowFormat::new(table), TableWalk::new(pages, table, KeyRange::default()));
@@ -32,14 +42,44 @@ pub(crate) async fn export_rows(
         let rows = match walk.next_rows().await {
             Ok(rows) if rows.is_empty() => return Ok(()),
             Ok(rows) => rows,
-            Err(TableError::Damaged(damage)) if skip_lost_rows => {
+            Err(TableError::Damaged(damage)) if lost_rows != LostRows::Fail => {
                 output::note(format!("warning: {}", describe(pages, table, &damage)));
-                walk.skip(&damage)
+                let buffered = walk.skip(&damage);
+                // An older version of an overflow would repeat deliveries.
+                if lost_rows == LostRows::UseOlder && table.name != OVERFLOW_FIELD {
+                    export_older_rows(pages, table, damage.keys, &mut write).await?;
+                    continue;
+                }
+                buffered
             }
             Err(error) => return Err(failure(pages, table, &error)),
         };
         rows.iter().try_for_each(|(key, row)| write(format.export(key, row)))?;
     }
+}
+
+async fn export_older_rows(
+    pages: &Pages,
+    table: &StoredTable,
+    keys: KeyRange,
+    mut write: impl FnMut(Value) -> CommandOutcome,
+) -> CommandOutcome {
+    let (format, mut cursor, mut count) = (RowFormat::new(table), Cursor::new(&table.root, keys, Order::Ascending), 0);
+    loop {
+        let rows = match cursor.next_rows(&AnyVersion(pages)).await {
+            Ok(Some(rows)) => rows,
+            Ok(None) => break,
+            Err(TableError::Damaged(_)) => cursor.skip_page(),
+            Err(error) => return Err(failure(pages, table, &error)),
+        };
+        count += rows.len();
+        rows.iter().try_for_each(|(key, row)| write(format.export(key, row)))?;
+    }
+    output::note(format!(
+        "The export has {} of that range instead. They may be outdated or removed",
+        many(count, "row")
+    ));
+    Ok(())
 }
 
 /// Writes rows to new tables, and returns the state that names them. Nothing changes for the actor until that state is imported.

@@ -71,6 +71,7 @@ impl Reporter {
         let losses = self.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
         found.extend(losses.iter().map(host::lost_changes));
         found.extend(self.schemas.records().problems(unix_now()).iter().map(|text| host::schema_change(text)));
+        found.extend(self.states.table_problems());
         found.extend(self.convention.seed_problems());
         let backup_failure = self.metrics.backups.lock().as_ref().and_then(|backups| backups.failure.clone());
         found.extend(backup_failure.map(|why| host::failed_backup(name, &why.text)));
