@@ -12,6 +12,7 @@ use crate::{
 };
 use odeon::client::Admin;
 use std::{
+    os::unix::fs::MetadataExt,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -62,6 +63,11 @@ fn stored_bytes(agent: &Agent) -> Option<u64> {
         .iter()
         .filter_map(|replica| replica["bytes"].as_u64())
         .max()
+}
+
+/// Returns the space that a replica's file takes.
+fn file_bytes(agent: &Agent) -> u64 {
+    512 * agent.data.join("states.redb").metadata().expect("the host has a replica").blocks()
 }
 
 /// Appends rows and rewrites scattered ones until it is dropped.
@@ -132,10 +138,12 @@ fn stays_exact_through_operations(rows: u64, kills: usize) {
     let restored = &convention.agents[4];
     assert!(audit(restored) >= before_backup);
     assert!(stored_bytes(restored) > Some(100 * rows));
+    let before = file_bytes(restored);
     restored.json(&["delete", JOURNAL]);
     wait_within(Duration::from_secs(120), "the pages to be deleted", || {
         stored_bytes(restored).filter(|bytes| *bytes == 0)
     });
+    wait_for("the file to shrink", || (file_bytes(restored) < before / 2).then_some(()));
 }
 
 #[test]

@@ -61,10 +61,10 @@ pub const STATES_SAVING_BYTES: usize = 32 << 20;
 pub const TABLE_KEY_BYTES_MAX: usize = 4 << 10;
 /// The maximum size of a row's serialized value.
 pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
-/// A leaf is split when its rows exceed this size.
-pub const TABLE_LEAF_BYTES: usize = 8 << 10;
+/// A leaf is split when its rows exceed this size. With its name and its schema it has to fit into 8 KiB, because redb would otherwise use 16.
+pub const TABLE_LEAF_BYTES: usize = (8 << 10) - 768;
 /// The same for a branch. It is smaller, because a change to a very large table rewrites one branch for each leaf.
-pub const TABLE_BRANCH_BYTES: usize = 4 << 10;
+pub const TABLE_BRANCH_BYTES: usize = (4 << 10) - 512;
 /// A table is flushed when its buffered changes exceed this size.
 pub const TABLE_FLUSH_BYTES: usize = 4 << 10;
 /// An actor takes no more changes while the buffers of all its tables have this size.

@@ -60,7 +60,7 @@ fn a_damaged_table_does_not_keep_another_from_being_flushed() {
     let error = ready(get(&store, tables[0], &100.into())).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the keys from 73 and below 146 cannot be read, because page 1.0 is missing (stored rows: 73)"
+        "the keys from 66 and below 133 cannot be read, because page 1.0 is missing (stored rows: 67)"
     );
     insert(tables[0], 0..200);
     insert(tables[1], 0..100);
