@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// The maximum number of URLs per site.
-pub(crate) const PAGES_MAX: u32 = 50_000;
 /// A robots.txt is truncated to this size. RFC 9309 requires at least 500 KiB.
 pub(crate) const ROBOTS_BYTES_MAX: usize = 512 << 10;
 /// A robots.txt is fetched again after this time, as RFC 9309 requires.

@@ -49,7 +49,7 @@ struct CrawlPlan {
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     patience: Duration,
     /// The maximum number of pages to fetch from one site.
-    #[arg(long, default_value_t = limits::PAGES_MAX, value_parser = value_parser!(u32).range(1..=limits::PAGES_MAX.into()))]
+    #[arg(long, default_value_t = 50_000, value_parser = value_parser!(u32).range(1..))]
     max_pages: u32,
 }
 

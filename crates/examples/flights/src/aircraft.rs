@@ -1,11 +1,9 @@
 //! One actor per aircraft. It keeps the list of the aircraft's flights.
 
-use crate::{fleet::warn, flight::Flight};
-use odeon::{Timer, prelude::*};
+use crate::flight::{Flight, Identity};
+use odeon::{Table, Timer, prelude::*};
 use std::time::SystemTime;
 
-/// The maximum number of flights that an aircraft lists. The fleet still counts the earlier ones.
-pub(crate) const FLIGHTS_MAX: usize = 4000;
 /// The number of recent intervals between events from which an aircraft computes its idle timeout.
 const SPANS: usize = 15;
 /// The minimum and the maximum idle timeout.
@@ -40,12 +38,23 @@ pub(crate) struct Quiet;
 #[data]
 #[derive(Default)]
 struct AircraftLog {
-    /// Sorted by [`Flight::identity`].
-    flights: Vec<Flight>,
-    /// Whether flights were dropped from the list, because it was full.
-    is_truncated: bool,
+    flights: Table<Identity, Flight>,
     /// The arrival times of the most recent events, measured from the Unix epoch.
     heard: Vec<Duration>,
+}
+
+/// The state of earlier releases.
+#[data]
+struct ListLog {
+    flights: Vec<Flight>,
+    is_truncated: bool,
+    heard: Vec<Duration>,
+}
+
+impl From<ListLog> for AircraftLog {
+    fn from(old: ListLog) -> Self {
+        Self { flights: old.flights.into_iter().map(|flight| (flight.identity(), flight)).collect(), heard: old.heard }
+    }
 }
 
 #[derive(Default)]
@@ -54,31 +63,31 @@ pub(crate) struct Aircraft {
     quiet: Option<Timer>,
 }
 
-#[actor("flights.aircraft", durable = "always", state = log)]
+#[actor("flights.aircraft", durable = "always", state = log, upgrade_from = ListLog)]
 impl Aircraft {
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.rest_later(ctx);
     }
 
     fn amend(&mut self, amend: Amend, ctx: &mut Context<Self>) {
-        let (key, was_complete) = (ctx.key().unwrap_or_default().to_owned(), !self.log.is_truncated);
-        self.log.amend(amend.changes, ctx.now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-        if was_complete && self.log.is_truncated {
-            warn(
-                ctx,
-                format!("{key} lists only its latest {FLIGHTS_MAX} flights, but all are counted. Is it a placeholder?"),
-            );
+        for change in amend.changes {
+            match change {
+                Change::Add(flight) => self.log.flights.insert(flight.identity(), flight),
+                Change::Remove(flight) => self.log.flights.remove(&flight.identity()),
+            }
         }
+        self.log.heard.drain(..self.log.heard.len().saturating_sub(SPANS));
+        self.log.heard.push(ctx.now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
         self.rest_later(ctx);
     }
 
-    fn flown(&self, wanted: Flown) -> Vec<Flight> {
-        self.log
-            .flights
-            .iter()
-            .filter(|flight| wanted.day.as_ref().is_none_or(|day| *day == flight.date))
-            .cloned()
-            .collect()
+    async fn flown(&self, Flown { day }: Flown) -> odeon::Result<Vec<Flight>> {
+        let start_of = |day| (day, i32::MIN, String::new(), i32::MIN, String::new());
+        let rows = match day {
+            Some(day) => self.log.flights.range(start_of(day.clone())..start_of(day + "\0")),
+            None => self.log.flights.range(..),
+        };
+        Ok(rows.await?.into_iter().map(|(_, flight)| flight).collect())
     }
 
     fn rest(&mut self, _: Quiet, ctx: &mut Context<Self>) {
@@ -95,26 +104,6 @@ impl Aircraft {
 }
 
 impl AircraftLog {
-    fn amend(&mut self, changes: Vec<Change>, now: Duration) {
-        for change in changes {
-            let (Change::Add(flight) | Change::Remove(flight)) = &change;
-            match (self.flights.binary_search_by(|known| known.identity().cmp(&flight.identity())), change) {
-                (Ok(at), Change::Add(flight)) => self.flights[at] = flight,
-                (Err(at), Change::Add(flight)) => {
-                    self.flights.insert(at, flight);
-                    if self.flights.len() > FLIGHTS_MAX {
-                        self.flights.remove(0);
-                        self.is_truncated = true;
-                    }
-                }
-                (Ok(at), Change::Remove(_)) => drop(self.flights.remove(at)),
-                (Err(_), Change::Remove(_)) => {}
-            }
-        }
-        self.heard.drain(..self.heard.len().saturating_sub(SPANS));
-        self.heard.push(now);
-    }
-
     /// Returns the idle timeout, which is twice the median interval between events.
     fn patience(&self) -> Duration {
         let mut spans: Vec<_> = self.heard.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
@@ -128,13 +117,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_aircraft_learns_when_to_rest_and_lists_a_flight_once() {
-        let flight =
-            Flight::from_json(br#"{"date": 20130102, "tailnum": "N1", "flight": 7, "dep_delay": 20}"#, None).unwrap();
-        let mut log = AircraftLog::default();
-        for at in [0, 60, 120, 9000] {
-            log.amend(vec![Change::Add(flight.clone())], Duration::from_secs(at));
-        }
-        assert_eq!((log.patience().as_secs(), log.flights.len()), (120, 1));
+    fn an_aircraft_learns_when_to_rest() {
+        let log = AircraftLog { heard: [0, 60, 120, 9000].map(Duration::from_secs).into(), ..AircraftLog::default() };
+        assert_eq!(log.patience().as_secs(), 120);
     }
 }

@@ -3,11 +3,9 @@
 //! The schedules report to it, and not the aircraft. That takes one delivery for a batch of events, instead of one for each aircraft.
 
 use crate::aircraft::Change;
-use odeon::{Deferred, prelude::*};
+use odeon::{Deferred, Table, prelude::*};
 use std::cmp::Reverse;
 
-/// The size that the summaries may take in the state. It is enough for about 45,000 aircraft.
-const SUMMARIES_BYTES_MAX: usize = 900_000;
 /// The number of warnings that are kept.
 const WARNINGS_MAX: usize = 20;
 
@@ -16,6 +14,7 @@ pub(crate) fn fleet(system: &System) -> ActorRef<Fleet> {
 }
 
 /// Logs a warning about the results, and adds it to every later reply of `/totals`.
+#[cfg(feature = "kafka")]
 pub(crate) fn warn<A: Actor>(ctx: &mut Context<A>, text: String) {
     ctx.deliver(&fleet(&ctx.system()), Warn(text));
 }
@@ -72,7 +71,7 @@ pub(crate) struct Warnings;
 pub(crate) struct Reach(pub(crate) u64);
 
 #[data]
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FleetTotals {
     pub(crate) flights: u64,
     pub(crate) aircraft: u64,
@@ -82,21 +81,34 @@ pub(crate) struct FleetTotals {
 #[data]
 #[derive(Default)]
 pub(crate) struct Fleet {
-    aircraft: BTreeMap<String, AircraftSummary>,
+    aircraft: Table<String, AircraftSummary>,
+    totals: FleetTotals,
     warnings: Vec<String>,
     #[data(skip)]
     waiting: Vec<(u64, ReplyTo<()>)>,
 }
 
-#[actor("flights.fleet", durable = "always")]
+/// The state of earlier releases.
+#[data]
+struct MapFleet {
+    aircraft: BTreeMap<String, AircraftSummary>,
+    warnings: Vec<String>,
+}
+
+impl From<MapFleet> for Fleet {
+    fn from(old: MapFleet) -> Self {
+        let mut fleet = Self { warnings: old.warnings, ..Self::default() };
+        old.aircraft.into_iter().for_each(|(key, summary)| fleet.add(key, AircraftSummary::default(), &summary));
+        fleet
+    }
+}
+
+#[actor("flights.fleet", durable = "always", upgrade_from = MapFleet)]
 impl Fleet {
-    fn report(&mut self, report: Report) {
+    async fn report(&mut self, report: Report) {
         for (key, difference) in report.differences {
-            if self.aircraft.contains_key(&key) || self.has_room() {
-                self.aircraft.entry(key).or_default().add(&difference);
-            } else {
-                self.warn(Warn(format!("the totals include only the first {} aircraft", self.aircraft.len())));
-            }
+            let known = self.aircraft.get(&key).await.expect("the table is not damaged");
+            self.add(key, known.unwrap_or_default(), &difference);
         }
         self.reply_to_waiting();
     }
@@ -117,40 +129,33 @@ impl Fleet {
     }
 
     fn totals(&self, _: Totals) -> FleetTotals {
-        FleetTotals {
-            flights: self.sum(|one| one.flights),
-            aircraft: self.sum(|one| (one.has_tail && one.flights > 0).into()),
-            delayed: self.sum(|one| one.delayed),
-        }
+        self.totals.clone()
     }
 
     fn warnings(&self, _: Warnings) -> Vec<String> {
         self.warnings.clone()
     }
 
-    fn most_delayed(&self, _: MostDelayed) -> Vec<(String, AircraftSummary)> {
-        let mut all: Vec<_> = self.aircraft.iter().filter(|(_, one)| one.has_tail && one.delayed > 0).collect();
+    async fn most_delayed(&self, _: MostDelayed) -> odeon::Result<Vec<(String, AircraftSummary)>> {
+        let mut all = self.aircraft.range(..).await?;
         all.sort_by_key(|(_, one)| Reverse(one.minutes));
-        all.into_iter().take(10).map(|(tail, one)| (tail.clone(), one.clone())).collect()
+        Ok(all.into_iter().filter(|(_, one)| one.has_tail && one.delayed > 0).take(10).collect())
     }
 }
 
 impl Fleet {
-    fn sum(&self, of: fn(&AircraftSummary) -> i64) -> u64 {
-        self.aircraft.values().map(of).sum::<i64>().try_into().unwrap_or(0)
-    }
-
-    /// A summary takes about 14 bytes, and its key up to 32.
-    fn has_room(&self) -> bool {
-        self.aircraft.len() * (14 + 32) < SUMMARIES_BYTES_MAX
-            || self.aircraft.keys().map(|key| 14 + key.len()).sum::<usize>() < SUMMARIES_BYTES_MAX
+    fn add(&mut self, key: String, mut summary: AircraftSummary, difference: &AircraftSummary) {
+        self.totals.aircraft -= u64::from(summary.has_tail && summary.flights > 0);
+        summary.add(difference);
+        self.totals.aircraft += u64::from(summary.has_tail && summary.flights > 0);
+        self.totals.flights = self.totals.flights.saturating_add_signed(difference.flights);
+        self.totals.delayed = self.totals.delayed.saturating_add_signed(difference.delayed);
+        self.aircraft.insert(key, summary);
     }
 
     fn reply_to_waiting(&mut self) {
         self.waiting.retain(|(_, caller)| caller.is_awaited());
-        if !self.waiting.is_empty() {
-            let flights = self.sum(|one| one.flights);
-            self.waiting.extract_if(.., |(wanted, _)| *wanted <= flights).for_each(|(_, caller)| caller.send(()));
-        }
+        let reached = self.waiting.extract_if(.., |(wanted, _)| *wanted <= self.totals.flights);
+        reached.for_each(|(_, caller)| caller.send(()));
     }
 }

@@ -56,10 +56,14 @@ pub(crate) struct Flight {
     arr_delay: Option<i32>,
 }
 
+/// The date, the scheduled departure, the carrier, the number and the origin.
+pub(crate) type Identity = (String, i32, String, i32, String);
+
 impl Flight {
     /// Returns a key that is equal for events about the same flight. It sorts an aircraft's flights chronologically.
-    pub(crate) fn identity(&self) -> impl Ord + std::fmt::Debug {
-        (&self.date, self.sched_dep_time, &self.carrier, self.flight, &self.origin)
+    pub(crate) fn identity(&self) -> Identity {
+        let departure = self.sched_dep_time.unwrap_or(i32::MIN);
+        (self.date.clone(), departure, self.carrier.clone(), self.flight, self.origin.clone())
     }
 
     pub(crate) fn is_delayed(&self) -> bool {

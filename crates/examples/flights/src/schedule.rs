@@ -4,17 +4,15 @@
 
 use crate::{
     aircraft::{Aircraft, Amend, Change},
-    fleet::{AircraftSummary, Report, fleet, warn},
-    flight::Flight,
+    fleet::{AircraftSummary, Report, fleet},
+    flight::{Flight, Identity},
 };
-use odeon::prelude::*;
+use odeon::{Table, prelude::*};
 
-/// The maximum number of events in a batch. It keeps the deliveries of one batch well within the size limit of a state.
+/// The maximum number of events in a batch.
 pub(crate) const BATCH: usize = 1000;
-/// The number of schedules that share one day's flights.
+/// The number of schedules that share one day's flights, so that several hosts can work on them.
 const SCHEDULES_PER_DAY: i32 = 16;
-/// The maximum number of flights in one schedule.
-const FLIGHTS_MAX: usize = 2500;
 
 #[data]
 #[derive(Clone)]
@@ -53,30 +51,33 @@ pub(crate) struct Update {
 #[data]
 #[derive(Default)]
 pub(crate) struct Schedule {
-    /// Sorted by [`Flight::identity`].
+    latest: Table<Identity, Event>,
+}
+
+/// The state of earlier releases.
+#[data]
+struct ListSchedule {
     latest: Vec<Event>,
 }
 
-#[actor("flights.schedule", durable = "always", idle = "1m")]
+impl From<ListSchedule> for Schedule {
+    fn from(old: ListSchedule) -> Self {
+        Self { latest: old.latest.into_iter().map(|event| (event.flight.identity(), event)).collect() }
+    }
+}
+
+#[actor("flights.schedule", durable = "always", idle = "1m", upgrade_from = ListSchedule)]
 impl Schedule {
-    fn update(&mut self, update: Update, ctx: &mut Context<Self>) {
-        let (mut changes, mut skipped) = (BTreeMap::<String, Vec<_>>::new(), 0);
+    async fn update(&mut self, update: Update, ctx: &mut Context<Self>) {
+        let mut changes = BTreeMap::<String, Vec<_>>::new();
         for event in update.events {
-            let new = event.flight.clone();
-            let old = match self.latest.binary_search_by(|known| known.flight.identity().cmp(&new.identity())) {
-                Ok(at) if event.replaces(&self.latest[at]) => {
-                    Some(std::mem::replace(&mut self.latest[at], event).flight)
-                }
-                Ok(_) => continue,
-                Err(at) if self.latest.len() < FLIGHTS_MAX => {
-                    self.latest.insert(at, event);
-                    None
-                }
-                Err(_) => {
-                    skipped += 1;
-                    continue;
-                }
-            };
+            // After a panic the delivery is retried, whereas an error would reject its events.
+            let known = self.latest.get(&event.flight.identity()).await.expect("the table is not damaged");
+            if known.as_ref().is_some_and(|known| !event.replaces(known)) {
+                continue;
+            }
+            let (old, new) = (known.map(|known| known.flight), event.flight.clone());
+            self.latest.insert(new.identity(), event);
             if old.as_ref() != Some(&new) {
                 for change in old.map(Change::Remove).into_iter().chain([Change::Add(new)]) {
                     changes.entry(change.aircraft()).or_default().push(change);
@@ -89,13 +90,6 @@ impl Schedule {
         }
         for (key, changes) in changes {
             ctx.deliver(&ctx.named::<Aircraft>(key), Amend { changes });
-        }
-        if skipped > 0 {
-            let key = ctx.key().unwrap_or_default();
-            warn(
-                ctx,
-                format!("the schedule {key} is full with {FLIGHTS_MAX} flights, so further ones are not counted"),
-            );
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Tests of the actors together, in the test kit.
 
 use crate::{
-    aircraft::{Aircraft, FLIGHTS_MAX, Flown},
-    fleet::{FleetTotals, Totals, Warnings, fleet},
+    aircraft::{Aircraft, Flown},
+    fleet::{FleetTotals, Reach, Totals, fleet},
     flight::Flight,
     schedule::{BATCH, Event, collate},
 };
 use odeon::{prelude::*, testing::TestSystem};
 use serde_json::json;
+use std::fs;
 
 #[message]
 struct Publish(Vec<Event>);
@@ -55,12 +56,31 @@ async fn the_order_of_a_partition_counts_within_it_and_the_time_between_partitio
 }
 
 #[tokio::test]
-async fn a_placeholder_tail_number_causes_a_warning_and_stops_nothing() {
+async fn an_aircraft_lists_any_number_of_flights_by_day() {
     let system = TestSystem::new();
     let events: Vec<_> = (0..4500).map(|number| event(number, "UNKNOW", 20, (0, 0))).collect();
     assert_eq!(publish(&system, &events).await, (4500, 1, 4500));
-    // The first flight is no longer listed, but its correction still counts.
     assert_eq!(publish(&system, &[event(0, "N1", 0, (0, 0))]).await, (4500, 2, 4499));
-    assert_eq!(system.named::<Aircraft>("UNKNOW").ask(Flown { day: None }).await.unwrap().len(), FLIGHTS_MAX);
-    assert!(fleet(&system).ask(Warnings).await.unwrap()[0].starts_with("UNKNOW lists only"));
+    for (day, count) in [(None, 4499), (Some("2013-01-01"), 4499), (Some("2012-12-31"), 0), (Some("2013-01-02"), 0)] {
+        let flown = system.named::<Aircraft>("UNKNOW").ask(Flown { day: day.map(Into::into) });
+        assert_eq!(flown.await.unwrap().len(), count);
+    }
+}
+
+/// The version that kept its flights in lists has written `data/lists` from the first two flights of the sample.
+#[tokio::test]
+async fn the_states_of_an_earlier_release_are_converted() {
+    let folder = tempfile::tempdir().unwrap();
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/data/lists")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
+    }
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    assert_eq!(fleet(&system).ask(Totals).await.unwrap(), FleetTotals { flights: 2, aircraft: 2, delayed: 0 });
+    let mut flight = system.named::<Aircraft>("N14228").ask(Flown { day: None }).await.unwrap().remove(0);
+    flight.dep_delay = Some(20);
+    // Both events go to the same schedule, which has to recognize the first as a correction.
+    let new = event(flight.flight as usize, "N1", 0, (0, 0));
+    system.named::<Source>("a").ask(Publish(vec![Event { flight, partition: None, time: 0 }, new])).await.unwrap();
+    fleet(&system).ask(Reach(3)).await.unwrap();
+    assert_eq!(fleet(&system).ask(Totals).await.unwrap(), FleetTotals { flights: 3, aircraft: 3, delayed: 1 });
 }
