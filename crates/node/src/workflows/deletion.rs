@@ -42,8 +42,7 @@ impl Workflows {
                 return Ok(DeleteReply { deleted: has_existed });
             }
             has_existed = true;
-            let workflow = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-            let has_work = !force && workflow.is_some_and(|workflow| workflow.has_unfinished_work());
+            let has_work = !force && state.is_some_and(|state| may_have_work(&state.0));
             let is_deleted = match &record {
                 _ if has_work => self.ask_to_delete(&name, record.as_ref(), &request, true).await?,
                 Some(NameRecord { holder: Some(_), .. }) => {
@@ -121,5 +120,25 @@ impl Workflows {
         }
         self.states.until_record_is_gone(name, epoch).await;
         Ok(())
+    }
+}
+
+/// A record that this agent cannot read counts too, because a worker of a later release may have written it.
+fn may_have_work(state: &[u8]) -> bool {
+    WorkflowRecord::of_state(state).map_or(true, |record| record.is_some_and(|record| record.has_unfinished_work()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::{shape::begin_state, workflow::append_serialized};
+
+    #[test]
+    fn a_record_of_a_later_release_may_have_deliveries() {
+        let mut state = Vec::new();
+        begin_state(&mut state);
+        assert!(!may_have_work(&state));
+        append_serialized(&mut state, &[99; 16]);
+        assert!(may_have_work(&state));
     }
 }
