@@ -26,6 +26,7 @@ fn rows_of_two_versions_are_exported_and_imported_and_the_replaced_ones_are_swep
     until_replicated(agent, 3);
     says(&deploy(agent, "v2"), true, "version 2 is running");
     export_and_import_under_load(agent);
+    says(&deploy(agent, "v1"), true, "lost permanently in each row that is replaced");
     let rows = audit(agent);
     wait_for("the replaced tables to be deleted", || stored_bytes(agent).filter(|bytes| *bytes < 150 * rows));
     assert_eq!(agent.json(&["state", "check"])["rows"], rows);
@@ -53,6 +54,7 @@ fn rows_are_listed_in_pages_and_an_incomplete_export_is_refused() {
         (without(7), "it has 2999 rows of tables, but its last line declares 3000"),
         (without(3001), "truncated"),
         (exported.replace("\"number\":9,", "\"number\":-9,"), "line 11: the value does not fit"),
+        (exported.replace("\"number\":9,", "\"number\":9,\"size\":1,"), "has no field `size`"),
     ] {
         fs::write(&file, damaged).unwrap();
         says(&agent.odeon(&["state", "import", "--replace", text(&file)]), false, problem);

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::workflows::read;
-use serde_json::json;
-use std::time::Instant;
+use serde_json::{Value, json};
+use std::{fs, time::Instant};
 
 const SURVEY: &str = "probe.survey/a";
 
@@ -48,6 +48,14 @@ pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
     says(&deploy(agent, "renamed"), false, "the message probe.Thanks");
     agent.json(&["state", "export", text(&file)]);
     agent.json(&["delete", SURVEY, "--force"]);
+    let without_workflow = |line: &str| {
+        let mut line: Value = serde_json::from_str(line).expect("JSON");
+        line.get_mut("shapes").and_then(|shapes| shapes.as_object_mut()?.remove("#workflow"));
+        line.to_string() + "\n"
+    };
+    let (edited, exported) = (file.with_extension("edited"), fs::read_to_string(&file).expect("the export"));
+    fs::write(&edited, String::from_iter(exported.lines().map(without_workflow))).expect("a file");
+    agent.json(&["state", "import", text(&edited)]);
     assert_eq!(agent.json(&["state", "check"])["tables"], 0);
     agent.json(&["state", "import", text(&file)]);
     assert_eq!(agent.json(&["state", "check"])["tables"], 1);

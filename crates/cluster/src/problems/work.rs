@@ -25,10 +25,12 @@ fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
     let Some((id, delivery @ Delivery { error, .. }, message)) = open.next() else {
         return backlog(name, record, wake_error);
     };
-    let unknown = "no outcome is saved yet. One of the two is busy or restarts";
-    let why = wake_error.or(error.as_deref()).unwrap_or(unknown);
+    let (status, why) = match wake_error.or(error.as_deref()) {
+        Some(error) => ("stuck", error),
+        None => ("late", "no outcome is saved yet. One of the two is slow, is busy or restarts"),
+    };
     let (message, to, others) = (&message.name, delivery.receiver(), and_more(record.open_deliveries() - 1));
-    let cause = format!("the delivery of {message} from {name} to {to} is stuck{others}: {why}");
+    let cause = format!("the delivery of {message} from {name} to {to} is {status}{others}: {why}");
     let remedy = if delivery.has_hook_failed && wake_error.is_none() {
         let actor = quoted(name);
         format!("It is retried without a time limit. Read `odeon logs --actor {actor}`, and deploy a fix for the hook")

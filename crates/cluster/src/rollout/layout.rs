@@ -3,7 +3,7 @@
 //! A dormant actor skips versions. Reading its state directly has to give the same result as if the running version had saved it first.
 
 use super::{
-    plan::{first_route, is_top_level},
+    plan::{first_route, is_top_level, time_of_loss},
     renames::{RenameRule, describe_rename},
     schema::WorkerSchema,
 };
@@ -310,7 +310,7 @@ impl Layout {
         for name in changes.iter().filter(is_unlisted).map(|change| &change.source) {
             notes.push(match (is_top_level(&new.saved, name), new.is_purged(name)) {
                 (true, false) => format!("the unused field `{name}` is still stored. `purge = \"{name}\"` removes it"),
-                _ => format!("the unused field `{name}` is lost permanently at the next save"),
+                _ => format!("the unused field `{name}` is lost permanently {}", time_of_loss(&new.saved, name)),
             });
         }
         self.findings.extend(notes.into_iter().map(|note| (Severity::Note, note)));

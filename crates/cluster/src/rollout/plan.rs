@@ -164,6 +164,13 @@ pub(super) fn is_top_level(fields: &[ShapeField], path: &str) -> bool {
     !path.is_empty() && fields.iter().any(|field| field.current_name() == path)
 }
 
+/// Says when the stored values of a dropped field are overwritten.
+pub(super) fn time_of_loss(fields: &[ShapeField], path: &str) -> &'static str {
+    let top = path.split_once('.').map(|(top, _)| top);
+    let is_in_row = fields.iter().any(|field| Some(field.current_name()) == top && field.shape.table().is_some());
+    if is_in_row { "in each row that is replaced" } else { "at the next save" }
+}
+
 struct TypeComparison<'a> {
     plan: &'a mut Plan,
     name: &'a str,
@@ -429,7 +436,8 @@ fn describe(ShapeChange { path, source, kind, .. }: &ShapeChange, usage: Usage<'
         }
         (ChangeKind::Dropped, Usage::State(_)) => {
             format!(
-                "{field} is removed, and its values are lost permanently at the next save. A rollback does not restore them"
+                "{field} is removed, and its values are lost permanently {}. A rollback does not restore them",
+                time_of_loss(saved, source)
             )
         }
         (ChangeKind::Dropped, _) => format!("{field} is removed, and is ignored where it is still sent"),

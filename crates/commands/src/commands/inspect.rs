@@ -118,7 +118,7 @@ fn failed(failures: u32, error: Option<&str>) -> String {
 }
 
 fn more(shown: usize, total: usize) -> Option<String> {
-    (total > shown).then(|| format!("and {} more", total - shown))
+    (total > shown).then(|| if shown == 0 { format!("{total} waiting") } else { format!("and {} more", total - shown) })
 }
 
 fn other_workflow_facts(workflow: &WorkflowDetail) -> Vec<String> {

@@ -111,7 +111,7 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/reminders", get(queries::reminders))
         .route("/v1/reminders/retry", post(workflows::retry_reminder))
         .route("/v1/reminders/cancel", post(workflows::cancel_reminder))
-        .route("/v1/rows/{target}", get(queries::rows))
+        .route("/v1/rows/{*target}", get(queries::rows))
         .route("/v1/tasks", get(queries::tasks))
         .route("/v1/tasks/retry", post(workflows::retry_task))
         .route("/v1/tasks/cancel", post(workflows::cancel_task))

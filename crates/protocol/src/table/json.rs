@@ -20,6 +20,8 @@ pub enum RowError {
     Key(String),
     #[error("the value does not fit the table: {0}")]
     Value(String),
+    #[error("the version that wrote the row has no field `{0}`")]
+    UnknownField(String),
     #[error("the row has no value")]
     NoValue,
     #[error("the row's schema is corrupt")]
@@ -44,6 +46,20 @@ fn shown(shape: &Shape, bytes: &[u8]) -> Value {
 fn written(shape: &Shape, value: &Value) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     json::write(shape, value, &mut bytes).map(|()| bytes)
+}
+
+/// Returns a field of `given` that `stored` lacks. It compares the counts first, because a field may be given under an alias.
+fn dropped_field<'a>(given: &'a Value, stored: &Value) -> Option<&'a String> {
+    match (given, stored) {
+        (Value::Object(given), Value::Object(stored)) if given.len() > stored.len() => {
+            given.keys().find(|name| !stored.contains_key(*name))
+        }
+        (Value::Object(given), _) => given.iter().find_map(|(name, value)| dropped_field(value, stored.get(name)?)),
+        (Value::Array(given), Value::Array(stored)) => {
+            given.iter().zip(stored).find_map(|(one, other)| dropped_field(one, other))
+        }
+        _ => None,
+    }
 }
 
 impl RowFormat {
@@ -107,8 +123,11 @@ impl RowFormat {
         let (shape, value) = (self.shape(&stored), line.get("value").ok_or(RowError::NoValue)?);
         // An edited value takes precedence over the exact bytes.
         let exact = line["exact"].as_str().and_then(unhex).filter(|bytes| shown(&shape, bytes) == *value);
-        let value = exact.map_or_else(|| written(&shape, value), Ok).map_err(RowError::Value)?.into();
-        let (key, row) = (self.parse_key(&line["key"])?, Row { shape: stored, value });
+        let bytes = exact.map_or_else(|| written(&shape, value), Ok).map_err(RowError::Value)?;
+        if let Some(name) = dropped_field(value, &shown(&shape, &bytes)) {
+            return Err(RowError::UnknownField(name.clone()));
+        }
+        let (key, row) = (self.parse_key(&line["key"])?, Row { shape: stored, value: bytes.into() });
         TableRoot::default().insert(key.clone(), row.clone())?;
         Ok((key, row))
     }

@@ -18,6 +18,9 @@ pub enum InterventionError {
     /// Deliveries finish in order.
     #[error("the earlier delivery {0} to the same receiver has to finish or be returned first")]
     Behind(DeliveryId),
+    /// It has not entered the record.
+    #[error("the delivery {0} is still in the backlog. Earlier deliveries have to finish or be returned first")]
+    InBacklog(DeliveryId),
 }
 
 /// The state of a delivery that an operator wants back.
@@ -80,6 +83,9 @@ impl Outbox {
         record: &WorkflowRecord,
         id: DeliveryId,
     ) -> Result<&mut Progress, InterventionError> {
+        if self.backlog.deliveries.contains_key(&id) {
+            return Err(InterventionError::InBacklog(id));
+        }
         let mut open = record.outbox.iter().filter(|(_, delivery)| delivery.message.is_some());
         let (_, wanted) = open.clone().find(|(other, _)| **other == id).ok_or(InterventionError::Unknown(id))?;
         match open.find(|(other, delivery)| **other < id && delivery.to == wanted.to) {

@@ -73,3 +73,10 @@ fn a_batch_that_lacks_a_row_is_left_out_whole() {
         assert_eq!(damaged.read().found().deliveries, 128);
     }
 }
+
+#[test]
+fn an_operator_is_told_that_a_delivery_is_in_the_backlog() {
+    let mut sender = with_backlog((0..600).map(|key| key.to_string()));
+    let id = *sender.outbox.backlog.deliveries.keys().next().unwrap();
+    assert!(sender.outbox.recall(&sender.record, id, true).unwrap_err().to_string().contains("in the backlog"));
+}

@@ -126,6 +126,11 @@ fn check(file: &Path, input: &File, known: &KnownNames, partial: bool) -> Result
         _ => return Ok(found),
     };
     if partial {
+        if found_rows != counted_rows {
+            output::note(
+                "warning: the file is not a complete export. Tables and large outboxes get only the rows that it has",
+            );
+        }
         Ok(found)
     } else {
         Err(wrong(file, format_args!("{problem}. Nothing was imported. Use --partial to import it anyway")))
@@ -142,6 +147,7 @@ async fn with_rows(
         Ok((_, Line::Row(row))) => Some(row),
         _ => None,
     })
+    .flatten()
     .peekable();
     let state = if rows.peek().is_some() { import_rows(client, state, rows).await? } else { state };
     // A line that can no longer be read may have been another row.

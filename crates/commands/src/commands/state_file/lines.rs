@@ -10,7 +10,7 @@ use odeon_protocol::{
     operator::ImportedState,
     state::hex,
     table::{RowError, RowFormat, StoredTable, Unreadable},
-    workflow::{StateTooBig, check_state_size},
+    workflow::{OVERFLOW_FIELD, StateTooBig, check_state_size},
 };
 use std::{
     fmt::Display,
@@ -25,8 +25,8 @@ const LINE_DEPTH_MAX: usize = 320;
 pub(super) enum Line {
     /// A state, and whether a count has to follow it.
     State(ImportedState, bool),
-    /// A row of the last state.
-    Row(ImportedRow),
+    /// A row of the last state. It is `None` if it belongs to workflow data that the user has removed from that state.
+    Row(Option<ImportedRow>),
     Count {
         states: u64,
         rows: u64,
@@ -81,9 +81,12 @@ fn parse(line: &str, last: &mut LastState) -> Result<Line, LineError> {
     {
         let name = text("name")?;
         let index = last.tables.iter().position(|(known, _)| *known == table).filter(|_| name == last.name);
+        if index.is_none() && name == last.name && table == OVERFLOW_FIELD {
+            return Ok(Line::Row(None));
+        }
         let index = index.ok_or(LineError::StrayRow(name, table))?;
         let (key, row) = last.tables[index].1.parse(&entry)?;
-        return Ok(Line::Row((index, key, row)));
+        return Ok(Line::Row(Some((index, key, row))));
     }
     let (name, type_name) = (text("name")?, text("type")?);
     let state = state_from_json(&entry["fields"], &entry["shapes"])

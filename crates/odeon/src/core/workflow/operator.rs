@@ -37,7 +37,9 @@ impl Workflow<'_> {
         let (name, state) = (self.head.label(), &mut *self.state);
         let refused = |error| match error {
             InterventionError::Unknown(_) => Error::NoSuchActor(format!("{name}: {error}")),
-            InterventionError::Behind(_) => Error::Unsupported(format!("{name}: {error}")),
+            InterventionError::Behind(_) | InterventionError::InBacklog(_) => {
+                Error::Unsupported(format!("{name}: {error}"))
+            }
         };
         let unknown = |key| Error::NoSuchActor(format!("{name} has no reminder {key:?}. See `odeon reminders`"));
         match intervention {
