@@ -70,6 +70,17 @@ fn a_backlog_is_counted_reviewed_exported_and_imported() {
 }
 
 #[test]
+fn large_deliveries_arrive_while_their_sender_saves_a_large_state() {
+    let convention = Convention::one(&[]);
+    let agent = &convention.agents[0];
+    says(&deploy(agent, "whole"), true, "is running");
+    let workers = agent.children();
+    begin(agent, 20, 20, 500_000);
+    assert_exact(agent, 20);
+    assert!(agent.children().iter().all(|worker| workers.contains(worker)), "the worker has restarted");
+}
+
+#[test]
 #[ignore = "takes minutes: .ci/long tables"]
 fn a_hundred_thousand_receivers_all_answer_through_restarts() {
     const COUNT: u64 = 100_000;

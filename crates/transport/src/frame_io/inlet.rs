@@ -42,8 +42,7 @@ impl Inlet {
                     self.take_chunk(&frame, frames)?;
                     chunks += 1;
                 }
-                Some(Kind::Credit) => self.outbox.credited(Header::read(&frame)?.0.correlation),
-                _ => frames.push(frame),
+                _ => self.take_whole(frame, frames)?,
             }
         }
         if chunks > 0 {
@@ -52,11 +51,20 @@ impl Inlet {
         Ok(())
     }
 
+    fn take_whole(&self, frame: BytesMut, frames: &mut Vec<BytesMut>) -> Result<(), FrameError> {
+        match kind_of(&frame) {
+            Some(Kind::Credit) => self.outbox.credited(Header::read(&frame)?.0.correlation),
+            _ => frames.push(frame),
+        }
+        Ok(())
+    }
+
     fn take_chunk(&mut self, chunk: &[u8], frames: &mut Vec<BytesMut>) -> Result<(), FrameError> {
         let (_, extension_bytes) = Header::read(chunk)?;
         self.large.buffer().extend_from_slice(&chunk[HEADER_BYTES + extension_bytes..]);
         while let Some(whole) = self.large.next_frame()? {
-            frames.push(whole);
+            // Release 0.1.2 puts the credits that follow a large control message into chunks.
+            self.take_whole(whole, frames)?;
         }
         if self.large.buffer().is_empty() {
             // Release the buffer, so that only the frames own its memory.

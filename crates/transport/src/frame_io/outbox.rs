@@ -88,7 +88,8 @@ impl OutboxState {
         while let Some(head) = self.filling[at..].first_chunk::<4>() {
             let end = at + u32::from_le_bytes(*head) as usize + 4;
             let frame = &self.filling[at..end.min(self.filling.len())];
-            if !is_bulk(frame) && !self.large.holds(order_of(frame)) {
+            // A credit has the ordering key of control messages. It must not wait, or each direction could wait for the other.
+            if kind_of(frame) == Some(Kind::Credit) || !is_bulk(frame) && !self.large.holds(order_of(frame)) {
                 at = end;
                 continue;
             }

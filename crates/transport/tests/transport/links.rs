@@ -245,6 +245,34 @@ async fn chunks_in_flight_are_limited_by_credits() {
     assert_eq!(chunks, 2 * CHUNKS_AHEAD);
 }
 
+#[test]
+fn large_frames_of_any_kind_cross_in_both_directions_at_once() {
+    let (tell, control) = (Header { flow: 1, ..Header::new(Kind::Tell) }, Header::new(Kind::Control));
+    for headers in [[tell, tell], [tell, control], [control, control]] {
+        let sent = headers.map(|header| Frame::new(header, &[], &vec![7; 20 * CHUNK_BYTES]).bytes().clone());
+        let (outboxes, mut received) = <([Outbox; 2], [Vec<BytesMut>; 2])>::default();
+        let mut inlets = outboxes.clone().map(|outbox| Inlet::new(outbox, FrameGate::default()));
+        (0..2).for_each(|side| outboxes[side].try_push_large(Class::Urgent, sent[side].clone()).unwrap());
+        for side in [0, 1].repeat(50) {
+            let mut splitter = odeon_protocol::frame::Splitter::default();
+            *splitter.buffer() = outboxes[side].take_queued(usize::MAX);
+            let mut frames = std::iter::from_fn(|| splitter.next_frame().unwrap()).collect();
+            inlets[1 - side].take(&mut frames).unwrap();
+            received[side].append(&mut frames);
+        }
+        assert!((0..2).all(|side| received[side] == [&sent[side]]), "{:?}", headers.map(|header| header.kind));
+    }
+}
+
+#[test]
+fn a_credit_inside_a_chunk_counts() {
+    let (outbox, credit) =
+        (Outbox::default(), Frame::new(Header { correlation: 3, ..Header::new(Kind::Credit) }, &[], b""));
+    let mut frames = vec![BytesMut::from(&Frame::new(Header::new(Kind::Chunk), &[], credit.bytes()).bytes()[..])];
+    Inlet::new(outbox.clone(), FrameGate::default()).take(&mut frames).unwrap();
+    assert_eq!((frames.len(), outbox.large()), (0, (0, 3)));
+}
+
 #[tokio::test]
 async fn closed_gate_holds_back_only_large_frames() {
     let (outbox, gate) = (Outbox::default(), FrameGate::default());
