@@ -70,7 +70,8 @@ fn an_overloaded_actor_keeps_most_of_its_capacity() {
 #[ignore = "a measurement: .ci/long progress"]
 fn three_thousand_senders_regain_their_rate_after_a_restart_and_a_kill() {
     let mut convention = start();
-    let transfer = |index: usize| request((1 + index % 3000, 0, 1), Repeat::WithKey(index.to_string()));
+    // With idempotency keys, the senders' states would keep growing, and the rate would fall by a quarter even without a fault.
+    let transfer = |index: usize| request((1 + index % 3000, 0, 1), Repeat::Always);
     let asks = Asks::unpaced(&convention, transfer);
     // Returns the rate from the sixth to the tenth second, according to the saved state.
     let rate = |agent: &Agent| {
@@ -98,8 +99,11 @@ fn three_thousand_senders_regain_their_rate_after_a_restart_and_a_kill() {
         println!("deliveries a second: {normal:.0} normally, and {after:.0} after {fault}");
         assert!(after >= normal / 2.0);
     }
-    let count = asks.stop();
-    assert_eq!(until_received(&convention, "probe.payer", 1, count)[0]["balance"], count);
+    let acknowledged = asks.stop();
+    let payers = read_all(&convention, "probe.payer", 3001, "Totals");
+    let sent = -payers[1..].iter().filter_map(|sender| sender["balance"].as_i64()).sum::<i64>() as usize;
+    assert!(sent >= acknowledged);
+    assert_eq!(until_received(&convention, "probe.payer", 1, sent)[0]["balance"], sent);
 }
 
 #[test]
