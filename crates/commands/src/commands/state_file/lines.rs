@@ -43,7 +43,7 @@ struct LastState {
 /// The reason why a line cannot be imported.
 #[derive(Debug, thiserror::Error)]
 enum LineError {
-    #[error(transparent)]
+    #[error("it is not valid JSON: {}", .0.to_string().replace(" at line 1 ", " at "))]
     Json(#[from] serde_json::Error),
     #[error("it has format {0}, which needs a later release")]
     LaterFormat(u64),
