@@ -44,6 +44,8 @@ const ASKS_A_SECOND: u32 = 16;
 const UNREACHED: &str = "!unreached/";
 /// A full disk is announced in the same way.
 const DISK_FULL: &str = "!disk-full";
+/// So is an agent that keeps stalling.
+const STALLING: &str = "!stalling";
 
 /// The kinds of facts that a host can publish about itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -190,8 +192,17 @@ impl Facts {
 
     /// Sets whether this host's disk is full. Returns whether anything changed.
     pub fn set_disk_full(&mut self, is_full: bool) -> bool {
-        let own = FactKey::Type(DISK_FULL.into());
-        self.replace(|key| *key == own, is_full.then(|| (own.clone(), Fact::Yes)).into_iter().collect())
+        self.set_flag(DISK_FULL, is_full)
+    }
+
+    /// Sets whether this agent keeps stalling. Returns whether anything changed.
+    pub fn set_stalling(&mut self, is_stalling: bool) -> bool {
+        self.set_flag(STALLING, is_stalling)
+    }
+
+    fn set_flag(&mut self, name: &str, is_set: bool) -> bool {
+        let own = FactKey::Type(name.into());
+        self.replace(|key| *key == own, is_set.then(|| (own.clone(), Fact::Yes)).into_iter().collect())
     }
 
     /// Sets whether a process on this host subscribes to dead letters. Returns whether anything changed.
@@ -205,7 +216,7 @@ impl Facts {
         (host.capabilities, host.types) = (Map::new(), BTreeSet::new());
         (host.load, host.load_version) = (Load::default(), 0);
         (host.draining, host.hears_dead_letters, host.is_disk_full) = (false, false, false);
-        host.unreached = BTreeSet::new();
+        (host.unreached, host.is_unsteady) = (BTreeSet::new(), false);
         let Some(sheet) = self.sheets.get(&host.node).filter(|sheet| sheet.boot == host.boot) else { return false };
         for (key, entry) in &sheet.entries {
             match (key, &entry.fact) {
@@ -213,6 +224,7 @@ impl Facts {
                     host.capabilities.insert(key.clone(), value.clone());
                 }
                 (FactKey::Type(name), Some(_)) if &**name == DISK_FULL => host.is_disk_full = true,
+                (FactKey::Type(name), Some(_)) if &**name == STALLING => host.is_unsteady = true,
                 (FactKey::Type(name), Some(_)) => match name.strip_prefix(UNREACHED) {
                     Some(node) => host.unreached.extend(node.parse::<NodeId>()),
                     None => drop(host.types.insert(name.clone())),

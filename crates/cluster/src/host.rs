@@ -22,7 +22,7 @@ pub struct HostView {
     pub witness: bool,
     /// Whether it seems alive.
     pub liveness: Liveness,
-    /// Whether it has recently missed several of this host's direct probes.
+    /// Whether it has recently missed several of this host's direct probes, or reports that it keeps stalling.
     pub is_unsteady: bool,
     /// Whether the disk of its data directory is full.
     pub is_disk_full: bool,

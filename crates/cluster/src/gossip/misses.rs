@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// A host is unsteady while it has missed two probes within this time.
 const WINDOW: Duration = Duration::from_secs(15);
 
-/// The times of the last two missed probes of each incarnation.
+/// The times of the last two missed probes of each incarnation. A stall of this agent counts as a probe that it has missed.
 #[derive(Debug, Default)]
 pub(super) struct MissedProbes(BTreeMap<(NodeId, Boot), (Option<Time>, Time)>);
 

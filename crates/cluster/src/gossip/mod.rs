@@ -288,10 +288,18 @@ impl Gossip {
         self.misses.is_unsteady(host, now)
     }
 
+    /// Returns whether this agent has recently stalled several times. The other hosts cannot rely on their probes for that, because
+    /// these are rare in a large cluster, and can all fall between periodic stalls.
+    #[must_use]
+    pub fn is_stalling(&self, now: Time) -> bool {
+        self.is_unsteady((self.me.node, self.me.boot), now)
+    }
+
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time) {
         let late = self.due().map_or(Duration::ZERO, |due| now.since(due));
         if late >= LATE {
+            self.misses.add((self.me.node, self.me.boot), now);
             self.put_off_verdicts(now, late);
             // Suspects are probed at once, because their replies or verdicts may have been missed during the stall.
             self.suspects.values_mut().for_each(|suspicion| *suspicion = Suspicion { since: now, ask_at: now });

@@ -147,6 +147,27 @@ fn a_stalled_host_waits_for_its_suspects_before_marking_them_down() {
 }
 
 #[test]
+fn a_host_notices_its_periodic_stalls_even_if_it_answers_every_probe() {
+    let (slow, mut unnoticed_by_probes) = (NodeId(3), 0);
+    for phase in (0..1000).step_by(50) {
+        let mut world = World::new(3);
+        world.run(seconds(5) + Duration::from_millis(phase));
+        for stalls in 1..=10 {
+            world.held_up.insert(slow);
+            world.run(Duration::from_millis(900));
+            world.held_up.clear();
+            world.run(Duration::from_millis(100));
+            assert_eq!(world.agents[&slow].is_stalling(world.now), stalls >= 2, "phase {phase}, stall {stalls}");
+        }
+        assert!(!world.agents[&NodeId(1)].is_stalling(world.now));
+        unnoticed_by_probes += usize::from(!world.agents[&NodeId(1)].is_unsteady((slow, Boot(1)), world.now));
+        world.run(seconds(15));
+        assert!(!world.agents[&slow].is_stalling(world.now));
+    }
+    assert!(unnoticed_by_probes > 0);
+}
+
+#[test]
 fn malformed_datagrams_and_those_of_non_members_are_dropped_and_counted() {
     let mut world = World::new(2);
     world.run(seconds(2));

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use odeon_cluster::gossip::Datagram;
 use odeon_protocol::{Boot, NodeId};
 use odeon_sys::clock::now;
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The polling interval when no timer is due sooner.
@@ -13,7 +13,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the failure detector until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {
-    let mut changes = shared.copies.changes();
+    let (mut changes, mut was_stalling) = (shared.copies.changes(), false);
     loop {
         let pause = shared.seen.gossip.lock().due().map_or(IDLE_INTERVAL, |due| due.since(now()).min(IDLE_INTERVAL));
         tokio::select! {
@@ -23,12 +23,15 @@ pub(crate) async fn run(shared: Arc<ConventionCore>) {
         }
         let members: Vec<(NodeId, Boot)> =
             shared.copies.read(|directory| directory.hosts().map(|host| (host.node, host.boot)).collect());
-        let datagrams = {
+        let (datagrams, is_stalling) = {
             let mut gossip = shared.seen.gossip.lock();
             gossip.set_members(members, now());
             gossip.tick(now());
-            gossip.take_datagrams()
+            (gossip.take_datagrams(), gossip.is_stalling(now()))
         };
+        if mem::replace(&mut was_stalling, is_stalling) != is_stalling {
+            shared.peers.facts().set(|mine| mine.set_stalling(is_stalling));
+        }
         for (node, body) in datagrams {
             send(&shared, node, body);
         }

@@ -126,11 +126,11 @@ fn view(shared: &ConventionCore, member: &Member) -> HostView {
         role: member.role,
         witness: member.witness,
         liveness: if member.dead { Liveness::Down } else { shared.seen.liveness(member.node) },
-        is_unsteady: shared.seen.is_unsteady((member.node, member.boot)),
         dead: member.dead,
         ..HostView::default()
     };
     shared.peers.facts().fill(&mut view);
+    view.is_unsteady |= shared.seen.is_unsteady((member.node, member.boot));
     view
 }
 
