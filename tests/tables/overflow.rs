@@ -5,7 +5,7 @@ use crate::workflows::read;
 use serde_json::{Value, json};
 use std::{fs, time::Instant};
 
-const SURVEY: &str = "probe.survey/a";
+pub(crate) const SURVEY: &str = "probe.survey/a";
 
 pub(crate) fn deploy(agent: &Agent, version: &str) -> Ran {
     agent.odeon(&["deploy", "survey", text(&executable("probe")), "--", "survey", version])

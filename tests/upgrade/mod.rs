@@ -214,7 +214,7 @@ fn from_0_1_2_a_worker_keeps_the_tasks_and_schedules_of_a_later_one() {
 
 #[test]
 #[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
-fn from_0_1_2_a_backlog_drains_beside_older_agents_and_a_table_waits_for_their_upgrade() {
+fn from_0_1_2_a_backlog_and_a_table_wait_for_the_upgrade_of_older_agents() {
     use crate::tables::{JOURNAL, overflow};
     let mut convention = Convention::of(&previous(RELEASE_0_1_2, "odeon"), 3, &[]);
     let [journal, survey] =
@@ -226,12 +226,15 @@ fn from_0_1_2_a_backlog_drains_beside_older_agents_and_a_table_waits_for_their_u
     };
     upgrade(&mut convention.agents[0]);
     let h1 = &convention.agents[0];
-    overflow::begin(h1, 1200, 4, 1000);
-    overflow::assert_exact(h1, 1200);
+    // The older agents would delete the survey without its backlog, so the backlog must not be acknowledged yet.
+    let begin = r#"{"questions": 1200, "respondents": 4, "bytes": 1000}"#;
+    says(&h1.odeon(&["ask", overflow::SURVEY, "Begin", begin]), false, "no reply");
+    wait_for("the cause to be reported", || h1.odeon(&["doctor"]).out.contains("need a table").then_some(()));
     h1.ask(JOURNAL, "Append", "3000");
     says(&h1.odeon(&["ask", JOURNAL, "Append", "1"]), false, "h2");
     convention.agents[1..].iter_mut().for_each(upgrade);
     let h1 = &convention.agents[0];
     wait_for("the table to be written", || (h1.odeon(&["ask", JOURNAL, "Append", "0"]).code == 0).then_some(()));
     assert_eq!(h1.ask(JOURNAL, "Audit", "null"), 3000);
+    overflow::assert_exact(h1, 1200);
 }
