@@ -122,8 +122,12 @@ fn a_placeholder_tail_number_does_not_stop_the_stream() {
     let broker = Flights::broker();
     broker.publish(0..33_000, |_| "UNKNOW".to_owned(), 0, &[]);
     broker.publish(33_000..33_100, fifty_aircraft, 0, &[]);
-    Flights::consumer(&broker.1, Path::new(""), &[])
-        .wait_for_totals(|totals| totals["flights"] == 33_100 && warns(totals, "UNKNOW"));
+    let consumer = Flights::consumer(&broker.1, Path::new(""), &[]);
+    consumer.wait_for_totals(|totals| *totals == json!({ "flights": 33_100, "aircraft": 51, "delayed": 0 }));
+    wait_for("the placeholder to list all its flights", || {
+        let aircraft: Value = serde_json::from_str(&http(&consumer.1, "GET /aircraft/UNKNOW", "").1).ok()?;
+        (aircraft["flights"].as_array()?.len() == 33_000).then_some(())
+    });
 }
 
 #[test]
