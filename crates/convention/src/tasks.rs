@@ -25,7 +25,13 @@ use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::task::{boxed, run_blocking};
 use odeon_transport::quic::ConnectionPurpose;
 use openraft::{EmptyNode, RaftMetrics};
-use std::{cmp::Reverse, collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::{
     sync::mpsc,
     task::JoinSet,
@@ -144,7 +150,9 @@ async fn until_stopped(shared: &ConventionCore, tasks: &mut JoinSet<()>) {
 async fn hand_over(shared: &ConventionCore) -> bool {
     let Some(group) = &shared.group else { return true };
     if shared.leadership.leads() {
+        group.is_stepping_down.store(true, Ordering::Relaxed);
         transfer_leadership(shared, group).await;
+        group.is_stepping_down.store(false, Ordering::Relaxed);
     }
     hand_vote_over(shared).await
 }

@@ -26,7 +26,7 @@ use std::{
     collections::BTreeSet,
     future::Future,
     io,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -53,6 +53,9 @@ pub(crate) struct RaftGroup {
     pub(crate) group_commit: GroupCommit,
     pub(crate) pacing: Arc<Mutex<DiskPacing>>,
     pub(crate) peers: Weak<PeerConnections>,
+    /// Set while a stopping leader waits for its successor. It appends nothing then, because a successor that lacks an entry loses the
+    /// election.
+    pub(crate) is_stepping_down: Arc<AtomicBool>,
 }
 
 impl RaftGroup {
@@ -93,7 +96,15 @@ async fn start_with(
         .await
         .map_err(|error| GroupError::Raft(error.to_string()))?;
     let group_commit = GroupCommit::start(raft.clone());
-    Ok(RaftGroup { raft, machine, log, group_commit, pacing: Arc::default(), peers: Weak::new() })
+    Ok(RaftGroup {
+        raft,
+        machine,
+        log,
+        group_commit,
+        pacing: Arc::default(),
+        peers: Weak::new(),
+        is_stepping_down: Arc::default(),
+    })
 }
 
 /// The reason why the Raft instance could not start.
