@@ -4,8 +4,9 @@
 //!   is sorted by sequence number, wherever its frames came from.
 //! - **H-2.** At most [`HELD_BYTES`] plus one frame are held, each for at most [`HELD_FOR`]. Frames beyond either limit are returned.
 //! - **H-3.** A held frame is copied, so that it does not keep its whole read buffer allocated.
+//! - **H-4.** A queue waits for a missing predecessor only during the [`PREDECESSOR_WAIT`] after its first attempt at a release.
 
-use super::written_off::message_of;
+use super::written_off::{MessageKey, message_of};
 use bytes::BytesMut;
 use odeon_protocol::{
     Direct, Time,
@@ -17,7 +18,11 @@ use odeon_protocol::{
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
+    time::Duration,
 };
+
+/// How long a returned message waits for its predecessor, which may be on its way back from another former address of the name.
+const PREDECESSOR_WAIT: Duration = Duration::from_millis(200);
 
 /// A held frame.
 #[derive(Debug)]
@@ -49,6 +54,10 @@ struct HoldQueue {
     senders: HashSet<Direct, FastHash>,
     /// Whether the controller was asked to start the name, not only to find it.
     asked_to_start: bool,
+    /// When a release was first postponed (H-4).
+    postponed_at: Option<Time>,
+    /// Whether the controller has to be asked again, because its answer did not release the queue.
+    must_ask_again: bool,
 }
 
 impl HoldQueue {
@@ -133,6 +142,29 @@ impl Holds {
         queue.senders.extend(Header::read(&held.frame).map(|(header, _)| header.from));
         if returned { &mut queue.returned } else { &mut queue.fresh }.push_back(held);
         Ok(asking)
+    }
+
+    /// Returns whether the name's frames stay on hold because a returned message lacks its predecessor. `may_return` gets the
+    /// predecessor, and the address that returned the message.
+    pub(crate) fn postpone(&mut self, name: &str, now: Time, may_return: impl Fn(MessageKey, Direct) -> bool) -> bool {
+        let Some(queue) = self.names.get_mut(name) else { return false };
+        let key = |held: &HeldFrame| Header::read(&held.frame).ok().map(|(header, _)| message_of(&header));
+        let lacks_predecessor = |held: &HeldFrame| {
+            let Some((sender, flow, number)) = key(held) else { return false };
+            let predecessor = (sender, flow, number.wrapping_sub(1));
+            may_return(predecessor, held.was) && !queue.returned.iter().any(|other| key(other) == Some(predecessor))
+        };
+        queue.must_ask_again = queue.returned.iter().any(lacks_predecessor)
+            && now.since(*queue.postponed_at.get_or_insert(now)) < PREDECESSOR_WAIT;
+        queue.must_ask_again
+    }
+
+    /// Returns the names whose release was postponed since the last call.
+    pub(crate) fn take_postponed(&mut self) -> Vec<Arc<str>> {
+        let postponed = |(name, queue): (&Arc<str>, &mut HoldQueue)| {
+            std::mem::take(&mut queue.must_ask_again).then(|| name.clone())
+        };
+        self.names.iter_mut().filter_map(postponed).collect()
     }
 
     /// Removes and returns all frames held for the name, in delivery order.

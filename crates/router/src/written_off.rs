@@ -30,7 +30,7 @@ use std::{
 };
 
 /// The sender, flow and sequence number of a message.
-pub(super) type MessageKey = (Direct, u32, u32);
+pub(crate) type MessageKey = (Direct, u32, u32);
 
 /// Returns the key of a message. The key is not unique for messages outside a flow (flow 0).
 pub(super) const fn message_of(header: &Header) -> MessageKey {
@@ -187,6 +187,12 @@ impl WrittenOff {
         let is_elsewhere = |to: Direct| to != place && !(to.node == place.node && to.boot < place.boot);
         let overtakes = |(to, later): (Direct, u32)| is_elsewhere(to) && is_before(number, later);
         flow.message.is_some_and(overtakes) || flow.fence.is_some_and(overtakes)
+    }
+
+    /// Returns the destination of a message, if it is the latest one of its flow that was held for a name.
+    pub(super) fn destination(&self, (sender, flow, number): MessageKey) -> Option<Direct> {
+        let (place, latest) = self.sent_on.get(&(sender, flow))?.message?;
+        (latest == number).then_some(place)
     }
 
     /// Forgets any earlier message or flow with the same numbers as this new message, because processes reuse numbers.

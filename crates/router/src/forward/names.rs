@@ -51,6 +51,13 @@ impl Router {
         self.table.learn(name, known);
         // A newer grant may be known by now.
         let known = self.table.name(name).unwrap_or(known);
+        // If the name has moved twice, the first address can return a message before the second one returns its predecessor.
+        let may_return = |predecessor, returned_by| {
+            self.written_off.destination(predecessor).is_some_and(|place| place != returned_by && place != known.place)
+        };
+        if self.holds.postpone(name, self.now, may_return) {
+            return former;
+        }
         let mut senders: Vec<WorkerId> = Vec::new();
         for held in self.holds.release(name) {
             if let Some(FrameOrigin::Process(sender)) = self.release_held(name, known, held)
@@ -173,6 +180,10 @@ impl Router {
                 "{name}: the actor was not found or started within 10 s. See `odeon names` and the agent's log"
             );
             self.give_up((&held.frame, held.was), &Why::not_run(Reason::Unreachable, text));
+        }
+        for name in self.holds.take_postponed() {
+            let starts = self.holds.starts(&name);
+            self.events.push(RouterEvent::Missed { name, starts, stale: false });
         }
         for ask in self.asks.expire(self.now) {
             self.ask_over(&ask);

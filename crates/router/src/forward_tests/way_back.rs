@@ -41,6 +41,33 @@ async fn an_overtaken_message_is_returned_to_its_sender() {
 }
 
 #[tokio::test]
+async fn a_returned_message_waits_briefly_for_its_predecessor_if_the_name_has_moved_twice() {
+    let [first, second, third] = [9, 10, 11].map(|number| at(FAR, 3, number));
+    let back = |sequence, place| {
+        let frame = message(Kind::Tell, at(ME, 2, 1), place, Some("n"));
+        let frame = frame.with_header(Header { flow: 16, sequence, ..frame.header });
+        Frame::read(back::returned(&frame, &Why::not_run(Reason::Moved, "")).freeze()).unwrap()
+    };
+    for (predecessor_returns, expected) in [(true, &[0, 1][..]), (false, &[1])] {
+        let mut world = World::new();
+        world.take_from_far(&back(0, first));
+        world.router.resolved(&"n".into(), NamePlace { place: second, epoch: 4 });
+        world.peers.frames.lock().clear();
+        world.take_from_far(&back(1, first));
+        world.router.resolved(&"n".into(), NamePlace { place: third, epoch: 5 });
+        assert_eq!((world.missed().await, world.far().len()), (2, 0));
+        match predecessor_returns {
+            true => world.take_from_far(&back(0, second)),
+            false => world.router.now = Time::ZERO + std::time::Duration::from_secs(1),
+        }
+        world.router.tick();
+        assert_eq!(world.missed().await, 1);
+        world.router.resolved(&"n".into(), NamePlace { place: third, epoch: 5 });
+        assert_eq!(Vec::from_iter(world.far().iter().map(|frame| frame.header.sequence)), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_message_follows_its_predecessors_unless_its_own_sender_has_messages_on_hold() {
     for (holding_sender, is_sent) in [(at(ME, 2, 2), true), (at(ME, 2, 1), false)] {
         let mut world = World::new();
