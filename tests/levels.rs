@@ -4,11 +4,14 @@ use crate::{
     builds::build,
     harness::{Agent, Convention, executable, wait_for},
 };
+use odeon_protocol::level::FEATURE_LEVEL;
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
+
+const NEXT_LEVEL: u16 = FEATURE_LEVEL + 1;
 
 /// Three voters with workers of this build.
 struct Mixed {
@@ -63,7 +66,8 @@ impl Mixed {
     /// Checks that these hosts of the next build refuse `odeon note` immediately, rather than after a timeout.
     #[track_caller]
     fn refuse(&self, hosts: &[usize], behind: &str) {
-        let wanted = format!("feature level 12 on every host, but {behind} not support it. Upgrade Odeon there");
+        let wanted =
+            format!("feature level {NEXT_LEVEL} on every host, but {behind} not support it. Upgrade Odeon there");
         for host in hosts {
             let began = Instant::now();
             let ran = self.host(*host).odeon(&["note", "too early"]);
@@ -113,20 +117,21 @@ fn a_new_feature_level_waits_for_the_last_host_of_a_rolling_upgrade() {
     // Either build tolerates extra or missing fields in a reply from the other.
     let doctor = mixed.host(0).odeon(&["doctor"]);
     assert!(
-        doctor.out.contains("feature level 11) on h1, h2") && doctor.out.contains("(feature level 12) on h3"),
+        doctor.out.contains(&format!("feature level {FEATURE_LEVEL}) on h1, h2"))
+            && doctor.out.contains(&format!("(feature level {NEXT_LEVEL}) on h3")),
         "{doctor:?}"
     );
     assert!(matches!(versions(&mixed.host(2).json(&["note"]))[..], [None, None, Some(_)]));
     // The leader runs this build, which could not parse the command.
-    mixed.refuse(&[2], "h1 (level 11) and h2 (level 11) do");
+    mixed.refuse(&[2], &format!("h1 (level {FEATURE_LEVEL}) and h2 (level {FEATURE_LEVEL}) do"));
     mixed.replace(1, &next);
-    mixed.refuse(&[1, 2], "h1 (level 11) does");
+    mixed.refuse(&[1, 2], &format!("h1 (level {FEATURE_LEVEL}) does"));
     // The next leader runs the next build. The old leader rejoins without an upgrade, and so keeps the command out of
     // the log.
     mixed.replace(0, &this);
     assert_ne!(mixed.leader(), "h1");
     mixed.names_answer(2);
-    mixed.refuse(&[1, 2], "h1 (level 11) does");
+    mixed.refuse(&[1, 2], &format!("h1 (level {FEATURE_LEVEL}) does"));
     mixed.replace(0, &next);
     mixed.note_everywhere();
     mixed.names_answer(3);
@@ -141,13 +146,20 @@ fn too_old(mixed: &mut Mixed, this: &Path) {
     let (name, ip, data) = mixed.convention.next_place();
     let joins = Agent::fails(&name, &ip, &data, &["--join", peer, "--token", token]);
     assert!(
-        joins.code == 6 && joins.err.contains("feature level 11") && joins.err.contains("Upgrade that host"),
+        joins.code == 6
+            && joins.err.contains(&format!("feature level {FEATURE_LEVEL}"))
+            && joins.err.contains("Upgrade that host"),
         "{joins:?}"
     );
     mixed.begin(0, this);
     let ended = mixed.convention.agents[0].ends();
     let last = ended.err.lines().rev().find(|line| line.starts_with("odeon: ")).unwrap_or_default();
-    assert!(ended.code != 0 && last.contains("feature level 12") && last.contains("Start a release with"), "{last}");
+    assert!(
+        ended.code != 0
+            && last.contains(&format!("feature level {NEXT_LEVEL}"))
+            && last.contains("Start a release with"),
+        "{last}"
+    );
     mixed.convention.agents[0].again_as(&mixed.next, &["--worker", &mixed.probe]);
     mixed.convention.agents[0].ready();
     assert_eq!(mixed.host(0).json(&["note"])["note"], "all hosts are upgraded, says h3");
