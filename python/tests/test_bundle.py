@@ -202,6 +202,9 @@ def test_processes_share_one_locked_folder_until_the_machine_restarts(space: Wor
         ({"app.py": RUN + inline("") + inline("")}, "more than one"),
         ({"requirements.txt": "My.Lib>=1", "pyproject.toml": "tool.uv.sources.my_lib.path = 'a'"}, "has a source"),
         ({"pyproject.toml": "project.dependencies = ['a']\ntool.poetry.dependencies.a.path = 'a'"}, "Export them"),
+        ({"app.py": "", "pyproject.toml": "project.scripts.a = 'gone:main'"}, "is missing or excluded"),
+        ({"app.py": "", "pyproject.toml": "project.scripts.a = 3"}, "is not an entry point"),
+        ({"app.py": "", "pyproject.toml": "project.scripts = { a = 'app:a', b = 'app:b' }"}, "several entry points"),
         ({"app.bundle": "precious"}, "is not a bundle"),
     ],
 )
@@ -320,3 +323,53 @@ def test_the_lock_file_of_another_tool_gets_a_warning(space: Workspace) -> None:
     write(space.app, {"app.py": RUN, "poetry.lock": ""})
     built = space.attempt(".")
     assert built.returncode == 0 and "warning: poetry.lock is not used" in built.stderr
+
+
+def test_a_project_from_uv_init_is_bundled_unedited_with_its_locked_versions(space: Workspace) -> None:
+    def uv(*arguments):
+        options = ["--offline", "--no-cache", "--python", sys.executable]
+        subprocess.run([sys.executable, "-m", "uv", *arguments, *options], cwd=space.app, check=True, timeout=TIMEOUT)
+
+    space.publish("server")
+    write(space.app, {"uv.toml": f"no-index = true\nfind-links = ['{space.root}']"})
+    uv("init", "--package", "--name", "my-shop")
+    uv("init", "--lib", "../helper")
+    uv("add", "--no-sync", "server", "../helper")
+    space.publish("server", version=2)
+    space.build(".")
+    assert space.run() == "Hello from my-shop!"
+    code = "from importlib.metadata import version\nimport helper\n"
+    code += "def main(): print(__name__, version('my-shop'), version('server'), helper.hello())"
+    write(space.app, {"src/my_shop/__init__.py": "from .app import main", "src/my_shop/app.py": code})
+    assert space.build(".") == space.build(".")
+    assert space.run() == "my_shop.app 0.1.0 1 Hello from helper!"
+
+
+@pytest.mark.parametrize("root", ["", "src/", "python/"])
+@pytest.mark.parametrize(
+    ("settings", "name"),
+    [
+        ("", "__main__"),
+        ("project.scripts = { migrate = 'shop.types:f', serve = 'shop.app:main' }", "shop.app"),
+        ("project.scripts = { a = 'shop.app:f', b = 'shop.app:main' }\ntool.odeon.script = 'b'", "shop.app"),
+        ("tool.odeon.script = 'shop.app:main'", "shop.app"),
+    ],
+)
+def test_a_package_starts_without_a_shim(space: Workspace, root: str, settings: str, name: str) -> None:
+    code = "import __main__\nfrom . import types\ndef main(): print(__name__, __main__.__spec__.parent)\n"
+    package = {"__init__.py": "", "types.py": "", "app.py": RUN + code + "if __name__ == '__main__': main()"}
+    write(space.app / root / "shop", package)
+    write(space.app, {"pyproject.toml": settings})
+    space.build(".")
+    assert space.run() == f"{name} shop"
+
+
+@pytest.mark.parametrize("is_repository", [False, True])
+def test_the_bundled_files_that_git_ignores_are_listed(space: Workspace, is_repository: bool) -> None:
+    files = ["secrets.toml", "left.pem", ".env", "conf/key.pem", "conf/public", *(f"data/{n}" for n in range(30))]
+    settings = {".gitignore": "secrets.toml\n*.pem\n.env\ndata", "pyproject.toml": "tool.odeon.exclude = ['left.pem']"}
+    write(space.app, {"app.py": RUN} | settings | dict.fromkeys(files, ""))
+    if is_repository:
+        subprocess.run(["git", "init", "--quiet"], cwd=space.app, check=True)
+    assert space.attempt(".").stderr.splitlines()[1:-1] == ["  - data/", "  - secrets.toml", "  - conf/key.pem"]
+    assert space.attempt("app.py").stderr == ""

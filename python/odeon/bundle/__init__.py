@@ -4,6 +4,7 @@ A bundle is a line that names the interpreter and the processor, followed by a z
 
     __main__.py   the launcher, which unpacks the archive and runs the script
     script        the path of the script in app/
+    module        for a package: its folder in app/, the module to import, and the function to call, on three lines
     app/          the program's files
     site/         its dependencies, and this installation of the `odeon` package
 
@@ -13,7 +14,7 @@ The same files always give the same bytes, so deploying an unchanged program cha
 import tempfile
 from pathlib import Path
 
-from . import archive, dependencies, files
+from . import archive, dependencies, files, ignored
 from .errors import BundleError
 from .project import Project
 
@@ -30,8 +31,13 @@ def build(source: Path, output: Path, *, with_dependencies: bool = True) -> None
         scratch = Path(temporary)
         wanted = project.dependencies() if with_dependencies else dependencies.Dependencies([])
         site = dependencies.install(wanted, project.folder, scratch)
+        project.write_metadata(site)
         entries |= {f"site/{name}": path for name, path in files.walk(site).items()}
         entries |= {f"site/odeon/{name}": path for name, path in files.walk(here.parent).items()}
         entries["script"] = scratch / "script"
-        entries["script"].write_text(project.script, encoding="utf-8")
+        entries["script"].write_text(project.entry.file, encoding="utf-8")
+        if (entry := project.entry).module:
+            entries["module"] = scratch / "module"
+            entries["module"].write_text(f"{entry.root}\n{entry.module}\n{entry.function}", encoding="utf-8")
         archive.write(entries, output)
+        ignored.warn(project.folder, [name for name in project.files if f"app/{name}" in entries], scratch)

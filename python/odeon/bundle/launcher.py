@@ -10,7 +10,9 @@ processes of a worker with each other, and with the agent that removes unused fo
 
 import atexit
 import fcntl
+import importlib.util
 import os
+import pkgutil
 import shutil
 import site
 import sys
@@ -74,7 +76,10 @@ def unpack_temporarily(bundle: Path) -> Path:
 
 
 def run(folder: Path) -> None:
-    """Runs the script as `python SCRIPT` would. The bundled packages take precedence over those of the host."""
+    """Runs the script as `python SCRIPT` or `python -m MODULE` would, or calls the entry point.
+
+    The bundled packages take precedence over those of the host.
+    """
     script = folder / "app" / (folder / "script").read_text(encoding="utf-8")
     sys.argv[0], sys.path[0] = str(script), str(script.parent)
     hosts_packages = [index for index, path in enumerate(sys.path) if path in site.getsitepackages()]
@@ -82,11 +87,19 @@ def run(folder: Path) -> None:
     hosts_paths = sys.path[position:]
     sys.path.insert(position, str(folder / "site"))
     site.addsitedir(str(folder / "site"))
+    if (folder / "app" / "src").is_dir():
+        sys.path.append(str(folder / "app" / "src"))
     # `addsitedir` has appended the folders that `.pth` files list.
     sys.path.sort(key=lambda path: path in hosts_paths)
     # `runpy` would restore the previous `__main__` before other threads and exit handlers have finished.
     module = sys.modules["__main__"] = types.ModuleType("__main__")
     module.__file__ = str(script)
+    if (folder / "module").exists():
+        root, name, function = (folder / "module").read_text(encoding="utf-8").split("\n")
+        sys.path[0] = str(folder / "app" / root)
+        module.__spec__, module.__package__ = importlib.util.find_spec(name), name.rpartition(".")[0]
+        if function:
+            sys.exit(pkgutil.resolve_name(f"{name}:{function}")())
     exec(compile(script.read_bytes(), script, "exec"), vars(module))
 
 

@@ -9,6 +9,7 @@ from typing import Self
 
 from . import metadata, requirements
 from .dependencies import Dependencies
+from .entry import Entry, of_folder
 from .errors import BundleError
 from .files import Files, imported_by, walk
 from .uv import UvProject
@@ -21,8 +22,7 @@ UNREAD_LOCKS = ("poetry.lock", "pdm.lock", "Pipfile.lock", "pylock.toml")
 @dataclass(frozen=True)
 class Project:
     folder: Path
-    # One of the keys of `files`.
-    script: str
+    entry: Entry
     files: Files
     pyproject: metadata.Table
 
@@ -46,13 +46,32 @@ class Project:
             )
 
         if source.is_file():
-            return cls(folder, source.name, imported_by(folder / source.name, is_excluded), pyproject)
+            return cls(folder, Entry(source.name), imported_by(folder / source.name, is_excluded), pyproject)
         files = walk(folder, is_excluded)
-        return cls(folder, _script_of(folder, files, settings.values.get("script")), files, pyproject)
+        return cls(folder, of_folder(folder, files, pyproject), files, pyproject)
+
+    def write_metadata(self, site: Path) -> None:
+        """Lets `importlib.metadata` find the version and the entry points of a package that is not installed."""
+        project = self.pyproject.table("project")
+        name = requirements.name_of(str(project.values.get("name", ""))).replace("-", "_")
+        if not (self.entry.module and name) or any(site.glob(f"{name}-*.dist-info")):
+            return
+        (folder := site / f"{name}.dist-info").mkdir()
+        fields = f"Metadata-Version: 2.1\nName: {project.values['name']}\nVersion: {project.values.get('version', 0)}\n"
+        (folder / "METADATA").write_text(fields, encoding="utf-8")
+        lines = []
+        for group, points in {
+            "console_scripts": project.table("scripts").values,
+            **project.table("entry-points").values,
+        }.items():
+            if not isinstance(points, dict):
+                raise BundleError(f"pyproject.toml: `{group}` under [project.entry-points] must be a table")
+            lines += [f"[{group}]", *(f"{key} = {value}" for key, value in points.items())]
+        (folder / "entry_points.txt").write_text("\n".join(lines) + "\n", encoding="utf-8")
 
     def dependencies(self) -> Dependencies:
         """Reads the first of `requirements.txt`, the script's metadata and `pyproject.toml`."""
-        script = self.files[self.script]
+        script = self.files[self.entry.file]
         inline = metadata.of_script(script)
         uv = UvProject.of_script(script, inline) if inline else UvProject.of_folder(self.folder)
         if (self.folder / "requirements.txt").exists():
@@ -81,20 +100,3 @@ def _declared_in(pyproject: metadata.Table) -> list[str]:
                 f"pyproject.toml: the dependencies use a Poetry source for `{name}`. Export them to requirements.txt"
             )
     return project.strings("dependencies")
-
-
-def _script_of(folder: Path, files: Files, declared: object) -> str:
-    if declared is not None:
-        script = posixpath.normpath(str(declared))
-        if script not in files or not script.endswith(".py"):
-            raise BundleError(f"pyproject.toml: the script {declared!r} is not one of the Python files in {folder}")
-        return script
-    modules = sorted(name for name in files if "/" not in name and name.endswith(".py"))
-    scripts = [name for name in modules if b"odeon.run(" in files[name].read_bytes()]
-    if len(scripts) != 1:
-        found = f"several scripts that call odeon.run ({', '.join(scripts)})"
-        raise BundleError(
-            f"{folder} has {found if scripts else 'no script that calls odeon.run'}. "
-            'Name one with `script = "app.py"` under [tool.odeon] in pyproject.toml'
-        )
-    return scripts[0]
