@@ -44,13 +44,15 @@ from ._events import (
     TaskFailed,
     Terminated,
 )
-from ._hints import Json, Was, f32, i8, i16, i32, i128, u8, u16, u32, u64, u128
+from ._hints import Json, ZonedDateTime, f32, i8, i16, i32, i128, u8, u16, u32, u64, u128
 from ._hosting import local
 from ._json import from_json, to_json
 from ._live import Inbox, Members, Receiver, Topic
 from ._loop import block
 from ._message import Message
+from ._records import Was
 from ._reference import Ref
+from ._stream import Stream
 from ._system import System
 from ._table import Table
 from ._task_functions import task
@@ -94,6 +96,7 @@ __all__ = [
     "Restart",
     "Returned",
     "StartFailed",
+    "Stream",
     "System",
     "Table",
     "Task",
@@ -108,6 +111,7 @@ __all__ = [
     "Unsupported",
     "Was",
     "WorkerLost",
+    "ZonedDateTime",
     "asgi",
     "block",
     "connect",

@@ -5,6 +5,8 @@ import threading
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
+from ._models import is_model
+
 _patching = threading.RLock()
 
 
@@ -55,7 +57,10 @@ def reads_of(value: object, fields: list[str]) -> Iterator[Collection[str]]:
 
     # Logging the value does not count as using its fields.
     methods: dict[str, Callable[[Callable[[], Any], Any], Any]] = {"__repr__": none, "__getattribute__": one}
-    if isinstance(value, tuple):
+    if is_model(type(value)):
+        # An assignment reads the model's `__dict__`.
+        methods["__setattr__"] = none
+    elif isinstance(value, tuple):
         methods |= {"__getitem__": one, "__iter__": every}
     elif isinstance(value, dict):
         methods = dict.fromkeys(("__getitem__", "get", "pop"), one)

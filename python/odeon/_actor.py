@@ -127,8 +127,23 @@ class Actor:
             for name in (options.name, *options.was):
                 checked_name(cls, name)
 
+    if not TYPE_CHECKING:  # A type checker would no longer check the arguments of `__init__`.
+
+        def __new__(cls, *_: object, **__: object) -> "Actor":
+            """Gives an object that a test creates directly its own copies of the defaults."""
+            from ._state import defaults  # That module imports this one.
+
+            actor = super().__new__(cls)
+            vars(actor).update((name, make()) for name, make in defaults(cls).items())
+            return actor
+
     def _odeon_ended(self) -> None:
         """Runs before the actor's name is released, even after a kill. It is only for Odeon's own actors."""
+
+
+def allocate(cls: type[Actor]) -> Actor:
+    """Creates an object without its defaults, which the runtime sets later."""
+    return super(Actor, cls).__new__(cls) if cls.__new__ is Actor.__new__ else cls.__new__(cls)
 
 
 def options_of(cls: type[Actor]) -> ActorOptions:

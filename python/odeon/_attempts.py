@@ -15,7 +15,7 @@ from ._durations import Duration, seconds
 from ._errors import Permanent
 from ._loop import wait
 from ._message import TYPES, is_message
-from ._methods import Method, is_async
+from ._methods import Method, is_async, signature
 from ._system import System
 from ._task_functions import FUNCTIONS, TaskFunction
 
@@ -140,7 +140,7 @@ class AttemptRunner:
 
 @functools.lru_cache(maxsize=1024)
 def _parameter_count(function: Method) -> int:
-    return len(inspect.signature(function).parameters)
+    return len(signature(function).parameters)
 
 
 async def _await(call: Callable[[], Awaitable[object]], attempt: _native.Attempt) -> None:

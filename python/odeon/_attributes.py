@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from ._description import SIMPLE, Loaded, Loss
+from ._library_types import is_array
 
 _PRIVATE_NAMES_MAX = 256
 """An actor class remembers this many private attributes, so that most saves need only one comparison of sets."""
@@ -126,4 +127,5 @@ def of_actor(cls: type, saved: Collection[str]) -> Loaded:
 def _is_data(value: object) -> bool:
     """Tells a value that could be state from a resource such as a connection."""
     kinds = (*_CONTAINERS, tuple, frozenset, Enum, *SIMPLE)
-    return value is not None and (isinstance(value, kinds) or dataclasses.is_dataclass(value))
+    has_fields = dataclasses.is_dataclass(value) or hasattr(type(value), "__pydantic_fields__")
+    return value is not None and (isinstance(value, kinds) or has_fields or is_array(value))

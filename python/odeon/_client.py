@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from . import _native
+from . import _native, _stream
 from ._system import System
 
 _clients: dict[object, "_Client"] = {}
@@ -50,6 +50,7 @@ def connect_remote(addresses: str, token: str) -> System:
 @atexit.register
 def _flush() -> None:
     """Sends the tells that are still queued."""
+    _stream.close_all()
     while _clients:
         if (stopping := _clients.popitem()[1]._system.stop()) is not None:
             stopping.block()

@@ -6,7 +6,7 @@ from collections.abc import Coroutine
 from datetime import datetime
 from typing import Any, Generic, NewType, TypeVar
 
-from . import _native, _tasks
+from . import _native, _raised, _tasks
 from ._description import since_epoch
 from ._durations import Duration, period, seconds
 from ._errors import ActorStopped, Error
@@ -33,16 +33,17 @@ class Deferred:
 class ReplyTo(Generic[T]):
     """Replies to an ask after its handler has returned. If it is dropped without a reply, the ask fails."""
 
-    def __init__(self, raw: _native.ReplyTo) -> None:
-        self._raw = raw
+    def __init__(self, raw: _native.ReplyTo, declared: _raised.Declared = ()) -> None:
+        self._raw, self._declared = raw, declared
 
     def send(self, reply: T) -> None:
         """Sends the reply. Under `durable="always"`, it leaves once the actor's changes so far are saved."""
         self._raw.send(reply)
 
     def fail(self, error: object) -> None:
-        """Makes the ask raise `odeon.Handler` with the text of `error`."""
-        self._raw.fail(str(error))
+        """Makes the ask raise `odeon.Handler` with the text of `error`. A declared exception keeps its class."""
+        declared = self._declared
+        self._raw.fail(_raised.text_of(error, declared) if isinstance(error, declared) else _raised.plain(str(error)))
 
 
 class Context(Access):
@@ -149,8 +150,8 @@ class Context(Access):
         return ReplyTo(self._raw.defer()), Deferred()
 
     def reply_later(self, message: Message[T]) -> tuple[ReplyTo[T], Deferred]:
-        """Does the same as `defer`. Pass the current message, so that a type checker knows the type of its reply."""
-        return self.defer()
+        """Does the same as `defer`. The current message gives it the type of the reply, and the exceptions."""
+        return ReplyTo(self._raw.defer(), message._options.raises), Deferred()
 
     def watch(self, actor: Ref[Any]) -> None:
         """Sends `Terminated` to this actor when the other one exits."""

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from . import _hints, _native
 from ._actor import Actor, options_of
+from ._annotations import hint_of
 from ._checks import checked
 from ._description import Description
-from ._hints import hint_of
 from ._message import TYPES, Message, is_message
-from ._methods import Method, is_async, methods, parameters
+from ._methods import Method, is_async, methods, parameters, yields
+from ._producer import streaming
 from ._state import State, defaults
 from ._task_functions import tasks_of
 
@@ -28,6 +29,7 @@ _HOOKS = {"started": 0, "stopping": 0, "returned": 1, "child_exited": 1}
 class Handler:
     message: _native.MessageType
     function: Method
+    validate: Method
     reads: bool
     is_inline: bool
     """Whether the extension calls it directly, because it needs neither a task nor a thread."""
@@ -66,9 +68,20 @@ class Definition:
                             "Begin the name of a helper method with an underscore"
                         )
                     taken[wire_name] = name
-                is_inline = not self.options.blocking and method not in self.async_methods
-                handlers.append(Handler(TYPES[message], method, hasattr(method, "_odeon_reads"), is_inline))
+                handlers.append(self._handler(message, method))
         return handlers
+
+    def _handler(self, message: type[Message[Any]], method: Method) -> Handler:
+        kind = TYPES[message]
+        if message in TYPES.streams:
+            self.async_methods.add(method := streaming(method, self.options))
+        elif yields(method):
+            raise TypeError(
+                f"{method.__qualname__}: a handler cannot `yield` unless its reply is a stream. "
+                f"Write `class {message.__name__}(odeon.Message[odeon.Stream[str]])`, for example"
+            )
+        is_inline = not self.options.blocking and method not in self.async_methods
+        return Handler(kind, method, TYPES.validators[message], hasattr(method, "_odeon_reads"), is_inline)
 
     def _checked(self, handler: Handler, state: State) -> Handler:
         awaits = handler.function in self.async_methods
@@ -127,8 +140,6 @@ def _messages_of(method: Method) -> list[type[Message[Any]]]:
             f"{method.__qualname__}: a handler takes only its message, and its context is `self.ctx`. "
             "Begin the name of a helper method with an underscore"
         )
-    if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
-        raise TypeError(f"{method.__qualname__}: a handler cannot `yield`. Return a list, or send to an inbox")
     return messages
 
 

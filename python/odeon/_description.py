@@ -19,12 +19,16 @@ Loss = tuple[str, str]
 
 @dataclass(frozen=True)
 class Label:
-    """The name of a field or variant, with its former names and its encoded default."""
+    """A field or variant. `Field` in `crates/odeon/src/dynamic/value/description.rs` explains the attributes."""
 
     name: str
     was: Sequence[str] = ()
     default: bytes | None = None
     is_default_computed: bool = False
+    is_omittable: bool = False
+    is_hidden: bool = False
+    is_required: bool = False
+    alias: str | None = None
 
 
 @dataclass(frozen=True)
@@ -49,12 +53,23 @@ class Description:
     labels: Sequence[Label] = ()
     objects: Sequence[object] = ()
     loaded: Loaded | None = None
+    validate: Callable[[Any, dict[str, Any], Any], Any] | None = None
+    """Finishes an object that was read from JSON. It gets the object, the fields that the JSON had, and the JSON."""
+    discriminator: str | None = None
+    """The key that the JSON of a union of models has to have."""
+
+
+FIELDS_SET = Label("model_fields_set", default=b"\0", is_default_computed=True, is_hidden=True)
+"""The last field of a pydantic model, which only Odeon uses. Its default is an empty map."""
+ABSENT = object()
+"""The value of a key that a `TypedDict` omits."""
 
 
 def fields_of(description: Description) -> list[tuple[Label, Description]]:
-    """Returns the fields of a dataclass, `NamedTuple` or `TypedDict`. Other types have none."""
+    """Returns the fields of a dataclass, model, `NamedTuple` or `TypedDict`. Other types have none."""
     record = description.parts[0] if description.kind == "converted" else description
-    return list(zip(record.labels, record.parts, strict=True)) if record.kind == "record" else []
+    fields = zip(record.labels, record.parts, strict=True) if record.kind == "record" else ()
+    return [(label, part) for label, part in fields if label is not FIELDS_SET]
 
 
 def converted(
@@ -112,7 +127,7 @@ def _check_zone(time: object) -> Sequence[Loss]:
     zone = getattr(time, "tzinfo", None)
     if zone is UTC or zone is None or _has_no_offset(zone):
         return ()
-    return [("", f"its time zone {zone} is not saved. Store `time.astimezone(UTC)`, and the zone in another field")]
+    return [("", f"its time zone {zone} is not saved. Store `time.astimezone(UTC)`, or use `odeon.ZonedDateTime`")]
 
 
 def _decimal(text: str) -> Decimal:

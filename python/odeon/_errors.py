@@ -38,7 +38,7 @@ class Unreachable(Error):
     """The agent or the actor's host cannot be reached now."""
 
 
-class Deadline(Error):
+class Deadline(Error, TimeoutError):
     """The ask timed out."""
 
 
@@ -64,6 +64,13 @@ class Decode(Error):
 
 class Handler(Error):
     """The handler raised an exception."""
+
+    remote_traceback: str | None = None
+    """The handler's traceback, if it is available."""
+
+
+class RemoteTraceback(Exception):
+    """The `__cause__` of a `Handler`, through which Python prints the handler's traceback."""
 
 
 class NoQuorum(Error):
@@ -101,7 +108,9 @@ class Permanent(Error):
 _BY_KIND = {cls.__name__.lower(): cls for cls in Error.__subclasses__()}
 
 
-def from_native(kind: str, text: str, may_have_run: bool, is_temporary: bool, http_status: int) -> Error:
+def from_native(
+    kind: str, text: str, may_have_run: bool, is_temporary: bool, http_status: int, traceback: str | None = None
+) -> Error:
     """Builds the exception for an error of the runtime."""
     error = _BY_KIND.get(kind.replace("_", ""), Error)(text)
     error.kind, error.may_have_run, error.is_temporary, error.http_status = (
@@ -110,4 +119,6 @@ def from_native(kind: str, text: str, may_have_run: bool, is_temporary: bool, ht
         is_temporary,
         http_status,
     )
+    if traceback and isinstance(error, Handler):
+        error.remote_traceback, error.__cause__ = traceback, RemoteTraceback("\n" + traceback.rstrip())
     return error

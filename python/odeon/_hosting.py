@@ -60,6 +60,8 @@ async def local(
     system = System(
         _native.Runner.local(hosting.bell, hosting.token, types, list((capabilities or {}).items()), states)
     )
+    for actor in actors:
+        system._register(actor)
     with hosting.running(system):
         try:
             yield system

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from . import _native, _tasks, _undo
+from . import _native, _raised, _tasks, _undo
+from ._actor import allocate
 from ._attempts import RUNNERS
 from ._context import Context
 from ._definition import Definition
 from ._errors import NotFound
 from ._events import ChildExited, ExitCause, Returned
+from ._message import is_message
 from ._methods import Method
 from ._reference import Ref
 from ._system import System
@@ -51,7 +53,7 @@ class Instance:
     def __init__(self, definition: Definition, system: System, context: _native.Context) -> None:
         self._definition, self._context = definition, context
         self.variables = _own_variables()
-        self.actor = definition.cls.__new__(definition.cls)
+        self.actor = allocate(definition.cls)
         self.actor.ctx = Context(system, context)
         self._thread = _OwnThread(context.label()) if definition.options.blocking else None
         if definition.tasks:
@@ -74,15 +76,20 @@ class Instance:
         else:
             self._begin(hook, (), completion)
 
-    def fail(self, method: Method, error: BaseException, completion: _native.Completion) -> None:
-        definition = self._definition
+    def fail(self, call: tuple[Method, tuple[Any, ...]], error: BaseException, completion: _native.Completion) -> None:
+        definition, (method, arguments) = self._definition, call
         if isinstance(error, NotFound) and method in (definition.construct, definition.hooks.get("started")):
             completion.not_found()
             return
-        name = "__init__" if method == definition.construct else method.__name__
-        actor = self._context.label()
-        _log.error("%s: %s.%s failed", actor, definition.cls.__name__, name, exc_info=error, extra={"actor": actor})
-        completion.fail(f"{type(error).__name__}: {error}".removesuffix(": "), definition.options.crashes)
+        is_constructor = method == definition.construct
+        is_handler = not is_constructor and arguments and is_message(type(arguments[0]))
+        declared = arguments[0]._options.raises if is_handler else ()
+        is_expected = isinstance(error, declared)
+        if not is_expected:
+            actor, name = self._context.label(), "__init__" if is_constructor else method.__name__
+            _log.error("%s: %s.%s failed", actor, definition.cls.__name__, name, exc_info=error, extra={"actor": actor})
+        is_crash = definition.options.crashes and not is_expected
+        completion.fail(_raised.text_of(error, declared), _raised.traceback_of(error), is_crash)
 
     def field_name(self, field: int) -> str:
         return ".".join(_undo.path_of(self._definition, self.actor, field))
@@ -108,7 +115,7 @@ class Instance:
         try:
             completion.succeed(method(self.actor, *arguments))
         except BaseException as error:
-            self.fail(method, error, completion)
+            self.fail((method, arguments), error, completion)
 
     async def _await(self, method: Method, arguments: tuple[object, ...], completion: _native.Completion) -> None:
         try:
@@ -118,4 +125,4 @@ class Instance:
         except BaseException as error:
             if completion.scope().has_ended():
                 return  # The runtime has already failed the message.
-            self.fail(method, error, completion)
+            self.fail((method, arguments), error, completion)

@@ -1,24 +1,31 @@
 """The JSON form of values, which is the one that the command line and the agent's HTTP port use."""
 
+from collections.abc import Callable
 from typing import Any, TypeVar
 
-from . import _hints, _native
+from . import _hints, _native, _validation
 
 T = TypeVar("T")
 
-_codecs: dict[object, _native.Codec] = {}
+_codecs: dict[object, tuple[_native.Codec, Callable[[Any, bytes], Any]]] = {}
 
 
-def _codec(hint: Any) -> _native.Codec:
-    return _codecs.get(hint) or _codecs.setdefault(hint, _hints.codec(hint, getattr(hint, "__name__", str(hint))))
+def codec_of(hint: Any) -> tuple[_native.Codec, Callable[[Any, bytes], Any]]:
+    """Returns the codec of a hint, and its validator."""
+    if hint not in _codecs:
+        name = getattr(hint, "__name__", str(hint))
+        description = _hints.describe(hint, name)
+        _codecs[hint] = _native.Codec(name, description), _validation.validator(description, name)
+    return _codecs[hint]
 
 
 def from_json(hint: type[T], json: bytes | str, *, strict: bool = False) -> T:
     """Parses and checks JSON. Raises `Decode` if it does not match, or with `strict` if it has an unknown field."""
-    value: T = _codec(hint).read_json(json.encode() if isinstance(json, str) else json, strict)
+    (codec, validate), json = codec_of(hint), json.encode() if isinstance(json, str) else json
+    value: T = validate(codec.read_json(json, strict), json)
     return value
 
 
 def to_json(value: object, hint: Any = None) -> bytes:
     """Serializes a value. A container needs its type, as in `to_json(orders, list[Order])`."""
-    return _codec(hint or type(value)).write_json(value)
+    return codec_of(hint or type(value))[0].write_json(value)

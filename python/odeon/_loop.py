@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import os
+import sys
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -43,7 +44,7 @@ async def wait(operation: "_native.Operation[T]") -> T:
     """Returns the result of an operation. On a thread without an event loop it blocks, which `block` relies on."""
     loop = asyncio._get_running_loop()
     if loop is None:
-        return operation.block()
+        return _block_greenlet(operation) if _is_under_gevent() else operation.block()
     wakeups = wakeups_of(loop)
     token = next(wakeups.tokens)
     try:
@@ -55,6 +56,23 @@ async def wait(operation: "_native.Operation[T]") -> T:
         raise
     finally:
         wakeups.futures.pop(token, None)
+    return result[0]
+
+
+def _is_under_gevent() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    # The scope of an actor belongs to its thread, so other greenlets must not run within it.
+    return monkey is not None and monkey.is_module_patched("socket") and _native.Scope.current() is None
+
+
+def _block_greenlet(operation: "_native.Operation[T]") -> T:
+    bell = _native.Doorbell()
+    try:
+        while (result := operation.poll(bell, 0)) is None:
+            sys.modules["gevent.socket"].wait_read(bell.fileno())
+            bell.take()
+    finally:
+        operation.cancel()
     return result[0]
 
 

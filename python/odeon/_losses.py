@@ -6,9 +6,10 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Any
 
-from . import _native
+from . import _models, _native
 from ._actor import Actor
 from ._description import Loss
+from ._library_types import array_parts, is_array
 from ._table import Table
 
 _log = logging.getLogger("odeon")
@@ -42,6 +43,10 @@ def is_equal(one: Any, other: Any) -> bool:
         return bool(one == other)
     if isinstance(one, Table):
         return bool(one._raw.root() == other._raw.root())
+    if is_array(one):
+        return array_parts(one) == array_parts(other)
+    if _models.is_model(type(one)):
+        return is_equal(_models.parts_of(one), _models.parts_of(other))
     if dataclasses.is_dataclass(one):
         return all(is_equal(getattr(one, field.name), getattr(other, field.name)) for field in dataclasses.fields(one))
     if isinstance(one, list | tuple | deque):

@@ -3,11 +3,14 @@
 import dataclasses
 import inspect
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, Generic, TypeVar, dataclass_transform, get_args, get_origin
 
-from . import _hints, _native
+from . import _annotations, _hints, _models, _native, _validation
+from ._errors import Handler
+from ._raised import Declared
+from ._stream import Stream, StreamType
 
 R_co = TypeVar("R_co", covariant=True)
 
@@ -21,6 +24,7 @@ class MessageOptions:
     doc: str
     idempotent: bool
     internal: bool
+    raises: Declared
     fields: object
     """The dataclass's fields, by which a second `@dataclass` is detected."""
 
@@ -42,6 +46,7 @@ class Message(Generic[R_co]):
         was: str | Sequence[str] = (),
         idempotent: bool = False,
         internal: bool = False,
+        raises: type[Exception] | Sequence[type[Exception]] = (),
         frozen: bool = False,
         kw_only: bool = False,
     ) -> None:
@@ -50,8 +55,16 @@ class Message(Generic[R_co]):
         name = checked_name(cls, f"{package_of(cls.__module__)}.{cls.__name__}" if name is None else name)
         prefix = "".join(name.rpartition(".")[:2])
         former = [checked_name(cls, old if "." in old else prefix + old) for old in listed(was)]
-        dataclasses.dataclass(frozen=frozen, kw_only=kw_only)(cls)
-        cls._options = MessageOptions(name, former, doc, idempotent, internal, vars(cls)["__dataclass_fields__"])
+        declared = tuple(raises) if isinstance(raises, Sequence) else (raises,)
+        if not all(
+            isinstance(one, type) and issubclass(one, Exception) and not issubclass(Handler, one) for one in declared
+        ):
+            raise TypeError(f"{cls.__name__}: `raises` takes specific exception classes, not {raises!r}")
+        declared += tuple(one for base in cls.__bases__ if is_message(base) for one in vars(base)["_options"].raises)
+        if not _models.is_model(cls):
+            dataclasses.dataclass(frozen=frozen, kw_only=kw_only)(cls)
+        fields = vars(cls).get("__dataclass_fields__")
+        cls._options = MessageOptions(name, former, doc, idempotent, internal, declared, fields)
 
 
 def listed(names: str | Sequence[str]) -> list[str]:
@@ -86,23 +99,36 @@ def _reply_of(cls: type, where: str) -> Any:
     for owner in cls.__mro__:
         for base in vars(owner).get("__orig_bases__", ()):
             if get_origin(base) is Message:
-                return _hints.resolve(get_args(base)[0], owner, where)
+                return _annotations.resolve(get_args(base)[0], owner, where)
     return None
 
 
 class _MessageTypes(dict[type[Message[Any]], _native.MessageType]):
     """Defines each class at its first use, when the classes that its hints name exist."""
 
+    def __init__(self) -> None:
+        self.validators: dict[type, Callable[[Any, bytes], Any]] = {}
+        self.streams: dict[type, StreamType] = {}
+
     def __missing__(self, cls: type[Message[Any]]) -> _native.MessageType:
         if type in getattr(cls, "__mro__", ()):
             raise TypeError("a class was sent instead of a message. Send an instance, as in `Ping()`")
         if not is_message(cls):
             raise TypeError(f"`{getattr(cls, '__name__', cls)}` is not a message class. Derive it from `odeon.Message`")
-        if vars(cls)["__dataclass_fields__"] is not cls._options.fields:
+        if vars(cls).get("__dataclass_fields__") is not cls._options.fields:
             raise TypeError(f"{cls.__name__}: remove `@dataclass`, because `odeon.Message` already applies it")
-        reply = f"the reply to {cls.__name__}"
-        codecs = _hints.codec(cls, cls.__name__), _hints.codec(_reply_of(cls, reply), reply)
-        return self.setdefault(cls, _native.MessageType(cls._options, *codecs))
+        body = _hints.describe(cls, cls.__name__)
+        self.validators[cls] = _validation.validator(body, cls.__name__)
+        codecs = _native.Codec(cls.__name__, body), self._reply_codec(cls)
+        return self.setdefault(cls, _native.MessageType(cls._options, *codecs, _validation.is_needed(body)))
+
+    def _reply_codec(self, cls: type[Message[Any]]) -> _native.Codec:
+        where = f"the reply to {cls.__name__}"
+        reply = _reply_of(cls, where)
+        if get_origin(reply) is not Stream:
+            return _hints.codec(reply, where)
+        stream = self.streams.setdefault(cls, StreamType(get_args(reply)[0], where, cls._options.raises))
+        return _native.Codec(where, stream.description)
 
 
 TYPES = _MessageTypes()

@@ -3,10 +3,22 @@
 import dis
 import inspect
 import itertools
+import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
 Method = Callable[..., Any]
+
+LAZY_ANNOTATIONS: dict[str, Any] = {}
+"""Keeps Python 3.14 from raising `NameError` for a hint that Odeon does not need."""
+if sys.version_info >= (3, 14):
+    import annotationlib
+
+    LAZY_ANNOTATIONS["format"] = annotationlib.Format.FORWARDREF
+
+
+def signature(function: Method) -> inspect.Signature:
+    return inspect.signature(function, **{f"annotation_{key}": value for key, value in LAZY_ANNOTATIONS.items()})
 
 
 def methods(cls: type) -> dict[str, Method]:
@@ -19,9 +31,13 @@ def is_async(method: Method) -> bool:
     return inspect.iscoroutinefunction(method) or inspect.iscoroutinefunction(inspect.unwrap(method))
 
 
+def yields(method: Method) -> bool:
+    return inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)
+
+
 def parameters(method: Method) -> list[inspect.Parameter]:
     """Returns the parameters after `self`."""
-    return list(inspect.signature(method).parameters.values())[1:]
+    return list(signature(method).parameters.values())[1:]
 
 
 def assigned_attributes(cls: type) -> Iterator[str]:

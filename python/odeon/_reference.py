@@ -2,9 +2,10 @@
 
 from typing import Any, Generic, Self, TypeVar
 
-from . import _native
+from . import _native, _raised
 from ._description import SIMPLE, Description, converted
 from ._durations import Duration, seconds
+from ._errors import Handler
 from ._loop import block, wait
 from ._message import TYPES, Message
 
@@ -55,7 +56,12 @@ class Ref(Generic[A_co]):
         handles the message at most once, and the ask is retried after any temporary error.
         """
         limit = None if timeout is None else seconds(timeout)
-        reply: R = await wait(self._raw.ask(TYPES[type(message)], message, limit, retry, idempotency_key))
+        try:
+            reply: R = await wait(self._raw.ask(TYPES[type(message)], message, limit, retry, idempotency_key))
+        except Handler as error:
+            if not message._options.raises:
+                raise
+            raise _raised.restored(error, message._options.raises) from error.__cause__
         return reply
 
     def stop(self) -> None:
@@ -74,6 +80,10 @@ class Ref(Generic[A_co]):
 
     def __deepcopy__(self, _: object) -> Self:
         return self
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, *_: object) -> dict[str, object]:
+        return {"type": "is-instance", "cls": cls}
 
     def __repr__(self) -> str:
         return f"Ref({self.global_name or self.address})"

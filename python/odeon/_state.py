@@ -9,15 +9,15 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from . import _attributes, _hints, _losses, _native
-from ._actor import Actor
+from . import _annotations, _attributes, _hints, _losses, _native, _records
+from ._actor import Actor, allocate
 from ._description import Loss, fields_of
 from ._methods import assigned_attributes, methods
 from ._upgrade import Upgrade, field_of
 
 
 def declared_attributes(cls: type[Actor]) -> list[str]:
-    return [name for name in _hints.instance_attributes(cls) if name != "ctx"]
+    return [name for name in _annotations.instance_attributes(cls) if name != "ctx"]
 
 
 def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
@@ -25,7 +25,7 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
 
     def factory(value: object) -> Callable[[], object]:
         if isinstance(value, dataclasses.Field):
-            return lambda: _hints.default_of(value)
+            return lambda: _records.default_of(value)
         return lambda: copy.deepcopy(value)
 
     values = {name: getattr(cls, name) for name in declared_attributes(cls) if hasattr(cls, name)}
@@ -34,7 +34,7 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
 
 def blank(cls: type[Actor], system: object) -> Any:
     """Returns an object with the defaults of its class, into which a copy of a state can be loaded."""
-    actor: Any = cls.__new__(cls)
+    actor: Any = allocate(cls)
     actor.ctx = _losses.CopyContext(system)
     for name, make in defaults(cls).items():
         setattr(actor, name, make())
@@ -51,7 +51,7 @@ class State:
         unsaved = {*declared, *assigned_attributes(cls)} - {*self.saved}
         self.has_unsaved_fields = bool(unsaved)
         if attribute is None:
-            undeclared = {name for name in unsaved if not name.startswith("_")} | _hints.unhinted_attributes(cls)
+            undeclared = {name for name in unsaved if not name.startswith("_")} | _annotations.unhinted_attributes(cls)
             if undeclared:
                 name = min(undeclared)
                 raise TypeError(
@@ -59,13 +59,15 @@ class State:
                     f"`{name}: int`, or rename it to `_{name}` if it is not part of the durable state"
                 )
             initial = {name: make() for name, make in defaults(cls).items() if name in self.saved}
-            record = _hints.record(cls, self.saved, initial, [cls, SimpleNamespace])
+            record = _records.record(
+                cls, _hints.describe, _records.fields_of(cls, self.saved, initial), [cls, SimpleNamespace]
+            )
             self.description = dataclasses.replace(record, loaded=_attributes.of_actor(cls, self.saved))
         else:
             if attribute not in declared:
                 raise TypeError(f"{self.name} is the state, so declare its type in the class body")
             self.description = _hints.describe(
-                _hints.resolve(*_hints.annotations(cls)[attribute], self.name), self.name
+                _annotations.resolve(*_annotations.annotations(cls)[attribute], self.name), self.name
             )
         self.codec, self.report = _native.Codec(self.name, self.description), _losses.report
         self._upgrades = [
@@ -121,7 +123,7 @@ class State:
     def path(self, index: int) -> str:
         """Names one of the values that `encode_fields` returns."""
         fields = fields_of(self.description)
-        return f"{self.name}.{fields[index][0].name}" if fields else self.name
+        return f"{self.name}.{fields[index][0].name}" if index < len(fields) else self.name
 
     def reload(self, actor: Actor, may_be_undone: bool = False) -> None:
         """Saves the state, loads a copy, and reports the differences. The actor keeps its own objects."""

@@ -1,6 +1,8 @@
 """Finds, creates and lists actors."""
 
 import socket
+import sys
+import warnings
 from collections.abc import AsyncIterator, Coroutine
 from datetime import UTC, datetime
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, overload
@@ -43,6 +45,9 @@ class Access:
     def __init__(self, system: _native.System, parent: _native.Context | None = None) -> None:
         self._system, self._parent = system, parent
 
+    def _register(self, actor: type[Actor]) -> None:
+        self._system.register(definition_of(actor).native)
+
     @property
     def host(self) -> str:
         """The name of this host."""
@@ -58,7 +63,7 @@ class Access:
         if isinstance(actor, str):
             return f"{actor}/{key}"
         if not self._system.is_client():
-            self._system.register(definition_of(actor).native)
+            self._register(actor)
         return f"{options_of(actor).stored_name}/{key}"
 
     @overload
@@ -109,8 +114,36 @@ class Access:
         return Members(troupe)
 
 
+def _is_current(cls: type) -> bool:
+    return getattr(sys.modules.get(cls.__module__), cls.__qualname__, None) is cls
+
+
 class System(Access):
     """A program's access to actors. It comes from `odeon.run`, `odeon.local` or `odeon.connect`."""
+
+    def __init__(self, system: _native.System) -> None:
+        super().__init__(system)
+        self._classes: dict[str, type[Actor]] = {}
+
+    def _register(self, actor: type[Actor]) -> None:
+        """Also notices a class that a notebook has defined again."""
+        super()._register(actor)
+        name = options_of(actor).stored_name
+        known = self._classes.setdefault(name, actor)
+        if (
+            known is not actor
+            and known.__qualname__ == actor.__qualname__
+            and _is_current(actor)
+            and not _is_current(known)
+        ):
+            self._system.fake(definition_of(known).native, definition_of(actor).native)
+            self._classes[name] = actor
+            warnings.warn(
+                f"{actor.__name__} was defined again. New actors run the new code, but those that exist keep the "
+                "old code until you restart the system",
+                RuntimeWarning,
+                stacklevel=4,
+            )
 
     async def wake(self, actor: Ref[Any]) -> None:
         """Starts a named actor without a message, and waits until it has started."""

@@ -4,10 +4,10 @@ import inspect
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar, get_args, overload
 
+from ._annotations import hint_of, resolve
 from ._durations import Duration, period
-from ._hints import hint_of, resolve
 from ._message import TYPES, Message, is_message
-from ._methods import Method
+from ._methods import LAZY_ANNOTATIONS, Method, signature
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -60,7 +60,7 @@ class TaskFunction:
     """One task of one class."""
 
     def __init__(self, function: Method) -> None:
-        parameters = list(inspect.signature(function).parameters.values())
+        parameters = list(signature(function).parameters.values())
         if (
             not 1 <= len(parameters) <= 2
             or parameters[0].name == "self"
@@ -79,7 +79,7 @@ class TaskFunction:
 
 def _declared_results(function: Method) -> tuple[type, ...]:
     """Returns the types of the return hint if all of them are messages, and otherwise nothing."""
-    hint = resolve(function.__annotations__.get("return"), function, function.__qualname__)
+    hint = resolve(inspect.get_annotations(function, **LAZY_ANNOTATIONS).get("return"), function, function.__qualname__)
     members = get_args(hint) or (hint,)
     return members if all(map(is_message, members)) else ()
 

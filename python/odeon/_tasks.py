@@ -66,7 +66,11 @@ def _close(scope: _native.Scope, coroutine: Coroutine[Any, Any, Any]) -> None:
 
 
 async def _gated(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bool) -> T:
-    return await _steps(scope, coroutine, is_owned)
+    try:
+        return await _steps(scope, coroutine, is_owned)
+    except SystemExit as error:
+        # asyncio would stop the event loop, and with it every actor of the process.
+        raise RuntimeError(f"a task of an actor has called `sys.exit({error.code!r})`") from error
 
 
 def start(

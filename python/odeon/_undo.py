@@ -9,7 +9,9 @@ import operator
 from collections import deque
 from typing import Any
 
+from . import _models
 from ._definition import Definition
+from ._library_types import is_array
 from ._table import Table
 
 _IMMUTABLE = {type(None), bool, int, float, str, bytes}
@@ -23,6 +25,8 @@ def path_of(definition: Definition, actor: object, field: int) -> list[str]:
 
 
 def _field_names(value: object) -> list[str]:
+    if _models.is_model(type(value)):
+        return [name for name, part in _models.parts_of(value).items() if part is not None or name[0] != "_"]
     return [field.name for field in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else []
 
 
@@ -40,6 +44,7 @@ class Remembered:
         self._attributes: list[tuple[object, str, object]] = []
         self._collections: list[tuple[Any, Any]] = []
         self._tables: list[tuple[Table[Any, Any], bytes]] = []
+        self._arrays: list[tuple[Any, Any]] = []
         value = actor
         for name in path:
             value = self._remember_attribute(value, name)
@@ -54,6 +59,9 @@ class Remembered:
         """The value has just been serialized, so it does not contain itself."""
         if isinstance(value, Table):
             self._tables.append((value, value._raw.root()))
+            return
+        if is_array(value) and value.flags.writeable:
+            self._arrays.append((value, value.copy()))
             return
         if isinstance(value, dict):
             self._collections.append((value, dict(value)))
@@ -74,6 +82,8 @@ class Remembered:
     def restore(self) -> None:
         for owner, name, value in self._attributes:
             object.__setattr__(owner, name, value)
+        for array, items in self._arrays:
+            array[...] = items
         for table, root in self._tables:
             table._raw.load(root)
         for collection, contents in self._collections:

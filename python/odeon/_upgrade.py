@@ -5,10 +5,11 @@ import inspect
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from . import _hints, _native
+from . import _annotations, _hints, _models, _native
 from ._access import WatchableDict, assignments_to, reads_of
 from ._actor import Actor, options_of
-from ._description import Description, Label, fields_of
+from ._description import ABSENT, Description, Label, fields_of
+from ._library_types import is_array
 from ._losses import report
 from ._methods import Method, parameters
 from ._table import Table
@@ -18,12 +19,12 @@ if TYPE_CHECKING:
 
 
 def field_of(record: Any, name: str) -> object:
-    return record[name] if isinstance(record, dict) else getattr(record, name)
+    return record.get(name, ABSENT) if isinstance(record, dict) else getattr(record, name)
 
 
 def _is_empty(record: Any, name: str) -> bool:
     value = field_of(record, name)
-    return not (isinstance(value, Table) or value)
+    return value is ABSENT or not (isinstance(value, Table) or is_array(value) or value)
 
 
 def _watchable(record: object) -> object:
@@ -32,7 +33,9 @@ def _watchable(record: object) -> object:
 
 def _replaced(record: Any, values: dict[str, object]) -> object:
     if isinstance(record, dict):
-        return {**record, **values}
+        return {key: value for key, value in {**record, **values}.items() if value is not ABSENT}
+    if _models.is_model(type(record)):
+        return _models.replaced(record, values)
     if hasattr(record, "_field_defaults"):
         return record._replace(**values)
     # A frozen object may be a constant that other actors share.
@@ -92,8 +95,8 @@ class _CommonField:
 def _unwrap(of: Description, values: list[Any]) -> tuple[Description, list[object]]:
     """Returns the type and the items within any collections and optional values."""
     plain = of.parts[0] if of.kind == "converted" else of
-    if plain.kind == "option":
-        return _unwrap(plain.parts[0], [value for value in values if value is not None])
+    if plain.kind in ("option", "omittable"):
+        return _unwrap(plain.parts[0], [value for value in values if value is not None and value is not ABSENT])
     if plain.kind == "map":
         return _unwrap(plain.parts[1], [item for value in values for item in value.values()])
     if plain.kind in ("list", "set"):
@@ -114,7 +117,7 @@ class Upgrade:
     def __init__(self, method: Method, state: "State") -> None:
         if inspect.iscoroutinefunction(method) or len(parameters(method)) != 1:
             raise TypeError(f"{method.__qualname__}: an upgrade is a `def` whose one parameter is the earlier state")
-        earlier = _hints.describe(_hints.hint_of(method, parameters(method)[0]), method.__qualname__)
+        earlier = _hints.describe(_annotations.hint_of(method, parameters(method)[0]), method.__qualname__)
         self._method, self._state, self.codec = method, state, _native.Codec(method.__qualname__, earlier)
         self._old_names = [label.name for label, _ in fields_of(earlier)]
         self._names = [label.name for label, _ in fields_of(state.description)]

@@ -17,6 +17,7 @@ from ._loop import wait
 from ._losses import TESTED
 from ._message import Message
 from ._reference import Ref
+from ._sleeps import Sleeps
 from ._system import CreateOptions, Key, System
 
 __all__ = ["Probe", "StateWarning", "TestSystem"]
@@ -33,7 +34,7 @@ class StateWarning(UserWarning):
 class TestSystem(System):
     """A standalone system whose clock moves only in `advance`: `async with TestSystem() as system`.
 
-    The clock applies to timers, reminders, saves and `ctx.now()`. Ask timeouts and `asyncio.sleep` use real time.
+    The clock applies to timers, reminders, saves, `ctx.now()` and the actors' `asyncio.sleep`. Timeouts use real time.
 
     After every message, the state of a durable actor is reloaded and compared. A difference is a `StateWarning`, or
     with `strict=True` an `AssertionError`, at the next `settle`, `advance` or `crash`, or at the end of the block.
@@ -46,11 +47,14 @@ class TestSystem(System):
         self._hosting, self._exit = Hosting(), contextlib.ExitStack()
         self._test = _native.TestSystem(self._hosting.bell, self._hosting.token, list((capabilities or {}).items()))
         super().__init__(self._test.system())
-        for actor in native_types(actors):
-            self._system.register(actor)
+        self._sleeps = Sleeps(self._system.now, lambda by: wait(self._test.advance(by)))
+        native_types(actors)
+        for actor in actors:
+            self._register(actor)
 
     async def __aenter__(self) -> Self:
         self._exit.enter_context(self._hosting.running(self))
+        self._exit.enter_context(self._sleeps.recorded())
         TESTED[self] = self._losses
         self._exit.callback(TESTED.pop, self)
         return self
@@ -78,7 +82,7 @@ class TestSystem(System):
 
     async def advance(self, duration: Duration) -> None:
         """Moves the clock forward. Each timer and reminder on the way is handled at its own time."""
-        await wait(self._test.advance(seconds(duration)))
+        await self._sleeps.advance(seconds(duration))
         self._show_losses(self._is_strict)
 
     async def crash(self, actor: Ref[Any]) -> None:

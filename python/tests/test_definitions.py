@@ -28,7 +28,7 @@ class Ping(odeon.Message[None]):
         ("name='a', requires='gpu >='", "pass", ": "),
         ("name='a', durable=True", "def f(self, m: Ping): self.last = m", ".last would not be saved"),
         ("name='a', durable=True", "items = []", ".items would not be saved"),
-        ("name='a', durable=True", "items: list", ".items: the type `list` cannot be sent or saved"),
+        ("name='a', durable=True", "items: set", ".items: the type `set` cannot be sent or saved"),
         ("name='a', durable=True, state='x'", "pass", ".x is the state"),
         ("name='a'", "def f(self, m: Ping): ...\n def g(self, m: Ping): ...", ": `f` and `g` both handle"),
         ("name='a'", "def f(self, m: Ping, ctx): ...", ".f: a handler takes only its message"),

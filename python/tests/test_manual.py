@@ -13,7 +13,7 @@ from hosts import ENVIRONMENT, ROOT, dev_cluster, free_port, is_listening, runni
 
 @pytest.fixture
 def folder(tmp_path):
-    for page in ("README.md", "docs/python.md", "docs/tasks.md", "docs/tables.md"):
+    for page in ("README.md", "docs/python.md", "docs/tasks.md", "docs/tables.md", "docs/streams.md"):
         for code in re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL):
             (tmp_path / re.match(r"# (\w+\.py)\n", code)[1]).write_text(code)
     return tmp_path
@@ -52,3 +52,7 @@ def test_the_web_service_runs_standalone(folder):
     with running(sys.executable, folder / "web.py", WEB_ADDRESS=f"127.0.0.1:{port}"):
         until(lambda: is_listening(port))
         assert json.load(urllib.request.urlopen(f"http://127.0.0.1:{port}/carts/ada")) == {}
+
+
+def test_the_countdown_is_streamed(folder):
+    assert python(folder, "countdown.py").split() == ["3", "2", "1"]

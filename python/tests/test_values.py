@@ -127,7 +127,18 @@ def test_a_wrong_value_is_refused_with_its_path(hint, value, error, text):
 
 
 @pytest.mark.parametrize(
-    "hint", [Any, object, dict, list[Any], int | str, Literal[1], re.RegexFlag, defaultdict[str, int], "Missing"]
+    "hint",
+    [
+        object,
+        set,
+        set[Any],
+        list[int] | list[str],
+        int | Any,
+        Literal[1, "a"],
+        re.RegexFlag,
+        defaultdict[str, int],
+        "Missing",
+    ],
 )
 def test_an_unsupported_hint_is_refused_with_its_field(hint):
     with pytest.raises(TypeError, match=r"^Order\.item: the type "):

@@ -15,6 +15,7 @@ use crate::{
 };
 use odeon::dynamic::{
     self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, RawTable, Restore, ReturnedMessage, Scope,
+    TracedFailure,
 };
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, exceptions::PyTypeError, intern, prelude::*, types::PyString};
@@ -33,6 +34,8 @@ pub(crate) struct Class {
 pub(crate) struct Handler {
     pub(crate) message: MessageType,
     function: Py<PyAny>,
+    /// Takes a decoded message and its JSON, and returns the validated message.
+    validate: Py<PyAny>,
     pub(crate) reads: bool,
     pub(crate) is_inline: bool,
 }
@@ -68,16 +71,26 @@ impl PythonInstance {
     }
 
     fn on_message(&self, py: Python<'_>, message: &DynamicMessage, scope: &Scope) -> PyResult<Progress> {
-        let Handler { message: MessageType { body, reply, .. }, function, is_inline, .. } =
+        let Handler { message: MessageType { body, reply, .. }, function, is_inline, validate, .. } =
             self.class.handler(message.kind)?;
-        let (function, message) = (function.bind(py), body.decode(py, &message.bytes, Some(&self.connection))?);
+        let (function, decoded) = (function.bind(py), body.decode(py, &message.bytes, Some(&self.connection)));
+        let message = match &message.json {
+            None => decoded?,
+            Some(json) => match decoded.and_then(|decoded| validate.bind(py).call1((decoded, &json[..]))) {
+                Ok(valid) => valid,
+                Err(why) => return Ok(Progress::Done(Err(Failure::Invalid(why.value(py).to_string())))),
+            },
+        };
         if !is_inline {
             return self.delegate(intern!(py, "handle"), (function, &message), scope, Some(*reply));
         }
-        let result = self.run.bind(py).call1((function, &self.actor, message));
+        let result = self.run.bind(py).call1((function, &self.actor, &message));
         match result.and_then(|result| encode_reply(Some(*reply), &result, scope)) {
             Ok(bytes) => Ok(Progress::Done(Ok(bytes))),
-            Err(error) => self.delegate(intern!(py, "fail"), (function, error.into_value(py).bind(py)), scope, None),
+            Err(error) => {
+                let call = (function, (message,)).into_bound_py_any(py)?;
+                self.delegate(intern!(py, "fail"), (&call, error.into_value(py).bind(py)), scope, None)
+            }
         }
     }
 
@@ -194,9 +207,13 @@ impl Completion {
         self.finish(Ok(encode_reply(self.reply, result, &self.call.get()?.0)?))
     }
 
-    fn fail(&self, text: &Bound<'_, PyString>, is_crash: bool) -> PyResult<()> {
-        let text = text.to_string_lossy().into_owned();
-        self.finish(Err(if is_crash { Failure::Crash(text) } else { Failure::Error(text) }))
+    fn fail(&self, text: &Bound<'_, PyString>, traceback: &Bound<'_, PyString>, is_crash: bool) -> PyResult<()> {
+        let [text, traceback] = [text, traceback].map(|text| text.to_string_lossy().into_owned());
+        self.finish(Err(if is_crash {
+            Failure::Crash(text)
+        } else {
+            Failure::Traced(TracedFailure { text, traceback })
+        }))
     }
 
     fn not_found(&self) -> PyResult<()> {

@@ -98,6 +98,10 @@ impl Context {
         Ok(ReplyTo(self.class.handler(reply.message)?.message.reply, ProcessLocal::new(reply)))
     }
 
+    fn committed(&self, message: &MessageType) -> PyResult<Operation> {
+        Ok(Operation::new(None, DeferredReply::committed(self.actor.get()?.clone(), message.kind)))
+    }
+
     fn watch(&self, target: &Ref) -> PyResult<()> {
         self.with(|actor| actor.watch(target.address.clone()))
     }

@@ -46,7 +46,7 @@ struct MessageOptions {
 #[pymethods]
 impl MessageType {
     #[new]
-    fn new(options: MessageOptions, body: Codec, reply: Codec) -> PyResult<Self> {
+    fn new(options: MessageOptions, body: Codec, reply: Codec, validates_json: bool) -> PyResult<Self> {
         body.check_sendable().and(reply.check_sendable())?;
         let kind = dynamic::MessageType::new(MessageDefinition {
             name: options.name.leak(),
@@ -56,6 +56,7 @@ impl MessageType {
             reply: reply.ty,
             is_idempotent: options.idempotent,
             is_internal: options.internal,
+            validates_json,
         });
         Ok(Self { kind, body, reply })
     }
@@ -63,7 +64,7 @@ impl MessageType {
 
 impl MessageType {
     pub(crate) fn encode(&self, message: &Bound<'_, PyAny>) -> PyResult<DynamicMessage> {
-        Ok(DynamicMessage { kind: self.kind, bytes: self.body.encode(message)? })
+        Ok(DynamicMessage::new(self.kind, self.body.encode(message)?))
     }
 }
 

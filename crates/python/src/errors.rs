@@ -1,13 +1,23 @@
 //! Converts errors into the exceptions of `odeon._errors`.
 
+use odeon::dynamic::TracedFailure;
 use pyo3::prelude::*;
 use std::time::Duration;
 
 /// Only a thread that is attached to the interpreter may call this.
 pub(crate) fn exception(error: odeon::Error) -> PyErr {
     Python::attach(|py| {
-        let parts =
-            (error.kind(), odeon::chain(&error), error.may_have_run(), error.is_temporary(), error.http_status());
+        let traced = TracedFailure::of(&error);
+        let plain = traced.map(|traced| odeon::Error::Handler(traced.text.clone()));
+        let (error, traceback) = (plain.as_ref().unwrap_or(&error), traced.map(|traced| &traced.traceback));
+        let parts = (
+            error.kind(),
+            odeon::chain(error),
+            error.may_have_run(),
+            error.is_temporary(),
+            error.http_status(),
+            traceback,
+        );
         let made = py.import("odeon._errors").and_then(|errors| errors.call_method1("from_native", parts));
         made.map_or_else(|error| error, PyErr::from_value)
     })

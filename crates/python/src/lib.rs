@@ -20,6 +20,7 @@ mod receiver;
 mod reference;
 mod scope;
 mod states;
+mod stream;
 mod system;
 mod table;
 
@@ -40,6 +41,7 @@ mod _native {
         reference::{Members, Ref},
         scope::{Scope, TaskGuard},
         states::States,
+        stream::{Consumer, Producer, StreamType},
         system::System,
         table::{Rows, Table, TableType},
     };

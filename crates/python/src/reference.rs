@@ -28,7 +28,7 @@ impl Ref {
         Self { address, connection: connection.into().cloned(), bound: Mutex::default() }
     }
 
-    fn connection(&self) -> PyResult<&Arc<Connection>> {
+    pub(crate) fn connection(&self) -> PyResult<&Arc<Connection>> {
         let unbound =
             || Error::Unbound(format!("{} was read from JSON. Use `system.reference(ref.address)`", self.address));
         self.connection.as_ref().ok_or_else(|| exception(unbound()))

@@ -1,7 +1,7 @@
 //! The Rust actor that stands for every dynamic one. It passes messages and hooks to an [`Instance`].
 
 use super::{
-    ActorContext, DynamicClass, DynamicMessage, MessageType, ReturnedMessage, Scope, Value,
+    ActorContext, DynamicClass, DynamicMessage, MessageType, ReturnedMessage, Scope, TracedFailure, Value,
     deferred::OpenReplies,
     scope::{Handover, Turn},
     transaction::Checkpoint,
@@ -82,6 +82,10 @@ pub type Completion = Result<Vec<u8>, Failure>;
 pub enum Failure {
     /// The equivalent of returning `Err`.
     Error(String),
+    /// The same with a traceback.
+    Traced(TracedFailure),
+    /// The message is not valid, so its handler has not run.
+    Invalid(String),
     /// The equivalent of [`Error::NotFound`].
     NotFound,
     /// The equivalent of a panic.
@@ -134,6 +138,8 @@ impl DynamicActor {
         match completion {
             Ok(reply) => Ok((reply, handover)),
             Err(Failure::Error(text)) => Err(Error::other(text)),
+            Err(Failure::Traced(failure)) => Err(Error::other(failure)),
+            Err(Failure::Invalid(text)) => Err(Error::Decode { text, may_have_run: false }),
             Err(Failure::NotFound) => Err(Error::NotFound),
             Err(Failure::Crash(text)) => resume_unwind(Box::new(text) as Box<dyn Any + Send>),
         }
@@ -234,6 +240,7 @@ impl Handler<DynamicMessage> for DynamicActor {
         if is_transactional {
             self.begin_transaction(ctx.cell().head(), kind);
         }
+        let mut failure = None;
         let outcome = match self.run(Event::Message(message), Some(kind)).await {
             Ok((reply, None)) => Outcome::Reply(Value::Typed(kind.reply, reply)),
             Ok((_, Some(Handover::Forward(to, message)))) => {
@@ -245,8 +252,28 @@ impl Handler<DynamicMessage> for DynamicActor {
                 deferred.bind(ctx.defer().0, &mut self.open_replies);
                 Outcome::Deferred
             }
-            Err(error) => Outcome::Failed(error.to_string()),
+            Err(error) => Outcome::Failed(failure.insert(error).to_string()),
         };
-        if is_transactional { self.end_transaction(ctx.cell().head(), outcome) } else { outcome }
+        let head = ctx.cell().head();
+        let outcome = if is_transactional { self.end_transaction(head, outcome) } else { outcome };
+        match failure.filter(|_| expected.is_some()) {
+            Some(error) => fail_ask(head, kind, error),
+            None => outcome,
+        }
     }
+}
+
+/// Fails the current ask. `Outcome::Failed` would keep only the error's text.
+#[cold]
+fn fail_ask(head: &Head, kind: &MessageType, error: Error) -> Outcome<Value> {
+    let error = match TracedFailure::of(&error) {
+        Some(TracedFailure { text, traceback }) => {
+            head.note_failure(kind.name, text);
+            Error::other(TracedFailure { text: format!("{}: {text}", head.label()), traceback: traceback.clone() })
+        }
+        None if matches!(error, Error::Decode { .. }) => error,
+        None => return Outcome::Failed(error.to_string()),
+    };
+    current::take_reply(head).held().fail(error);
+    Outcome::Deferred
 }

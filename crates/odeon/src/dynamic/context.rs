@@ -100,7 +100,7 @@ impl ActorContext {
         drop(self.task_changes().and_then(|changes| changes.take_checkpoint()));
     }
 
-    pub(super) fn head(&self) -> &Head {
+    pub(crate) fn head(&self) -> &Head {
         self.0.cell.head()
     }
 
@@ -193,11 +193,11 @@ impl ActorContext {
     fn own(&self, message: DynamicMessage) -> Result<DynamicMessage> {
         let kind = self.head().kind.find(message.kind.type_id).and_then(|entry| entry.tell.dynamic);
         let kind = kind.ok_or_else(|| unsupported(self.head(), message.kind.name))?;
-        Ok(DynamicMessage { kind, bytes: Value::Typed(message.kind.body, message.bytes).read_as(kind.body)? })
+        Ok(DynamicMessage::new(kind, Value::Typed(message.kind.body, message.bytes).read_as(kind.body)?))
     }
 
     pub fn set_timer(&self, delay: Duration, repeats: bool, message: DynamicMessage) -> Result<u64> {
-        let (DynamicMessage { kind, bytes }, delay) = (self.own(message)?, clock::nanos(delay));
+        let (DynamicMessage { kind, bytes, .. }, delay) = (self.own(message)?, clock::nanos(delay));
         Ok(timers::set(self.cell()?, kind.type_id, bytes, delay, if repeats { delay.max(1) } else { 0 }))
     }
 
@@ -320,7 +320,7 @@ pub struct DynamicPipe(ActorContext, Pipe);
 
 impl DynamicPipe {
     pub fn send(&self, output: DynamicMessage) -> Result {
-        let (head, DynamicMessage { kind, bytes }) = (self.0.cell()?.head(), self.0.own(output)?);
+        let (head, DynamicMessage { kind, bytes, .. }) = (self.0.cell()?.head(), self.0.own(output)?);
         let entry = head.kind.find(kind.type_id).ok_or_else(|| unsupported(head, kind.name))?;
         let envelope = entry.read(&WrittenAs::own(Codec::Postcard), &bytes, MessageOrigin::NOBODY, None);
         envelope.map(|envelope| self.1.send(envelope)).map_err(|unread| unread.error)

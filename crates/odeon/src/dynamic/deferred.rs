@@ -2,13 +2,15 @@
 
 use super::{ActorContext, MessageType, Scope, Value};
 use crate::{
-    core::{ReplyTo, cell, saves::SAVE_DUE},
+    core::{ReplyHandle, ReplyTo, cell, clock, current, reply::LocalSlot, saves::SAVE_DUE},
     error::{Error, Result},
 };
 use parking_lot::Mutex;
 use std::{
+    future::poll_fn,
     mem,
     sync::{Arc, Weak},
+    task::Waker,
 };
 
 /// The equivalent of a [`ReplyTo`]. A reply that is given before the handler has finished is sent then (DY-3).
@@ -37,6 +39,16 @@ enum DeferredStage {
 impl DeferredReply {
     pub(super) fn new(actor: ActorContext, message: &'static MessageType) -> Self {
         Self { message, actor, stage: Arc::default() }
+    }
+
+    /// Waits until a reply to this message could leave, because the actor's changes so far are committed.
+    pub async fn committed(actor: ActorContext, message: &'static MessageType) -> Result {
+        let facts = current::ask_facts(&actor.head().system, clock::coarse(), Some(clock::NEVER), message.name);
+        let slot = LocalSlot::<Value>::new(facts, false, Waker::noop().clone());
+        let stage =
+            DeferredStage::Bound { reply_to: ReplyTo::new(ReplyHandle::new(slot.clone())), awaits_commit: true };
+        Self { message, actor, stage: Arc::new(stage.into()) }.complete(Ok(Vec::new()))?;
+        poll_fn(|cx| slot.poll(cx)).await.map(drop).map_err(|error| *error)
     }
 
     pub(super) fn bind(&self, reply_to: ReplyTo<Value>, open: &mut OpenReplies) {

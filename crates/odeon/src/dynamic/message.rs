@@ -1,6 +1,6 @@
 //! Message types that are defined at run time.
 
-use super::{DynamicActor, Value, ValueType, value::serialize};
+use super::{DynamicActor, Value, ValueType, value::serialize_all};
 use crate::{
     core::{
         ActorType,
@@ -31,6 +31,8 @@ pub struct MessageDefinition {
     pub reply: &'static ValueType,
     pub is_idempotent: bool,
     pub is_internal: bool,
+    /// Whether the binding validates the message if a client sends it as JSON.
+    pub validates_json: bool,
 }
 
 /// A message type. It is equal only to itself.
@@ -91,12 +93,20 @@ pub struct DynamicMessage {
     pub kind: &'static MessageType,
     /// Its fields as postcard.
     pub bytes: Vec<u8>,
+    /// The client's JSON, if the message still has to be validated.
+    pub json: Option<Box<[u8]>>,
 }
 
 impl DynamicMessage {
+    /// Creates a message that needs no validation.
+    #[must_use]
+    pub const fn new(kind: &'static MessageType, bytes: Vec<u8>) -> Self {
+        Self { kind, bytes, json: None }
+    }
+
     /// Returns the form in which a reminder, a delivery or a keyed ask carries it.
     pub(super) fn into_sent(self) -> SentMessage {
-        let Self { kind, bytes } = self;
+        let Self { kind, bytes, .. } = self;
         let value = StoredValue { fingerprint: kind.body.fingerprint, bytes: bytes.into() };
         let message = StoredMessage { name: kind.name.into(), type_id: kind.type_id, value };
         SentMessage { message, shape: kind.body.shape().into_bytes().into() }
@@ -105,7 +115,7 @@ impl DynamicMessage {
 
 impl Serialize for DynamicMessage {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        serialize(&self.kind.body.ty, &self.bytes, to)
+        serialize_all(&self.kind.body.ty, &self.bytes, to)
     }
 }
 

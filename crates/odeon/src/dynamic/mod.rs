@@ -15,6 +15,7 @@
 //! | `task_changes`, `transaction` | saves the changes of tasks, and keeps them when a handler is undone |
 //! | `attempt` | hands the attempts of durable tasks to the interpreter |
 //! | `deferred` | replies that are sent after their handler |
+//! | `traceback` | carries the traceback of a failed handler |
 //! | `context` | what an actor can do: timers, reminders, forwarding and so on |
 //! | `reference`, `system`, `receiver` | sending, finding and creating actors, and receiving outside of actors |
 
@@ -33,12 +34,14 @@ mod table;
 mod task_changes;
 #[cfg(test)]
 mod tests;
+mod traceback;
 mod transaction;
 mod value;
 
 pub use crate::{
     core::scheduler::HostedRunner,
     hidden::AsyncHooks,
+    live::stream::dynamic::{Consumer, Producer, StreamType},
     system::SavedStates,
     table::{RawRange, RawTable},
     task::TaskOptions,
@@ -66,4 +69,5 @@ pub use scope::{Blocked, Scope, TaskGuard};
 pub use state::StateDefinition;
 pub use system::{CreateOptions, DynamicSystem};
 pub use table::TableType;
+pub use traceback::TracedFailure;
 pub use value::{Field, Fields, Type, Value, ValueType, put};

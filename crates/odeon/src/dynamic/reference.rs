@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 /// A reference to an actor of any type.
 #[derive(Clone, Debug)]
-pub struct Reference(pub(super) RawRef);
+pub struct Reference(pub(crate) RawRef);
 
 /// The options of an [`Ask`].
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Reference {
                 timeout.into_iter().fold(Ask::<(), _>::new(self.0, message, path), Ask::timeout).await
             }
             AskOptions { timeout, idempotency_key, .. } => {
-                let copy = |bytes: &[u8]| Ok(DynamicMessage { kind, bytes: bytes.to_vec() });
+                let copy = |bytes: &[u8]| Ok(DynamicMessage::new(kind, bytes.to_vec()));
                 Box::pin(retry::repeat(&self.0, (path, message.into_sent()), copy, timeout, idempotency_key)).await
             }
         };

@@ -41,11 +41,12 @@ fn number(plain: Plain) -> &'static MessageType {
         reply: ty,
         is_idempotent: false,
         is_internal: false,
+        validates_json: false,
     })
 }
 
 async fn ask(echo: &Reference, value: u64) -> Result<Vec<u8>, Error> {
-    let message = DynamicMessage { kind: number(Plain::U64), bytes: postcard::to_stdvec(&value).unwrap() };
+    let message = DynamicMessage::new(number(Plain::U64), postcard::to_stdvec(&value).unwrap());
     echo.clone().ask(message, AskOptions::default()).await
 }
 
@@ -110,7 +111,7 @@ async fn a_step_runs_only_while_its_instance_holds_the_name() {
         terminated.await;
         assert_eq!(scope.step(|| ()), Err(Blocked::Ended));
         assert_eq!(scope.clean_up(|| ()), None, "a graceful stop has already cleaned up");
-        let message = DynamicMessage { kind: number(Plain::U8), bytes: vec![1] };
+        let message = DynamicMessage::new(number(Plain::U8), vec![1]);
         assert!(matches!(scope.enter(|| echo.try_tell(message)).unwrap_err().error, Error::ActorStopped { .. }));
     })
     .await;

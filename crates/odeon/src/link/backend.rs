@@ -9,6 +9,7 @@ use crate::{
     core::{
         AnyCell, Envelope, MessageOrigin, current, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt, wire,
     },
+    dynamic::TracedFailure,
     error::Error,
     supervision::{Returned, ReturnedBody},
 };
@@ -19,7 +20,7 @@ use odeon_protocol::{
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     erase::boxed,
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
-    limits::BODY_BYTES_MAX,
+    limits::{BODY_BYTES_MAX, EXTENSION_TEXT_BYTES_MAX},
     operator::OperatorCommand,
     shape::strip_shape,
     state::{SaveId, StateBytes, StateSave, unhex},
@@ -59,7 +60,11 @@ impl Messaging for LinkBackend {
                 let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
                 let header = Header { kind: Kind::Failure, flags: bits, ..header };
                 let text = error.text();
-                let body = text.as_bytes().get(..BODY_BYTES_MAX).unwrap_or(text.as_bytes());
+                // An earlier release would get only the short text of a frame with a traceback.
+                let is_traced = codec != frame::Codec::Json && text.len() <= EXTENSION_TEXT_BYTES_MAX;
+                let traced = TracedFailure::of(&error).filter(|_| is_traced).map(TracedFailure::to_body);
+                let body = traced.as_deref().unwrap_or(text.as_bytes());
+                let body = body.get(..BODY_BYTES_MAX).unwrap_or(body);
                 self.0.push(&header, &[Extension::Reason { reason: error.reason(), text: &text }], body);
             }
         }

@@ -17,6 +17,7 @@ use crate::{
         types::BUILTIN,
         workflow::{Builtin, answer_needless_wake},
     },
+    dynamic::{TracedFailure, Value},
     error::Error,
     live::watch::{WATCH_ENTRY, WatchRequest},
     message::Message,
@@ -73,7 +74,9 @@ impl Link {
                     slot.answer_wire(&self.shapes.written_as(header, slot.fingerprint()), frame.body_slice())
                 });
             }
-            Kind::Failure => self.answered(system, header, end_by_failure(frame), |slot| slot.fail(error_of(frame))),
+            Kind::Failure => {
+                self.answered(system, header, end_by_failure(frame), |slot| slot.fail(failure_for(slot, frame)))
+            }
             Kind::Returned => self.returned(system, frame),
             Kind::Settled if header.has(flags::MAY_HAVE_RUN) => self.on_lost_report(system, frame),
             Kind::Settled => {
@@ -339,6 +342,14 @@ fn end_by_failure(frame: &Frame) -> SentEnd {
         Some((Reason::WorkerLost | Reason::HostLost | Reason::Unreachable, _)) if of_agent => SentEnd::Unsettled,
         _ => SentEnd::Settled,
     }
+}
+
+/// Only the ask of an interpreter gets a traceback.
+fn failure_for(slot: &dyn AnySlot, frame: &Frame) -> Error {
+    let is_interpreted = slot.reply_type() == std::any::TypeId::of::<Value>();
+    TracedFailure::from_body(frame.body_slice())
+        .filter(|_| is_interpreted)
+        .map_or_else(|| error_of(frame), Error::other)
 }
 
 fn error_of(frame: &Frame) -> Error {

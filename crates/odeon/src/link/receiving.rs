@@ -399,6 +399,12 @@ fn written(body: &ReturnedBody, codec: Codec) -> (u64, u64, Codec, Vec<u8>) {
     match body {
         ReturnedBody::Value(envelope) => {
             let table = envelope.table();
+            // The next instance would not validate it in any other form.
+            if let Some(json) =
+                envelope.get::<crate::dynamic::DynamicMessage>().and_then(|message| message.json.as_ref())
+            {
+                return (table.type_id, 0, Codec::Json, json.to_vec());
+            }
             let fingerprint = if codec == Codec::Json { 0 } else { table.fingerprint };
             match envelope.body(codec) {
                 Ok(body) => (table.type_id, fingerprint, codec, body),

@@ -6,7 +6,7 @@
 pub(crate) mod inbox;
 mod members;
 pub(crate) mod runtime_actor;
-mod stream;
+pub(crate) mod stream;
 pub(crate) mod topic;
 pub(crate) mod watch;
 

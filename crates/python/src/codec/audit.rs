@@ -34,6 +34,7 @@ impl<'a, 'py> Observer<'a, 'py> for Audit<'a, 'py> {
     fn see(&mut self, node: &'a Node, value: &Bound<'py, PyAny>) -> PyResult<bool> {
         match node {
             Node::Plain(Plain::Unit) | Node::Option(_) | Node::Reference | Node::ExitCause | Node::Set(_) => {}
+            Node::Untagged { .. } | Node::Omittable(..) => {}
             Node::Plain(Plain::Bool) => self.expect::<PyBool>(node, value),
             Node::Plain(Plain::Char | Plain::Text | Plain::Json) => self.expect::<PyString>(node, value),
             Node::Plain(Plain::F64) if value.is_exact_instance_of::<PyFloat>() => {}

@@ -58,6 +58,11 @@ impl<'a, 'py> Decoder<'a, 'py> {
             Node::Reference => Ref::new(self.connection, self.next()?).into_bound_py_any(py),
             Node::ExitCause => exit_cause(&self.next()?).into_bound_py_any(py),
             Node::Option(inner) => self.next::<bool>()?.then(|| self.value(inner)).transpose()?.into_bound_py_any(py),
+            Node::Omittable(inner, absent) => match self.next()? {
+                true => self.value(inner),
+                false => Ok(absent.bind(py).clone()),
+            },
+            Node::Untagged { variants, .. } => self.variant(variants).and_then(|variant| self.value(variant)),
             Node::List(item) | Node::Set(item) => {
                 let list = PyList::empty(py);
                 (0..self.length()?).try_for_each(|_| list.append(self.value(item)?))?;

@@ -100,7 +100,13 @@ impl Node {
             Self::Reference => put(out, &value.cast::<Ref>().map_err(|_| expected("Ref", value))?.get().address),
             Self::ExitCause => out.extend(value.extract::<Vec<u8>>()?),
             Self::Option(_) if value.is_none() => out.push(0),
-            Self::Option(inner) => {
+            Self::Omittable(_, absent) if value.is(absent) => out.push(0),
+            Self::Untagged { variants, choose } => {
+                let index: usize = choose.bind(value.py()).call1((value,))?.extract()?;
+                put(out, &index);
+                variants[index].encode(value, out, observer)?;
+            }
+            Self::Option(inner) | Self::Omittable(inner, _) => {
                 out.push(1);
                 inner.encode(value, out, observer)?;
             }

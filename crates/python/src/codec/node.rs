@@ -20,6 +20,13 @@ pub(super) enum Node {
     /// The members of an `Enum`, or the strings of a `Literal`.
     Choice(Vec<Py<PyAny>>),
     Union(Vec<Record>),
+    /// A union of any types. `choose` returns the index of a value's variant.
+    Untagged {
+        variants: Vec<Self>,
+        choose: Py<PyAny>,
+    },
+    /// An option whose absence is this object, because `None` may be one of its values.
+    Omittable(Box<Self>, Py<PyAny>),
     /// A type that Python functions convert from and to a simpler one.
     Converted {
         inner: Box<Self>,
@@ -66,6 +73,10 @@ struct Label {
     was: Vec<String>,
     default: Option<Vec<u8>>,
     is_default_computed: bool,
+    is_required: bool,
+    alias: Option<String>,
+    is_hidden: bool,
+    is_omittable: bool,
 }
 
 fn next<T>(items: &mut impl Iterator<Item = T>) -> PyResult<T> {
@@ -82,13 +93,15 @@ impl Node {
             labels.iter().map(|label| PyString::intern(description.py(), &label.name).unbind()).collect();
         let ty = runtime_type(&kind, types, labels)?;
         let node = match (&*kind, &ty) {
-            ("converted" | "json" | "duration" | "time" | "uuid" | "decimal" | "date", _) => Self::Converted {
-                inner: next(nodes)?.into(),
-                simplify: next(objects)?,
-                restore: next(objects)?,
-                loaded,
-                is_json: kind == "json",
-            },
+            ("converted" | "json" | "duration" | "time" | "uuid" | "decimal" | "date" | "library", _) => {
+                Self::Converted {
+                    inner: next(nodes)?.into(),
+                    simplify: next(objects)?,
+                    restore: next(objects)?,
+                    loaded,
+                    is_json: kind == "json",
+                }
+            }
             ("table", _) => Self::Converted {
                 inner: Self::Bytes.into(),
                 simplify: next(objects)?,
@@ -96,11 +109,13 @@ impl Node {
                 loaded,
                 is_json: false,
             },
+            ("untagged", _) => Self::Untagged { variants: nodes.collect(), choose: next(objects)? },
+            ("omittable", _) => Self::Omittable(next(nodes)?.into(), next(objects)?),
             ("bytes", _) => Self::Bytes,
             ("set", _) => Self::Set(next(nodes)?.into()),
             ("choice", _) => Self::Choice(objects.collect()),
             (_, Type::Plain(plain)) => Self::Plain(*plain),
-            (_, Type::Reference) => Self::Reference,
+            (_, Type::Reference | Type::Stream) => Self::Reference,
             (_, Type::ExitCause) => Self::ExitCause,
             (_, Type::Option(_)) => Self::Option(next(nodes)?.into()),
             (_, Type::List(_)) => Self::List(next(nodes)?.into()),
@@ -127,11 +142,12 @@ impl Node {
         let in_record = |of: &Record| of.fields.iter().find_map(|(name, node)| within(&format_args!(".{name}"), node));
         match self {
             _ if std::ptr::eq(self, target) => Some(String::new()),
-            Self::Option(inner) | Self::Converted { inner, .. } => inner.path_to(target),
+            Self::Option(inner) | Self::Omittable(inner, _) | Self::Converted { inner, .. } => inner.path_to(target),
             Self::List(item) | Self::Set(item) => within(&"[*]", item),
             Self::Map(entry) => within(&".(key)", &entry.0).or_else(|| within(&"[*]", &entry.1)),
             Self::Tuple(items) => items.iter().enumerate().find_map(|(at, item)| within(&format_args!("[{at}]"), item)),
             Self::Record(record) => in_record(record),
+            Self::Untagged { variants, .. } => variants.iter().find_map(|variant| variant.path_to(target)),
             Self::Union(records) => records.iter().find_map(in_record),
             Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => None,
         }
@@ -142,10 +158,14 @@ impl Node {
         let in_record = |of: &Record| is_key || of.fields.iter().any(|(_, node)| node.has_compound_key(false));
         match self {
             Self::Converted { is_json: true, .. } => is_key,
-            Self::Option(inner) | Self::List(inner) | Self::Converted { inner, .. } => inner.has_compound_key(is_key),
+            Self::Option(inner) | Self::Omittable(inner, _) | Self::List(inner) | Self::Converted { inner, .. } => {
+                inner.has_compound_key(is_key)
+            }
             Self::Set(item) => item.has_compound_key(true),
             Self::Map(entry) => is_key || entry.0.has_compound_key(true) || entry.1.has_compound_key(false),
-            Self::Tuple(items) => items.iter().any(|item| item.has_compound_key(is_key)),
+            Self::Tuple(items) | Self::Untagged { variants: items, .. } => {
+                items.iter().any(|item| item.has_compound_key(is_key))
+            }
             Self::Record(record) => in_record(record),
             Self::Union(records) => records.iter().any(in_record),
             Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => false,
@@ -159,13 +179,17 @@ impl Node {
 }
 
 fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Type> {
-    let (parts, labels) = (&mut parts.into_iter(), labels.into_iter());
-    let field = |(Label { name, was, default, is_default_computed }, ty)| Field {
-        name: name.leak(),
-        former_names: leak_all(was),
+    let (parts, mut labels) = (&mut parts.into_iter(), labels.into_iter());
+    let field = |(label, ty): (Label, Type)| Field {
+        name: label.name.leak(),
+        former_names: leak_all(label.was),
         ty,
-        default,
-        is_default_computed,
+        default: label.default,
+        is_default_computed: label.is_default_computed,
+        is_required: label.is_required,
+        alias: label.alias,
+        is_hidden: label.is_hidden,
+        is_omittable: label.is_omittable,
     };
     Ok(match kind {
         "converted" => next(parts)?,
@@ -177,7 +201,10 @@ fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Ty
         "reference" => Type::Reference,
         "exit cause" => Type::ExitCause,
         "bytes" => Type::List(Type::Plain(Plain::U8).into()),
-        "option" => Type::Option(next(parts)?.into()),
+        "stream" => Type::Stream,
+        "library" => Type::Library(next(&mut labels)?.name.leak()),
+        "untagged" => Type::Untagged(labels.zip(parts).map(field).collect()),
+        "option" | "omittable" => Type::Option(next(parts)?.into()),
         "set" => Type::Set(next(parts)?.into()),
         "list" => Type::List(next(parts)?.into()),
         "map" => Type::Map((next(parts)?, next(parts)?).into()),

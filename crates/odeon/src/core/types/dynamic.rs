@@ -2,14 +2,19 @@
 
 use super::{ActorType, HandlerEntry, Unread, through_wire, unsupported};
 use crate::{
-    actor::Handler,
-    core::{Envelope, MessageOrigin, ReplyHandle, cell::Head, envelope::MessageTable, reply::RemoteSlot},
+    actor::{Handler, HandlerTable},
+    core::{
+        Envelope, MessageOrigin, ReplyHandle,
+        cell::Head,
+        envelope::MessageTable,
+        reply::{RemoteSlot, ReplyRoute},
+    },
     dynamic::{ActorDefinition, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, StateDefinition, Value},
     error::Result,
     schema::Schema,
     shape::{Shape, WrittenAs},
 };
-use odeon_protocol::control::OnStop;
+use odeon_protocol::{Address, control::OnStop, frame::Codec};
 
 impl ActorType {
     /// Describes a dynamic actor type. The description is never freed.
@@ -39,9 +44,12 @@ impl ActorType {
         }))
     }
 
-    /// Describes a Rust actor that handles one dynamic message. The description is never freed.
+    /// Describes a Rust actor that also handles one dynamic message, in place of its own of that name. The description is never freed.
     pub(crate) fn with_dynamic_handler<A: Handler<DynamicMessage>>(handler: &DynamicHandler) -> &'static Self {
-        Box::leak(Box::new(Self::new::<A>(vec![entry::<A>(A::TYPE, handler)])))
+        let mut entries = HandlerTable::<A>::of_actor().entries;
+        entries.retain(|entry| entry.tell.type_id != handler.message.type_id);
+        entries.push(entry::<A>(A::TYPE, handler));
+        Box::leak(Box::new(Self::new::<A>(entries)))
     }
 }
 
@@ -70,13 +78,25 @@ fn read(
 ) -> Result<Envelope, Box<Unread>> {
     let kind = entry.tell.dynamic.expect("only dynamic messages are read here");
     let (tell, ask) = kind.paths();
+    let is_unchecked = kind.validates_json && written.codec == Codec::Json && !is_forwarded(&origin, handle.as_ref());
+    let json = is_unchecked.then(|| bytes.into());
     let mut envelope = match (kind.body.read(written, bytes), handle) {
-        (Ok(bytes), None) => tell.envelope(DynamicMessage { kind, bytes }, origin),
-        (Ok(bytes), Some(handle)) => ask.envelope(DynamicMessage { kind, bytes }, handle, origin),
+        (Ok(bytes), None) => tell.envelope(DynamicMessage { kind, bytes, json }, origin),
+        (Ok(bytes), Some(handle)) => ask.envelope(DynamicMessage { kind, bytes, json }, handle, origin),
         (Err(error), handle) => return Err(Box::new(Unread { error, origin, handle })),
     };
     envelope.readdress(entry.tell, entry.ask);
     Ok(envelope)
+}
+
+/// A forwarded ask keeps the codec of its asker, although an actor has created its message.
+fn is_forwarded(origin: &MessageOrigin, handle: Option<&ReplyHandle>) -> bool {
+    match (origin, handle.and_then(ReplyHandle::slot).map(|slot| slot.route())) {
+        (MessageOrigin::Remote(remote), Some(ReplyRoute::Remote(asker, ..))) => {
+            *remote.from() != Address::Direct(asker)
+        }
+        _ => false,
+    }
 }
 
 /// Converts a local message to the type of the same name that a dynamic actor handles, as if it came from another build.

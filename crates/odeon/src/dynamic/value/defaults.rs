@@ -23,7 +23,7 @@ impl Type {
             Self::Tuple(items) => {
                 items.iter().enumerate().for_each(|(at, item)| item.list_defaults(&format!("{prefix}{at}."), found));
             }
-            Self::Struct(fields) | Self::Enum(fields) => {
+            Self::Struct(fields) | Self::Enum(fields) | Self::Untagged(fields) => {
                 for field in &fields.list {
                     let default = field.default.as_ref().filter(|_| !field.is_default_computed);
                     found.extend(default.map(|bytes| (format!("{prefix}{}", field.name), field.ty.show(bytes))));

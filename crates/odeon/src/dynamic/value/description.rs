@@ -8,6 +8,7 @@ use crate::{
 use odeon_protocol::{
     Address, ExitCause,
     shape::{TextFormat, details::SET},
+    stream::STREAM_FINGERPRINT,
 };
 use std::time::{Duration, SystemTime};
 
@@ -22,6 +23,10 @@ pub enum Type {
     Parsed(TextFormat),
     /// An `ActorRef`.
     Reference,
+    /// A `ReplyStream`. Its value is the address of its source.
+    Stream,
+    /// A library's type with this name, which is stored as a string.
+    Library(&'static str),
     /// A `Duration`.
     Duration,
     /// A `SystemTime`.
@@ -46,6 +51,8 @@ pub enum Type {
     Struct(Fields),
     /// An enum. The type of each variant is a [`Self::Struct`].
     Enum(Fields),
+    /// An enum whose variants can have any type, and have no tag in JSON.
+    Untagged(Fields),
 }
 
 /// A field of a struct, or a variant of an enum.
@@ -61,6 +68,14 @@ pub struct Field {
     pub default: Option<Vec<u8>>,
     /// Whether that default may differ from run to run, as a random id does.
     pub is_default_computed: bool,
+    /// Whether an older value without it is unreadable. Otherwise it gets the default of its type, such as 0.
+    pub is_required: bool,
+    /// Another name that JSON input may use.
+    pub alias: Option<String>,
+    /// Whether the JSON of a reply leaves it out.
+    pub is_hidden: bool,
+    /// Whether it is an option that JSON leaves out if it is empty.
+    pub is_omittable: bool,
 }
 
 /// The fields of a struct, or the variants of an enum.
@@ -105,6 +120,8 @@ impl Type {
             Self::Plain(plain) => Fingerprint::leaf(&plain.to_string()),
             Self::Parsed(_) => String::FINGERPRINT,
             Self::Reference => Fingerprint::leaf("odeon reference"),
+            Self::Stream => STREAM_FINGERPRINT,
+            Self::Library(name) => Fingerprint::leaf(name),
             Self::Duration => Duration::FINGERPRINT,
             Self::Time => SystemTime::FINGERPRINT,
             Self::Uuid => Fingerprint::leaf(UUID),
@@ -115,7 +132,7 @@ impl Type {
             Self::Table(entry) => table::fingerprint(entry.0.fingerprint(), entry.1.fingerprint()),
             Self::Tuple(items) => unnamed("tuple", &Vec::from_iter(items)),
             Self::Struct(fields) => named(struct_kind, fields, "struct"),
-            Self::Enum(variants) => named("enum", variants, "variant"),
+            Self::Enum(variants) | Self::Untagged(variants) => named("enum", variants, "variant"),
         }
     }
 
@@ -124,6 +141,8 @@ impl Type {
             _ if self.is_unit() => shape.unit(),
             Self::Plain(plain) => shape.known(&plain.to_string(), 0),
             Self::Reference => Address::shape(shape),
+            Self::Stream => crate::ReplyStream::<()>::shape(shape),
+            Self::Library(name) => shape.library(name, String::shape),
             Self::Duration => Duration::shape(shape),
             Self::Time => SystemTime::shape(shape),
             Self::ExitCause => ExitCause::shape(shape),
@@ -139,7 +158,7 @@ impl Type {
                 items.iter().for_each(|item| shape.item(parts, |shape| item.write_shape(shape)));
             }
             Self::Struct(fields) => fields.write_shape(shape, true),
-            Self::Enum(variants) => variants.write_shape(shape, false),
+            Self::Enum(variants) | Self::Untagged(variants) => variants.write_shape(shape, false),
         }
     }
 
@@ -165,7 +184,7 @@ impl Fields {
         let parts = if is_struct { shape.begin_struct() } else { shape.begin_enum() };
         for field in &self.list {
             if is_struct {
-                let of_type = FieldDefault::OfType(field.ty.default());
+                let of_type = FieldDefault::OfType(if field.is_required { || None } else { field.ty.default() });
                 shape.default_of_next(if field.default.is_some() { FieldDefault::Declared } else { of_type });
             }
             shape.named(parts, field.stored_name(), |shape| field.ty.write_shape(shape));

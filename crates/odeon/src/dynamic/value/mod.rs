@@ -19,7 +19,7 @@ mod tests;
 mod write;
 
 pub use description::{Field, Fields, Type};
-pub(super) use write::serialize;
+pub(super) use write::{serialize, serialize_all};
 
 use crate::{
     core::wire,
@@ -80,7 +80,7 @@ impl ValueType {
     /// Returns whether the type is small and shallow enough to have a schema.
     #[must_use]
     pub fn has_schema(&self) -> bool {
-        matches!(self.ty, Type::ExitCause) || !matches!(self.parsed_shape(), Shape::Opaque(_))
+        matches!(self.ty, Type::ExitCause | Type::Stream) || !matches!(self.parsed_shape(), Shape::Opaque(_))
     }
 
     /// Returns whether the type is a table or contains one, in which case it cannot be sent.

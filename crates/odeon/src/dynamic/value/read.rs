@@ -1,9 +1,9 @@
 //! Reads a value from JSON or from another version of its type, and writes it as postcard of its own type.
 
-use super::{Fields, Type, put};
+use super::{Field, Fields, Type, put};
 use crate::{
     json::{
-        Json,
+        Json, decode_seed,
         newest_names::{FieldName, NewestNames},
     },
     shape::Plain,
@@ -34,6 +34,21 @@ impl<'de> DeserializeSeed<'de> for &Type {
         let mut out = Vec::new();
         Append(self, &mut out).deserialize(from)?;
         Ok(out)
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &Field {
+    type Value = Vec<u8>;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Vec<u8>, D::Error> {
+        match &self.ty {
+            // The key is present, so `null` is a value of the inner type.
+            Type::Option(inner) if self.is_omittable && from.is_human_readable() => {
+                let mut out = vec![1];
+                Append(inner, &mut out).deserialize(from).map(|()| out)
+            }
+            ty => ty.deserialize(from),
+        }
     }
 }
 
@@ -78,8 +93,8 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
                     *time < SystemTime::UNIX_EPOCH + TIME_END
                 })
             }
-            Type::Parsed(_) => copy::<String, _>(from, self.1),
-            Type::Reference if from.is_human_readable() => {
+            Type::Parsed(_) | Type::Library(_) => copy::<String, _>(from, self.1),
+            Type::Reference | Type::Stream if from.is_human_readable() => {
                 let address = String::deserialize(from)?.parse::<Address>();
                 address.map(|address| put(self.1, &address)).map_err(Error::custom)
             }
@@ -87,7 +102,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
                 let bytes = unhex(&String::deserialize(from)?.replace('-', "")).filter(|bytes| bytes.len() == 16);
                 bytes.map(|bytes| put(self.1, &bytes)).ok_or_else(|| Error::custom("expected a UUID"))
             }
-            Type::Reference => copy::<Address, _>(from, self.1),
+            Type::Reference | Type::Stream => copy::<Address, _>(from, self.1),
             Type::Table(_) => copy::<StateBytes, _>(from, self.1),
             Type::Uuid => copy::<Vec<u8>, _>(from, self.1),
             Type::Duration => copy::<Duration, _>(from, self.1),
@@ -99,7 +114,8 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
             Type::Tuple(items) => from.deserialize_tuple(items.len(), self),
             Type::Struct(fields) if from.is_human_readable() => from.deserialize_map(JsonObject(fields, self.1)),
             Type::Struct(fields) => from.deserialize_struct("", fields.names, self),
-            Type::Enum(variants) => from.deserialize_enum("", variants.names, self),
+            Type::Untagged(variants) if from.is_human_readable() => read_untagged(variants, from, self.1),
+            Type::Enum(variants) | Type::Untagged(variants) => from.deserialize_enum("", variants.names, self),
         }
     }
 }
@@ -153,13 +169,32 @@ impl<'de> Visitor<'de> for Append<'_> {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, from: A) -> Result<(), A::Error> {
-        let Type::Enum(variants) = self.0 else { return Err(Error::custom("unexpected variant")) };
+        let (Type::Enum(variants) | Type::Untagged(variants)) = self.0 else {
+            return Err(Error::custom("unexpected variant"));
+        };
         let (index, content) = from.variant_seed(Position(variants))?;
         let index = index.map_err(|UnknownName(name)| Error::unknown_variant(&name, variants.names))?;
         put(self.1, &index);
         let ty = &variants.list[index].ty;
         if ty.is_unit() { content.unit_variant() } else { content.newtype_variant_seed(Append(ty, self.1)) }
     }
+}
+
+/// Reads the first variant that has all fields of the JSON, or else the first that accepts it.
+fn read_untagged<'de, D: Deserializer<'de>>(variants: &Fields, from: D, out: &mut Vec<u8>) -> Result<(), D::Error> {
+    let json = serde_json::Value::deserialize(from)?.to_string();
+    let (mut accepted, mut refusals) = (Vec::new(), Vec::new());
+    for (index, variant) in variants.list.iter().enumerate() {
+        match decode_seed(&variant.ty, json.as_bytes()) {
+            Ok((bytes, unknown)) => accepted.push((unknown.is_some(), index, bytes)),
+            Err(why) => refusals.push(format!("{} ({why})", variant.name)),
+        }
+    }
+    let (_, index, bytes) =
+        accepted.into_iter().min().ok_or_else(|| Error::custom(format_args!("expected {}", refusals.join(" or "))))?;
+    put(out, &index);
+    out.extend(bytes);
+    Ok(())
 }
 
 /// Reads a struct from JSON, and names the field in an error. A conversion does that by itself.
@@ -211,7 +246,7 @@ fn read_fields<'de, A: MapAccess<'de>>(
             continue;
         };
         let field = &fields.list[index];
-        let value = entries.next_value_seed(&field.ty).map_err(|error| explain(field.name, error))?;
+        let value = entries.next_value_seed(field).map_err(|error| explain(field.name, error))?;
         if values[index].replace(value).is_some() {
             return Err(Error::duplicate_field(field.name));
         }
@@ -229,6 +264,7 @@ fn read_fields<'de, A: MapAccess<'de>>(
 /// Finds the field or variant that has a name now, or else the one that had it.
 fn identify(fields: &Fields, name: &str) -> Option<FieldName> {
     let current = fields.names.iter().position(|current| *current == name);
+    let current = current.or_else(|| fields.list.iter().position(|field| field.alias.as_deref() == Some(name)));
     current.map(|field| FieldName { field, age: 0 }).or_else(|| {
         fields.list.iter().enumerate().find_map(|(field, own)| {
             Some(FieldName { field, age: 1 + own.former_names.iter().rev().position(|former| *former == name)? })

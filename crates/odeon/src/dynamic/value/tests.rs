@@ -11,7 +11,17 @@ const TEXT: Type = Type::Plain(Plain::Text);
 const U8: Type = Type::Plain(Plain::U8);
 
 fn field(name: &'static str, ty: Type) -> Field {
-    Field { name, former_names: Vec::new(), ty, default: None, is_default_computed: false }
+    Field {
+        name,
+        former_names: Vec::new(),
+        ty,
+        default: None,
+        is_default_computed: false,
+        is_required: false,
+        alias: None,
+        is_hidden: false,
+        is_omittable: false,
+    }
 }
 
 fn structure<const N: usize>(fields: [Field; N]) -> Type {

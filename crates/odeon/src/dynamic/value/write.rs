@@ -10,16 +10,34 @@ use odeon_protocol::{
 };
 use serde::{
     Deserialize, Serialize, Serializer,
-    ser::{Error, SerializeTuple},
+    ser::{Error, SerializeMap, SerializeTuple},
 };
 use std::{
     cell::RefCell,
     time::{Duration, SystemTime},
 };
 
+/// The name of pydantic's `SecretStr`, which is masked in the JSON of a reply.
+const SECRET: &str = "python secret";
+
 pub(crate) fn serialize<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    serialize_with(ty, bytes, Hidden::Omitted, to)
+}
+
+/// Does the same as [`serialize`], but JSON includes the hidden fields.
+pub(crate) fn serialize_all<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    serialize_with(ty, bytes, Hidden::Written, to)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hidden {
+    Omitted,
+    Written,
+}
+
+fn serialize_with<S: Serializer>(ty: &Type, bytes: &[u8], hidden: Hidden, to: S) -> Result<S::Ok, S::Error> {
     if to.is_human_readable() {
-        return NextValue(ty, &RefCell::new(Postcard::from_bytes(bytes))).serialize(to);
+        return NextValue(ty, &RefCell::new(Postcard::from_bytes(bytes)), hidden).serialize(to);
     }
     // Serde cannot write bytes without their length, but postcard writes the eight bytes of an `f64` as they are.
     let (mut tuple, (words, rest)) = (to.serialize_tuple(0)?, bytes.as_chunks());
@@ -29,7 +47,7 @@ pub(crate) fn serialize<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result
 }
 
 /// The next value of some bytes. Serializing it consumes it.
-struct NextValue<'a, 'de>(&'a Type, &'a RefCell<Postcard<'de>>);
+struct NextValue<'a, 'de>(&'a Type, &'a RefCell<Postcard<'de>>, Hidden);
 
 impl<'de> NextValue<'_, 'de> {
     fn take<T: Deserialize<'de>, E: Error>(&self) -> Result<T, E> {
@@ -50,12 +68,15 @@ fn copy<'de, T: Deserialize<'de> + Serialize, S: Serializer>(
 
 impl Serialize for NextValue<'_, '_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let part = |ty| NextValue(ty, self.1);
+        let part = |ty| NextValue(ty, self.1, self.2);
         match self.0 {
             ty if ty.is_unit() => to.serialize_unit(),
             Type::Plain(plain) => with_plain!(plain, copy(self, to)),
-            Type::Parsed(_) => copy::<&str, _>(self, to),
-            Type::Reference => to.collect_str(&self.take::<Address, _>()?),
+            Type::Library(SECRET) if self.2 == Hidden::Omitted => {
+                self.take::<&str, _>().and_then(|_| to.serialize_str("**********"))
+            }
+            Type::Parsed(_) | Type::Library(_) => copy::<&str, _>(self, to),
+            Type::Reference | Type::Stream => to.collect_str(&self.take::<Address, _>()?),
             Type::Duration => copy::<Duration, _>(self, to),
             Type::Time => copy::<SystemTime, _>(self, to),
             Type::ExitCause => copy::<ExitCause, _>(self, to),
@@ -68,11 +89,28 @@ impl Serialize for NextValue<'_, '_> {
             Type::Map(entry) => to.collect_map((0..self.length()?).map(|_| (part(&entry.0), part(&entry.1)))),
             Type::Table(_) => self.take::<&[u8], _>().and_then(|_| to.serialize_str("(table)")),
             Type::Tuple(items) => to.collect_seq(items.iter().map(part)),
-            Type::Struct(fields) => to.collect_map(fields.list.iter().map(|field| (field.name, part(&field.ty)))),
-            Type::Enum(variants) => {
+            Type::Struct(fields) => {
+                let mut object = to.serialize_map(None)?;
+                for field in &fields.list {
+                    match &field.ty {
+                        ty if field.is_hidden && self.2 == Hidden::Omitted => {
+                            serde_json::to_writer(std::io::sink(), &part(ty)).map_err(Error::custom)?;
+                        }
+                        Type::Option(inner) if field.is_omittable => {
+                            self.take::<bool, _>()?
+                                .then(|| object.serialize_entry(field.name, &part(inner)))
+                                .transpose()?;
+                        }
+                        ty => object.serialize_entry(field.name, &part(ty))?,
+                    }
+                }
+                object.end()
+            }
+            Type::Enum(variants) | Type::Untagged(variants) => {
                 let index: u32 = self.take()?;
                 let variant = variants.list.get(index as usize).ok_or_else(|| Error::custom("unknown variant"))?;
                 match variant.ty.is_unit() {
+                    _ if matches!(self.0, Type::Untagged(_)) => part(&variant.ty).serialize(to),
                     true => to.serialize_unit_variant("", index, variant.name),
                     false => to.serialize_newtype_variant("", index, variant.name, &part(&variant.ty)),
                 }

@@ -1,5 +1,6 @@
 //! Streaming replies. [`odeon_protocol::stream`] describes the protocol.
 
+pub(crate) mod dynamic;
 mod source;
 
 pub use source::StreamSender;

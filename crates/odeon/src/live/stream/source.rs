@@ -56,6 +56,14 @@ impl<T: Schema + Send + 'static> StreamSender<T> {
         let permit = self.room.clone().acquire_many_owned(share).await.map_err(|_| cancelled())?;
         self.items.try_send(Produced::Item(item, permit)).map_err(|_| cancelled())
     }
+
+    pub(super) fn end(&self, outcome: Result) {
+        drop(self.items.try_send(Produced::End(outcome)));
+    }
+
+    pub(super) async fn cancelled(&self) {
+        self.items.closed().await;
+    }
 }
 
 impl<T> fmt::Debug for StreamSender<T> {
@@ -74,10 +82,10 @@ impl<A: Actor> Context<A> {
         T: Schema + Send + 'static,
         F: Future<Output = Result> + Send + 'static,
     {
-        let (head, (sender, items)) = (self.cell().head(), mpsc::channel(STREAM_ITEMS + 1));
-        let source = Source { items, producer: head.label(), failure: None, is_wanted: false };
+        let head = self.cell().head();
+        let (source, sender) = Source::new(head.label());
         let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
-        let produced = produce(StreamSender { items: sender.clone(), room: Arc::new(Semaphore::new(STREAM_BYTES)) });
+        let (sender, produced) = (sender.items.clone(), produce(sender));
         let owed = head.with_extra(|extra| extra.owes.clone());
         self.spawn(async move {
             let (end, _owed) = (StreamEnd(sender), owed);
@@ -147,7 +155,7 @@ impl Message for KeepAlive {
 #[crate::message(name = "odeon.StreamCheck", internal)]
 struct Check;
 
-struct Source<T> {
+pub(super) struct Source<T> {
     items: mpsc::Receiver<Produced<T>>,
     producer: String,
     /// The error that follows the batch that was returned last.
@@ -172,6 +180,38 @@ impl<T: Schema + Send + 'static> Actor for Source<T> {
 }
 
 impl<T: Schema + Send + 'static> Source<T> {
+    pub(super) fn new(producer: String) -> (Self, StreamSender<T>) {
+        let (sender, items) = mpsc::channel(STREAM_ITEMS + 1);
+        let sender = StreamSender { items: sender, room: Arc::new(Semaphore::new(STREAM_BYTES)) };
+        (Self { items, producer, failure: None, is_wanted: false }, sender)
+    }
+
+    /// Answers the ask for the next batch. `reply` converts the items, and whether they are the last.
+    pub(super) async fn next<R: Serialize + Send + 'static>(
+        &mut self,
+        ctx: &mut Context<Self>,
+        reply: impl FnOnce(Vec<T>, bool) -> R,
+    ) -> Outcome<R> {
+        self.is_wanted = true;
+        if let Some(failure) = self.failure.take() {
+            ctx.stop();
+            // Unlike a handler's error, this one is not prefixed with the source's label.
+            ctx.defer::<R>().0.fail_with(failure);
+            return Outcome::Deferred;
+        }
+        let system = ctx.system();
+        let first = tokio::select! {
+            biased;
+            first = self.items.recv() => first,
+            () = system.inner.timers.sleep(BATCH_WAIT) => return Outcome::Reply(reply(Vec::new(), false)),
+        };
+        let (batch, is_last) = self.take_batch(first);
+        if is_last {
+            ctx.stop();
+        }
+        Outcome::Reply(reply(batch, is_last))
+    }
+
     /// Takes the buffered items, beginning with `first`. Returns them and whether the stream is complete.
     fn take_batch(&mut self, first: Option<Produced<T>>) -> (Vec<T>, bool) {
         // The permits are kept until the batch is complete, because a fast producer could otherwise extend it forever.
@@ -199,25 +239,7 @@ impl<T: Schema + Send + 'static> Source<T> {
 
 impl<T: Schema + Send + 'static> Handler<Next<T>> for Source<T> {
     async fn handle(&mut self, _: Next<T>, ctx: &mut Context<Self>) -> Outcome<(Vec<T>, bool)> {
-        self.is_wanted = true;
-        if let Some(failure) = self.failure.take() {
-            ctx.stop();
-            // Unlike a handler's error, this one is not prefixed with the source's label.
-            let (reply, _) = ctx.defer::<(Vec<T>, bool)>();
-            reply.fail_with(failure);
-            return Outcome::Deferred;
-        }
-        let system = ctx.system();
-        let first = tokio::select! {
-            biased;
-            first = self.items.recv() => first,
-            () = system.inner.timers.sleep(BATCH_WAIT) => return Outcome::Reply((Vec::new(), false)),
-        };
-        let (batch, is_last) = self.take_batch(first);
-        if is_last {
-            ctx.stop();
-        }
-        Outcome::Reply((batch, is_last))
+        self.next(ctx, |items, is_last| (items, is_last)).await
     }
 }
 

@@ -1,0 +1,113 @@
+"""Runs the generator of a streaming handler as a task of its actor."""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import logging
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable
+from typing import Any
+
+from . import _native, _raised, _tasks
+from ._actor import Actor, ActorOptions
+from ._loop import wait
+from ._message import TYPES, Message
+from ._methods import Method, is_async, yields
+
+_ITEMS_PER_TURN = 64
+"""A generator that never awaits lets other tasks run after this many items."""
+
+
+def streaming(handler: Method, options: ActorOptions) -> Method:
+    """Returns an async handler that replies with a stream of the items that `handler` yields or returns."""
+    reads = hasattr(handler, "_odeon_reads")
+    if options.blocking and not (is_async(handler) or inspect.isasyncgenfunction(handler)):
+        raise TypeError(
+            f"{handler.__qualname__}: a stream runs on the event loop. Use `async def` and `asyncio.to_thread`"
+        )
+    if options.transactional and yields(handler) and not reads:
+        raise TypeError(
+            f"{handler.__qualname__}: the changes of a generator cannot be undone. Mark it with `@odeon.reads`, "
+            "or make the changes in a handler that returns a generator"
+        )
+
+    @functools.wraps(handler)
+    async def reply(actor: Actor, message: Message[Any]) -> object:
+        from ._context import Forwarded  # That module defines classes, so the import is circular.
+
+        items = handler(actor, message)
+        items = await items if inspect.isawaitable(items) else items
+        if isinstance(items, Forwarded):
+            return items
+        if isinstance(items, str | bytes) or not isinstance(items, Iterable | AsyncIterable):
+            raise TypeError(f"{handler.__qualname__} has to yield its items, but it returned {type(items).__name__}")
+        # Later handlers may change a collection that belongs to the state.
+        items = list(items) if isinstance(items, list | dict | set) else items
+        return _Production(actor, type(message), items, awaits_commits=options.always and not reads).source
+
+    return reply
+
+
+async def _each(items: Any) -> AsyncGenerator[object, None]:
+    try:
+        if isinstance(items, AsyncIterable):
+            async for item in items:
+                yield item
+        else:
+            for item in items:
+                yield item
+    finally:
+        if hasattr(items, "aclose"):
+            await items.aclose()
+        elif hasattr(items, "close"):
+            items.close()
+
+
+class _Production:
+    def __init__(self, actor: Actor, message: type[Message[Any]], items: object, awaits_commits: bool) -> None:
+        self._context, self._message, self._awaits_commits = actor.ctx._raw, message, awaits_commits
+        task = actor.ctx.spawn(self._run(items))
+        try:
+            self.source, self._producer = TYPES.streams[message].native.produce(self._context)
+        except BaseException:
+            task.cancel()
+            raise
+        cancellation = self._producer.cancelled()
+        self._watcher = _tasks.detach(wait(cancellation))
+        self._watcher.add_done_callback(lambda _: task.cancel())
+        task.add_done_callback(lambda _: self._close(cancellation))
+
+    def _close(self, cancellation: "_native.Operation[object]") -> None:
+        self._watcher.cancel()
+        cancellation.cancel()  # The watcher may not have started.
+        self._producer.close()
+
+    async def _run(self, items: object) -> None:
+        failure, declared = None, self._message._options.raises
+        try:
+            async with contextlib.aclosing(_each(items)) as each:
+                await self._send_all(each)
+        except (Exception, SystemExit) as error:
+            failure, actor = _raised.text_of(error, declared), self._context.label()
+            if not isinstance(error, declared):
+                logging.getLogger("odeon").error("%s: a stream failed", actor, exc_info=error, extra={"actor": actor})
+        await self._committed()
+        self._producer.end(failure)
+
+    async def _send_all(self, items: AsyncIterable[object]) -> None:
+        count = 0
+        async for item in items:
+            sending = self._producer.send(item)
+            try:
+                await self._committed()
+                if not await wait(sending):
+                    # Wait for the watcher, whose cancellation would otherwise interrupt the generator's cleanup.
+                    await asyncio.Future()
+            finally:
+                sending.cancel()
+            if (count := count + 1) % _ITEMS_PER_TURN == 0:
+                await asyncio.sleep(0)
+
+    async def _committed(self) -> None:
+        if self._awaits_commits:
+            await wait(self._context.committed(TYPES[self._message]))
