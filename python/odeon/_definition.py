@@ -6,7 +6,7 @@ import typing
 from types import UnionType
 from typing import TYPE_CHECKING, Any
 
-from . import _hints, _native
+from . import _hints, _models, _native, _validation
 from ._actor import Actor, options_of
 from ._annotations import hint_of
 from ._checks import checked
@@ -46,7 +46,10 @@ class Definition:
         self.handlers = self._find_handlers(found)
         self.tasks = tasks_of(cls, self.options.durable)
         self._arguments = _constructor_parameters(cls, found.get("__init__"))
-        self.args = self._arguments_codec()
+        name, arguments = self._describe_arguments()
+        self.args = _native.Codec(name, arguments)
+        # Earlier releases have stored dataclasses without running `__post_init__`, and those actors must still start.
+        self._validate = _validation.validator(arguments, name) if _models.has_model(arguments) else None
         self.state = State(cls, self.options.state) if self.options.durable else None
         if self.state is not None:
             self.handlers = [self._checked(handler, self.state) for handler in self.handlers]
@@ -90,13 +93,13 @@ class Definition:
             self.async_methods.add(function)
         return dataclasses.replace(handler, function=function)
 
-    def _arguments_codec(self) -> _native.Codec:
+    def _describe_arguments(self) -> tuple[str, Description]:
         names = [f"{self.cls.__name__}.__init__({parameter.name})" for parameter in self._arguments]
         hints = [hint_of(self.cls.__init__, parameter) for parameter in self._arguments]
         parts = [_hints.describe(hint, name) for hint, name in zip(hints, names, strict=True)]
         if len(parts) == 1:
-            return _native.Codec(names[0], parts[0])
-        return _native.Codec(f"the arguments of {self.cls.__name__}", Description("tuple" if parts else "unit", parts))
+            return names[0], parts[0]
+        return f"the arguments of {self.cls.__name__}", Description("tuple" if parts else "unit", parts)
 
     def pack(self, args: tuple[object, ...]) -> object:
         """Returns the one value as which the constructor's arguments are sent."""
@@ -107,7 +110,9 @@ class Definition:
         bound.apply_defaults()
         return bound.args[0] if len(bound.args) == 1 else bound.args or None
 
-    def construct(self, actor: Actor, packed: Any) -> None:
+    def construct(self, actor: Actor, packed: Any, json: bytes | None = None) -> None:
+        if json is not None and self._validate is not None:
+            packed = self._validate(packed, json)
         for name, default in self.defaults.items():
             setattr(actor, name, default())
         self.cls.__init__(actor, *([packed] if len(self._arguments) == 1 else packed or ()))

@@ -92,6 +92,11 @@ def converted(
     )
 
 
+def restricted(plain: Description, noun: str, accepted: Sequence[str]) -> Description:
+    """Lets a deploy check the stored values. `crates/protocol/src/shape/details.rs` reads the label."""
+    return replace(plain, labels=[Label(f"{noun} in {{{', '.join(accepted)}}}")])
+
+
 def since_epoch(time: datetime) -> timedelta:
     if time.utcoffset() is None:
         raise ValueError(f"{time} has no time zone. Use `datetime.now(UTC)`, for example")

@@ -64,7 +64,7 @@ class Instance:
 
     def hook(self, name: str, argument: Any, completion: _native.Completion) -> None:
         if name == "start":
-            self._begin(self._definition.construct, (argument,), completion)
+            self._begin(self._definition.construct, argument, completion)
         elif name == "cancel_tasks":
             _tasks.cancel_and_wait(completion.scope(), partial(completion.succeed, None))
         elif (hook := self._definition.hooks.get(name)) is None:

@@ -7,7 +7,7 @@ from datetime import datetime, time
 from typing import Any, get_args
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from ._description import Description, Label, Loaded, Loss, converted
+from ._description import Description, Label, Loaded, Loss, converted, restricted
 
 
 def as_string(name: str, cls: type, write: Callable[[Any], str], read: Callable[[str], Any]) -> Description:
@@ -83,7 +83,6 @@ def array_parts(array: Any) -> tuple[str, list[int], bytes]:
 
 
 def _array(numpy: Any, scalar: Any) -> Description:
-    """The value has its own dtype, so a stored array is loaded unchanged after the hint has changed."""
     has_dtype = isinstance(scalar, type) and issubclass(scalar, numpy.generic)
 
     def simplify(array: Any) -> tuple[str, list[int], bytes]:
@@ -103,5 +102,9 @@ def _array(numpy: Any, scalar: Any) -> Description:
         simplify(array)
         return array
 
-    parts = [Description("string"), Description("list", [Description("u64")]), Description("bytes")]
+    dtype = Description("string")
+    if has_dtype:
+        accepted = [numpy.dtype(code) for code in numpy.typecodes["All"] if numpy.issubdtype(code, scalar)]
+        dtype = restricted(dtype, "dtype", sorted({f"{one.kind}{one.itemsize or ''}" for one in accepted}))
+    parts = [dtype, Description("list", [Description("u64")]), Description("bytes")]
     return replace(converted(Description("tuple", parts), numpy.ndarray, simplify, restore), validate=validate)

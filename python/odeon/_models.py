@@ -25,6 +25,10 @@ def is_model(cls: object) -> bool:
     return main is not None and isinstance(cls, type) and main.BaseModel in cls.__mro__
 
 
+def has_model(of: Description) -> bool:
+    return (of.loaded is not None and is_model(of.loaded.cls)) or any(map(has_model, of.parts))
+
+
 def field_type(hint: Any) -> Description | None:
     """Describes one of pydantic's own types, such as `EmailStr`."""
     if not getattr(hint, "__module__", "").startswith(("pydantic.types", "pydantic.networks")):

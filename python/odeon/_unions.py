@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from ._description import SIMPLE, Description, Label, converted
+from ._description import SIMPLE, Description, Label, converted, restricted
 
 _CLASSES: dict[str, type] = {"bool": bool, "string": str, "bytes": bytes, "list": list, "tuple": tuple, "map": dict}
 _CLASSES |= {f"{sign}{bits}": int for sign in "iu" for bits in (8, 16, 32, 64, 128)} | {"f32": float, "f64": float}
@@ -29,7 +29,8 @@ def literal(choices: tuple[Any, ...]) -> Description | None:
             raise ValueError(f"{value!r} is not one of {', '.join(map(repr, choices))}")
         return value
 
-    return replace(converted(SIMPLE[cls := kinds.pop()], cls, check, cls), validate=check)
+    stored = restricted(SIMPLE[cls := kinds.pop()], "value", [str(choice).lower() for choice in sorted(choices)])
+    return replace(converted(stored, cls, check, cls), validate=check)
 
 
 def _class_of(hint: Any, member: Description) -> type:

@@ -2,7 +2,7 @@
 
 import asyncio
 from decimal import Decimal
-from typing import Literal
+from typing import Any, Literal
 from uuid import UUID, uuid4
 
 from pydantic import BaseModel, Field, field_validator
@@ -88,5 +88,22 @@ class Cart(odeon.Actor, name="store.cart", durable="always"):
         await asyncio.sleep(nap.seconds)
 
 
+class Note(BaseModel, extra="allow"):
+    data: Any
+    size: odeon.i128 | str
+
+
+class Echo(odeon.Message[tuple[str, Note]]):
+    note: Note
+
+
+class Shelf(odeon.Actor, name="store.shelf"):
+    def __init__(self, line: Line):
+        self.line = line
+
+    def echo(self, echo: Echo):
+        return self.line.item, echo.note
+
+
 if __name__ == "__main__":
-    odeon.run(Cart, processes=2)
+    odeon.run(Cart, Shelf, processes=2)

@@ -13,7 +13,7 @@ import pytest
 
 import odeon
 from hosts import BIN, ENVIRONMENT, TESTS, dev_cluster, until
-from store import Add, Break, Cart, Line, Lines, Nap, Pay, StoreError, TooDear
+from store import Add, Break, Cart, Line, Lines, Nap, Note, Pay, StoreError, TooDear
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +50,16 @@ def test_json_is_validated_once_and_gets_fresh_defaults(cluster):
     lines = lines_of(cluster, "json")
     assert [line.model_dump(exclude_unset=True) for line in lines] == [{"item": "tea!", "note": None}] * 9
     assert len({line.id for line in lines}) == 9
+
+
+def test_json_arguments_are_validated_and_large_numbers_stay_exact(cluster):
+    cluster.run("create", "store.shelf", '{"item": "tea", "quantity": 0}')
+    until(lambda: "__init__(line).quantity: Input should be greater than 0" in cluster.run("logs").stdout)
+    shelf = cluster.odeon("create", "store.shelf", '{"item": "tea"}', "--name", "shelf")["address"]
+    note, extras = {"data": {"z": 2**70 + 1, "a": "\n"}, "size": 2**70 + 1}, {"more": -(2**70) - 1}
+    reply = cluster.odeon("ask", shelf, "Echo", json.dumps({"note": note | extras}, indent=1))
+    assert (reply, list(reply[1]["data"])) == (["tea!", note | {"model_extra": extras}], ["z", "a"])
+    assert odeon.from_json(Note, json.dumps(note | extras), strict=True).model_extra == extras
 
 
 def test_json_is_still_validated_after_another_instance_has_returned_it(cluster):
@@ -142,16 +152,18 @@ def main():
 def test_a_package_deploys_and_the_plan_checks_its_models(tmp_path):
     (tmp_path / "src/profiles").mkdir(parents=True)
     (tmp_path / "pyproject.toml").write_text("project.scripts.profiles = 'profiles:main'")
+    for name in (".gitignore", "secrets.toml"):
+        (tmp_path / name).write_text("secrets.toml")
     user = {"seen": "2026-07-01T09:00:00+02:00[Europe/Berlin]"}
 
-    def deploy(field):
+    def deploy(field, *options):
         (tmp_path / "src/profiles/__init__.py").write_text(PROFILES.format(field))
-        return cluster.run("deploy", "profiles", tmp_path)
+        return cluster.run("deploy", "profiles", tmp_path, *options)
 
     with dev_cluster() as cluster:
-        assert deploy("").returncode == 0
+        assert "  - the bundle has files that Git ignores: secrets.toml\n" in deploy("").stdout
         cluster.odeon("ask", "profile/a", "profiles.Visit", json.dumps({"user": user}))
         refused = deploy("age: int")
         assert (refused.returncode != 0, "age`" in refused.stderr) == (True, True), refused.stderr
-        assert deploy("age: int = 18").returncode == 0
+        assert json.loads(deploy("age: int = 18", "--json").stdout)["plan"][-1].endswith("secrets.toml")
         assert cluster.odeon("ask", "profile/a", "Visit", "{}") == {**user, "age": 18}

@@ -95,3 +95,39 @@ def test_a_program_that_starts_without_a_deploy_names_them_too(tmp_path):
 
     run("str, str, list, 10", "await system.named(Shop, 'ann').ask(Set(price='1,50'))")
     assert f"shop/ann ({BAD[0][1]})" in run("Decimal, str, list, 10", "pass")
+
+
+RESTRICTED = """
+from typing import Literal
+import numpy, numpy.typing, odeon
+
+class Set(odeon.Message[None]):
+    level: int
+    dtype: str
+
+class Model(odeon.Actor, name="model", durable="always"):
+    level: Literal[{}] = 1
+    layers: list[numpy.typing.NDArray[numpy.{}]] = []
+
+    def set(self, to: Set):
+        self.level, self.layers = to.level, [numpy.zeros(2, to.dtype)]
+
+odeon.run(Model, processes=1)
+"""
+
+
+def test_a_deploy_checks_a_narrowed_literal_and_dtype(tmp_path):
+    def deploy(*types):
+        (tmp_path / "app.py").write_text(RESTRICTED.format(*types))
+        return cluster.run("deploy", "model", tmp_path / "app.py")
+
+    with dev_cluster() as cluster:
+        assert deploy("1, -2, 12", "floating").returncode == 0
+        for key, level, dtype in [("good", -2, ">f4"), ("level", 12, "f4"), ("dtype", 1, "f8")]:
+            cluster.odeon("ask", f"model/{key}", "Set", json.dumps({"level": level, "dtype": dtype}))
+        refusal = " ".join(deploy("1, -2", "float32").stderr.split())
+        assert "model/level (field `level`: 12 is not a value in {-2, 1})" in refusal
+        assert "model/dtype (field `layers`: f8 is not a dtype in {f4})" in refusal
+        for key in ("level", "dtype"):
+            cluster.odeon("ask", f"model/{key}", "Set", '{"level": 1, "dtype": "f4"}')
+        assert deploy("1, -2", "float32").returncode == 0

@@ -98,7 +98,10 @@ impl PythonInstance {
         let none = || py.None().into_bound(py);
         let (hook, argument) = match event {
             Event::Message(message) => return self.on_message(py, &message, scope),
-            Event::Start(args) => ("start", self.class.args.decode(py, &args, Some(&self.connection))?),
+            Event::Start(args, json) => {
+                let args = self.class.args.decode(py, &args, Some(&self.connection))?;
+                ("start", (args, json.as_deref()).into_bound_py_any(py)?)
+            }
             Event::Started => ("started", none()),
             Event::Returned(back) => ("returned", Returned(back, self.connection.clone()).into_bound_py_any(py)?),
             Event::ChildExited(exit) => (

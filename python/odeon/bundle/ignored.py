@@ -31,6 +31,8 @@ def warn(folder: Path, names: Iterable[str], scratch: Path) -> None:
             file=sys.stderr,
         )
         print("To leave them out, list them in `exclude` under [tool.odeon] in pyproject.toml", file=sys.stderr)
+        if plan := os.environ.get("ODEON_BUNDLE_PLAN"):
+            Path(plan).write_text(f"the bundle has files that Git ignores: {', '.join(lines)}\n", encoding="utf-8")
 
 
 def _ignored(folder: Path, scratch: Path) -> set[Path]:

@@ -8,8 +8,8 @@ use odeon_protocol::{
     deployment::{DescribedShape, ValueDetails, ValueRole},
     rollout::Severity,
     shape::{
-        Plain, Route, SavedField, Shape, StateSchema, TextFormat,
-        details::{Findings, NONZERO, SET},
+        Plain, Route, SavedField, Shape, StateSchema,
+        details::{Findings, is_mark},
         pair, read_fields, split_args,
     },
     workflow::WorkflowRecord,
@@ -45,10 +45,6 @@ impl Details {
     fn has_marks(&self) -> bool {
         self.kinds.values().any(|kind| is_mark(kind))
     }
-}
-
-fn is_mark(name: &str) -> bool {
-    name == SET || name == NONZERO || TextFormat::named(name).is_some()
 }
 
 fn list_kinds(shape: &Shape, path: &str, kinds: &mut BTreeMap<String, String>) {

@@ -78,7 +78,7 @@ async fn roll_out(
     how: &RolloutArgs,
     as_json: bool,
 ) -> Result<Deployed, CommandFailure> {
-    let translate = if matches!(build, Some(Deployable::Packed(_))) { in_python_terms } else { str::to_owned };
+    let translate = if matches!(build, Some(Deployable::Packed { .. })) { in_python_terms } else { str::to_owned };
     let say = |text: String| if as_json { output::note(translate(&text)) } else { output::line(translate(&text)) };
     let failure = |error| {
         let CommandFailure { code, text, .. } = failure(error);
@@ -103,9 +103,15 @@ async fn roll_out(
     let what =
         if aborted && version == 0 { String::new() } else { format!("version {version} for {}: ", hosts.join(", ")) };
     say(format!("{name}: {what}{}", changes.join(", ")));
+    let with_bundle = |mut deployed: Deployed| {
+        if let Some(Deployable::Packed { plan, .. }) = build {
+            deployed.plan.extend_from_slice(plan);
+        }
+        deployed
+    };
     let finished = async {
-        plan_lines(rollout.review(progress).await?).into_iter().for_each(say);
-        rollout.finish(progress).await
+        plan_lines(&with_bundle(rollout.review(progress).await?.clone())).into_iter().for_each(say);
+        rollout.finish(progress).await.map(with_bundle)
     };
     let deployed = tokio::select! {
         deployed = finished => deployed.map_err(failure)?,

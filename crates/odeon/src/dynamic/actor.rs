@@ -58,8 +58,8 @@ pub type Restore = Box<dyn FnOnce() + Send>;
 /// A call of a handler or hook.
 #[derive(Debug)]
 pub enum Event {
-    /// Constructs the actor from its serialized arguments.
-    Start(Vec<u8>),
+    /// Constructs the actor from its serialized arguments. If a client has sent them as JSON, that follows.
+    Start(Vec<u8>, Option<Box<[u8]>>),
     /// The hook `started`.
     Started,
     /// A message.
@@ -197,7 +197,8 @@ impl Actor for DynamicActor {
         let instance = (class.factory)(context.clone()).map_err(Error::other)?;
         context.set_instance(&instance);
         let actor = Self { instance, context: Some(context), open_replies: OpenReplies::default() };
-        actor.hook(Event::Start(args.read_as(class.args)?)).await?;
+        let json = if let Value::FromJson(.., json) = &args { Some(json.clone()) } else { None };
+        actor.hook(Event::Start(args.read_as(class.args)?, json)).await?;
         Ok(actor)
     }
 

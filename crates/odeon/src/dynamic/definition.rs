@@ -90,7 +90,7 @@ impl DynamicClass {
 
     pub(crate) fn read_args(&self, type_name: &str, codec: WireCodec, args: &[u8]) -> Result<Value> {
         let bytes = match codec {
-            WireCodec::Json => self.args.read_json(args, false)?,
+            WireCodec::Json => return Ok(Value::FromJson(self.args, self.args.read_json(args, false)?, args.into())),
             WireCodec::Key => self.read_key(&String::from_utf8_lossy(args)).map_err(|why| {
                 Error::StartFailed(format!("{type_name}/{}: {KEY_REJECTED}: {why}", String::from_utf8_lossy(args)))
             })?,
@@ -110,7 +110,7 @@ impl DynamicClass {
         let json = match &self.args.ty {
             ty if ty.is_unit() => return Ok(Vec::new()),
             Type::Plain(Plain::Text) | Type::Parsed(_) | Type::Uuid => serde_json::Value::from(key).to_string(),
-            Type::Plain(_) => key.to_owned(),
+            Type::Plain(_) | Type::Restricted(..) => key.to_owned(),
             _ => return Err(KeyError::Unsupported),
         };
         // Another spelling of the same value would name a different actor.

@@ -100,7 +100,7 @@ fn read_deferred<'de, V: DeserializeSeed<'de>>(seed: V, key: &str, text: &str) -
 
 /// Reads the text of a value, because a `Value` would round large numbers and sort keys. Unlike `RawValue`, it also accepts the input
 /// that serde has buffered for `flatten` or `untagged`.
-struct JsonText;
+pub(crate) struct JsonText;
 
 impl<'de> DeserializeSeed<'de> for JsonText {
     type Value = String;

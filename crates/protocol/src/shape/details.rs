@@ -1,9 +1,12 @@
 //! Tests a stored value against a detailed shape, which also marks the reader's sets, its nonzero numbers and the strings that it parses.
 //!
-//! A mark is a [`Shape::Library`] around the type, with the name [`SET`], [`NONZERO`] or that of a [`TextFormat`]. Detailed shapes are only
-//! used to review a deployment. States, messages and fingerprints have no marks, so that they stay compatible with `Vec` and `String`.
+//! A mark is a [`Shape::Library`] around the type, with the name [`SET`], [`NONZERO`] or that of a [`TextFormat`]. It can also list
+//! the values of a Python `Literal`, as in `value in {1, 2}`, or the prefixes of an array's dtypes, as in `dtype in {f4, U}`.
+//!
+//! Detailed shapes are only used to review a deployment. States, messages and fingerprints have no marks, so that they stay compatible
+//! with `Vec` and `String`.
 
-use super::{FieldDefault, Plain, Postcard, Shape, ShapeField, TextFormat, pair, read::skip};
+use super::{FieldDefault, Plain, Postcard, Shape, ShapeField, TextFormat, json, pair, read::skip};
 use crate::limits::BODY_BYTES_MAX;
 use serde::Deserialize;
 use std::{collections::BTreeSet, fmt};
@@ -15,6 +18,17 @@ pub const NONZERO: &str = "nonzero number";
 
 /// A finding shows this many characters of a string.
 const SHOWN_CHARS: usize = 40;
+
+/// Returns whether the name of a [`Shape::Library`] is a mark.
+#[must_use]
+pub fn is_mark(name: &str) -> bool {
+    name == SET || name == NONZERO || TextFormat::named(name).is_some() || listed_in(name).is_some()
+}
+
+fn listed_in(mark: &str) -> Option<impl Iterator<Item = &str>> {
+    let list = mark.strip_prefix("value in {").or_else(|| mark.strip_prefix("dtype in {"))?;
+    Some(list.strip_suffix('}')?.split(", "))
+}
 
 /// The first places at which a value does not survive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +87,7 @@ impl<'a> Walk<'a> {
             (Shape::WasOpaque(_, written), _) => self.value(written, own),
             (Shape::Option(written), _) => (0..self.number()?.min(1)).try_for_each(|_| self.value(written, own)),
             (_, Shape::Option(own)) => self.value(written, own),
+            (Shape::Plain(_), Shape::Library(mark, _)) if listed_in(mark).is_some() => self.listed(written, mark),
             (Shape::Plain(Plain::Text), Shape::Library(mark, _)) => self.text(TextFormat::named(mark)),
             (Shape::Plain(_), Shape::Library(mark, _)) if mark == NONZERO => self.nonzero(written),
             (Shape::Array(length, written), Shape::Array(_, own)) if !written.is_empty() => {
@@ -127,6 +142,20 @@ impl<'a> Walk<'a> {
         let bytes = self.skip(written)?;
         if bytes == [0] && self.findings.unparsed.is_none() {
             self.findings.unparsed = Some(self.here("0 is not a `NonZero`"));
+        }
+        self.normalized.extend(bytes);
+        Some(())
+    }
+
+    fn listed(&mut self, written: &Shape, mark: &str) -> Option<()> {
+        let bytes = self.skip(written)?;
+        let json = json::read(written, &mut Postcard::from_bytes(bytes)).ok()?.to_string();
+        // A dtype begins with its byte order, and may end with a length or a unit.
+        let value: String = json.trim_matches(['"', '<', '>', '|']).chars().take(SHOWN_CHARS).collect();
+        let is_dtype = matches!(written, Shape::Plain(Plain::Text));
+        let is_listed = listed_in(mark)?.any(|one| if is_dtype { value.starts_with(one) } else { value == one });
+        if !is_listed && self.findings.unparsed.is_none() {
+            self.findings.unparsed = Some(self.here(format_args!("{value} is not a {mark}")));
         }
         self.normalized.extend(bytes);
         Some(())

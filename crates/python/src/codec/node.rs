@@ -114,7 +114,7 @@ impl Node {
             ("bytes", _) => Self::Bytes,
             ("set", _) => Self::Set(next(nodes)?.into()),
             ("choice", _) => Self::Choice(objects.collect()),
-            (_, Type::Plain(plain)) => Self::Plain(*plain),
+            (_, Type::Plain(plain) | Type::Restricted(plain, _)) => Self::Plain(*plain),
             (_, Type::Reference | Type::Stream) => Self::Reference,
             (_, Type::ExitCause) => Self::ExitCause,
             (_, Type::Option(_)) => Self::Option(next(nodes)?.into()),
@@ -213,6 +213,9 @@ fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Ty
         "record" => Type::Struct(labels.zip(parts).map(field).collect()),
         "union" => Type::Enum(labels.zip(parts).map(field).collect()),
         "choice" => Type::Enum(labels.map(|label| field((label, Type::Struct([].into_iter().collect())))).collect()),
-        plain => Type::Plain(next(&mut Plain::named(plain).into_iter())?),
+        plain => {
+            let plain = next(&mut Plain::named(plain).into_iter())?;
+            labels.next().map_or(Type::Plain(plain), |mark| Type::Restricted(plain, mark.name.leak()))
+        }
     })
 }

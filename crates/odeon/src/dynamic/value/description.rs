@@ -19,6 +19,8 @@ const UUID: &str = "uuid::Uuid";
 pub enum Type {
     /// A type without parts.
     Plain(Plain),
+    /// A type without parts, and the [mark](odeon_protocol::shape::details) that lists the values which its reader accepts.
+    Restricted(Plain, &'static str),
     /// A `String` that its reader parses.
     Parsed(TextFormat),
     /// An `ActorRef`.
@@ -117,7 +119,7 @@ impl Type {
             fields.list.iter().fold(Fingerprint::new(kind), add).finish()
         };
         match self {
-            Self::Plain(plain) => Fingerprint::leaf(&plain.to_string()),
+            Self::Plain(plain) | Self::Restricted(plain, _) => Fingerprint::leaf(&plain.to_string()),
             Self::Parsed(_) => String::FINGERPRINT,
             Self::Reference => Fingerprint::leaf("odeon reference"),
             Self::Stream => STREAM_FINGERPRINT,
@@ -140,6 +142,7 @@ impl Type {
         match self {
             _ if self.is_unit() => shape.unit(),
             Self::Plain(plain) => shape.known(&plain.to_string(), 0),
+            Self::Restricted(plain, mark) => shape.marked(mark).known(&plain.to_string(), 0),
             Self::Reference => Address::shape(shape),
             Self::Stream => crate::ReplyStream::<()>::shape(shape),
             Self::Library(name) => shape.library(name, String::shape),

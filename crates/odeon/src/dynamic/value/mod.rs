@@ -138,6 +138,8 @@ impl ValueType {
 pub enum Value {
     /// Postcard of this type.
     Typed(&'static ValueType, Vec<u8>),
+    /// The same for arguments, with the JSON from which they were read, so that the binding can validate them.
+    FromJson(&'static ValueType, Vec<u8>, Box<[u8]>),
     /// Bytes as they have arrived. Only their final reader knows its type, so `WrittenAs::read` leaves them unchanged.
     #[expect(private_interfaces, reason = "only this crate creates and reads values")]
     Unread(WrittenAs, Vec<u8>),
@@ -164,6 +166,12 @@ impl Value {
         match self {
             Self::Typed(ty, bytes) if ty.fingerprint == own.fingerprint => Ok(bytes),
             Self::Typed(ty, bytes) => own.read(&WrittenAs::shaped(ty.fingerprint, Some(ty.parsed_shape())), &bytes),
+            Self::FromJson(ty, bytes, _) => Self::Typed(ty, bytes).read_as(own),
+            Self::Unread(written, bytes)
+                if written.codec == Codec::Postcard && !written.differs_from(own.fingerprint) =>
+            {
+                Ok(bytes)
+            }
             Self::Unread(written, bytes) => own.read(&written, &bytes),
         }
     }
@@ -172,7 +180,7 @@ impl Value {
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Typed(ty, bytes) => serialize(&ty.ty, bytes, to),
+            Self::Typed(ty, bytes) | Self::FromJson(ty, bytes, _) => serialize(&ty.ty, bytes, to),
             Self::Unread(..) => Err(serde::ser::Error::custom("the type of the value is unknown")),
         }
     }

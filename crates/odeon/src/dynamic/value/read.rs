@@ -4,7 +4,7 @@ use super::{Field, Fields, Type, put};
 use crate::{
     json::{
         Json, decode_seed,
-        newest_names::{FieldName, NewestNames},
+        newest_names::{FieldName, JsonText, NewestNames},
     },
     shape::Plain,
 };
@@ -22,6 +22,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+/// The field of a pydantic model that allows undeclared keys.
+const EXTRAS: &str = "model_extra";
 /// The first duration that is too long for Python's `timedelta`.
 const DURATION_END: Duration = Duration::from_secs(86_400 * 1_000_000_000);
 /// The time from 1970 until the year 9999 has ended in every time zone.
@@ -80,7 +82,8 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
             ty if ty.is_unit() => <()>::deserialize(from),
             // Parsing it would sort its keys and round its large numbers.
             Type::Plain(Plain::Json) if !from.is_human_readable() => copy::<String, _>(from, self.1),
-            Type::Plain(plain) => with_plain!(plain, copy(from, self.1)),
+            Type::Plain(Plain::Json) => exact_json(from).map(|(text, _)| put(self.1, &text)),
+            Type::Plain(plain) | Type::Restricted(plain, _) => with_plain!(plain, copy(from, self.1)),
             // A value that Python cannot represent is the sender's mistake, so it must not look like a failed handler.
             Type::Parsed(format) if from.is_human_readable() => {
                 copy_if(from, self.1, format.name(), |text: &String| format.may_accept(text))
@@ -163,7 +166,7 @@ impl<'de> Visitor<'de> for Append<'_> {
                 let key = entries.next_key_seed(Append(&entry.0, out))?;
                 key.map(|()| entries.next_value_seed(Append(&entry.1, out))).transpose()
             }),
-            Type::Struct(fields) => read_fields(fields, entries, self.1, |_, error| error),
+            Type::Struct(fields) => read_fields(fields, entries, self.1, Source::Conversion),
             _ => Err(Error::custom("unexpected object")),
         }
     }
@@ -180,13 +183,24 @@ impl<'de> Visitor<'de> for Append<'_> {
     }
 }
 
+/// Returns the text of a value on one line, and the parsed value, in which large numbers are rounded.
+fn exact_json<'de, D: Deserializer<'de>>(from: D) -> Result<(String, serde_json::Value), D::Error> {
+    let text = JsonText.deserialize(from)?.replace(['\n', '\r'], "");
+    let parsed = serde_json::from_str(&text).map_err(Error::custom)?;
+    Ok((text, parsed))
+}
+
 /// Reads the first variant that has all fields of the JSON, or else the first that accepts it.
 fn read_untagged<'de, D: Deserializer<'de>>(variants: &Fields, from: D, out: &mut Vec<u8>) -> Result<(), D::Error> {
-    let json = serde_json::Value::deserialize(from)?.to_string();
+    let (json, parsed) = exact_json(from)?;
+    let has_extras = |ty: &Type| match (ty, parsed.as_object()) {
+        (Type::Struct(fields), Some(object)) => object.keys().any(|key| identify(fields, key).is_none()),
+        _ => false,
+    };
     let (mut accepted, mut refusals) = (Vec::new(), Vec::new());
     for (index, variant) in variants.list.iter().enumerate() {
         match decode_seed(&variant.ty, json.as_bytes()) {
-            Ok((bytes, unknown)) => accepted.push((unknown.is_some(), index, bytes)),
+            Ok((bytes, unknown)) => accepted.push((unknown.is_some() || has_extras(&variant.ty), index, bytes)),
             Err(why) => refusals.push(format!("{} ({why})", variant.name)),
         }
     }
@@ -197,7 +211,7 @@ fn read_untagged<'de, D: Deserializer<'de>>(variants: &Fields, from: D, out: &mu
     Ok(())
 }
 
-/// Reads a struct from JSON, and names the field in an error. A conversion does that by itself.
+/// Reads a struct from JSON.
 struct JsonObject<'a>(&'a Fields, &'a mut Vec<u8>);
 
 impl<'de> Visitor<'de> for JsonObject<'_> {
@@ -208,11 +222,9 @@ impl<'de> Visitor<'de> for JsonObject<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<(), A::Error> {
-        let explain: fn(&str, A::Error) -> A::Error =
-            |name, error| Error::custom(format_args!("field `{name}`: {error}"));
         match self.0.list.iter().all(|field| field.former_names.is_empty()) {
-            true => read_fields(self.0, entries, self.1, explain),
-            false => read_fields(self.0, NewestNames::new(entries, |key| identify(self.0, key)), self.1, explain),
+            true => read_fields(self.0, entries, self.1, Source::Json),
+            false => read_fields(self.0, NewestNames::new(entries, |key| identify(self.0, key)), self.1, Source::Json),
         }
     }
 }
@@ -233,20 +245,34 @@ fn counted<E: Error>(out: &mut Vec<u8>, mut next: impl FnMut(&mut Vec<u8>) -> Re
     Ok(())
 }
 
+#[derive(Clone, Copy)]
+enum Source {
+    Json,
+    /// Another version of the type. It names the field in an error by itself.
+    Conversion,
+}
+
 fn read_fields<'de, A: MapAccess<'de>>(
     fields: &Fields,
     mut entries: A,
     out: &mut Vec<u8>,
-    explain: fn(&str, A::Error) -> A::Error,
+    source: Source,
 ) -> Result<(), A::Error> {
     let mut values = vec![None; fields.list.len()];
     while let Some(position) = entries.next_key_seed(Position(fields))? {
         let Ok(index) = position else {
-            entries.next_value::<IgnoredAny>()?;
+            match source {
+                // The binding takes the value from the JSON, so it must not be reported as ignored.
+                Source::Json if fields.names.contains(&EXTRAS) => drop(entries.next_value_seed(JsonText)?),
+                _ => drop(entries.next_value::<IgnoredAny>()?),
+            }
             continue;
         };
         let field = &fields.list[index];
-        let value = entries.next_value_seed(field).map_err(|error| explain(field.name, error))?;
+        let value = entries.next_value_seed(field).map_err(|error| match source {
+            Source::Json => Error::custom(format_args!("field `{}`: {error}", field.name)),
+            Source::Conversion => error,
+        })?;
         if values[index].replace(value).is_some() {
             return Err(Error::duplicate_field(field.name));
         }

@@ -12,6 +12,7 @@ use serde::{
     Deserialize, Serialize, Serializer,
     ser::{Error, SerializeMap, SerializeTuple},
 };
+use serde_json::value::RawValue;
 use std::{
     cell::RefCell,
     time::{Duration, SystemTime},
@@ -71,7 +72,11 @@ impl Serialize for NextValue<'_, '_> {
         let part = |ty| NextValue(ty, self.1, self.2);
         match self.0 {
             ty if ty.is_unit() => to.serialize_unit(),
-            Type::Plain(plain) => with_plain!(plain, copy(self, to)),
+            // Parsing it would round its large numbers.
+            Type::Plain(Plain::Json) => {
+                serde_json::from_str::<&RawValue>(self.take()?).map_err(Error::custom)?.serialize(to)
+            }
+            Type::Plain(plain) | Type::Restricted(plain, _) => with_plain!(plain, copy(self, to)),
             Type::Library(SECRET) if self.2 == Hidden::Omitted => {
                 self.take::<&str, _>().and_then(|_| to.serialize_str("**********"))
             }
