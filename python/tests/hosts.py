@@ -70,10 +70,13 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def dev_cluster(*workers, hosts=1, **variables):
+def dev_cluster(*workers, hosts=1, stderr=None, **variables):
     command = [BIN / "odeon", "dev", "--json", "--hosts", str(hosts), *workers]
     # The path of a Unix socket is limited, and pytest's folders are too deep for it.
-    with tempfile.TemporaryDirectory() as folder, running(*command, XDG_STATE_HOME=folder, **variables) as dev:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running(*command, stderr=stderr, XDG_STATE_HOME=folder, **variables) as dev,
+    ):
         text = ""
         while not text.endswith("]\n"):
             text += next(dev.stdout)

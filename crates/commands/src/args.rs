@@ -3,6 +3,7 @@
 mod actors;
 mod agent;
 pub(crate) mod deploy;
+mod develop;
 pub(crate) mod help;
 mod names;
 pub(crate) mod observe;
@@ -13,6 +14,7 @@ pub(crate) use actors::{
     TellArgs,
 };
 pub(crate) use agent::AgentArgs;
+pub(crate) use develop::{DevArgs, NewArgs};
 use observe::{Level, ListArgs, RecentArgs};
 pub(crate) use state::StateCommand;
 
@@ -196,15 +198,8 @@ pub(crate) enum Command {
         #[arg(long)]
         discard_unsaved: bool,
     },
-    /// Create a crate with a durable actor, a test, a Dockerfile and a compose file.
-    New {
-        /// The crate's name, or the path of its new directory.
-        name: PathBuf,
-        /// The path of a clone of Odeon, or the URL of its Git repository. By default, the crate depends on the clone that this
-        /// program was built from.
-        #[arg(long, value_name = "SOURCE")]
-        odeon: Option<String>,
-    },
+    /// Create a Rust or Python project with a durable actor, a test and Compose files.
+    New(NewArgs),
     /// Run a cluster on this machine until Ctrl-C, for development.
     Dev(DevArgs),
     /// Create an actor, and print its address.
@@ -491,25 +486,6 @@ pub(crate) enum LinksCommand {
         #[arg(value_name = "HOST")]
         name: String,
     },
-}
-
-/// `odeon dev`
-#[derive(Debug, Args)]
-pub(crate) struct DevArgs {
-    /// The number of hosts. They are named h1, h2 and so on.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50))]
-    pub(crate) hosts: u8,
-    /// A capability of all hosts, or of one host, as in `h1:archive=true`.
-    #[arg(long, value_name = "[HOST:]K=V")]
-    pub(crate) capability: Vec<String>,
-    /// The workers' executables or Python scripts. Omit them if you want to use `odeon deploy`.
-    pub(crate) paths: Vec<String>,
-    /// Kill this host of the `odeon dev` that is running in another terminal, to simulate a crash.
-    #[arg(long, value_name = "HOST", conflicts_with_all = ["hosts", "capability", "paths", "restart"])]
-    pub(crate) kill: Option<String>,
-    /// Restart this host of the `odeon dev` that is running in another terminal. The host keeps its data.
-    #[arg(long, value_name = "HOST", conflicts_with_all = ["hosts", "capability", "paths"])]
-    pub(crate) restart: Option<String>,
 }
 
 /// `odeon create`

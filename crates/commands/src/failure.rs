@@ -90,7 +90,7 @@ impl CommandFailure {
     /// Prints the error to standard error as one line.
     pub(crate) fn say(&self) {
         let lines: Vec<&str> = self.text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        eprintln!("odeon: {}", crate::output::printable(&lines.join(": ")));
+        crate::output::note(format!("odeon: {}", crate::output::printable(&lines.join(": "))));
     }
 }
 

@@ -57,7 +57,7 @@ fn run(cli: Cli) -> CommandOutcome {
     match &cli.command {
         Command::Completions { shell } => return manual::completions(*shell),
         Command::Man { folder } => return manual::pages(folder),
-        Command::New { name, odeon } => return new::run(name, odeon.as_deref(), cli.global.json),
+        Command::New(args) => return new::run(args, cli.global.json),
         Command::Secret(command) => return commands::secret::run(command, cli.global.json),
         _ => {}
     }

@@ -53,6 +53,8 @@ pub(crate) struct Plan {
     pub(crate) capabilities: Vec<(Option<u8>, String)>,
     /// Whether to print the agents' logs.
     pub(crate) shows_logs: bool,
+    /// Whether to print only problems and the output of workers.
+    pub(crate) hides_routine_logs: bool,
     /// Whether the agents ignore `ODEON_STATE` and `ODEON_CONFIG`, either of which could select a database.
     pub(crate) forces_built_in_store: bool,
 }
@@ -177,7 +179,11 @@ impl LocalHost {
 
     fn last_log_line(&self) -> String {
         let log = std::fs::read_to_string(self.log()).unwrap_or_default();
-        log.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
+        log.lines()
+            .rev()
+            .find(|line| !line.trim().is_empty())
+            .unwrap_or("its log is empty. Check whether the disk is full")
+            .to_owned()
     }
 
     /// Kills the agent, as a crash would, and waits until the process has exited.
@@ -228,7 +234,7 @@ pub(crate) struct LocalHosts {
 impl LocalHosts {
     /// Starts the first agent, creates a join token and starts the other agents. Returns when all are ready.
     pub(crate) async fn start(plan: &Plan, root: &Path) -> Result<Self, CommandFailure> {
-        let logs = plan.shows_logs.then(Logs::default);
+        let logs = plan.shows_logs.then(|| Logs::new(plan.hides_routine_logs));
         let mut first = LocalHost::spawn(plan, 1, root, None)?;
         logs.iter().for_each(|logs| logs.follow(&first.name, first.log()));
         first.ready(READY_WAIT).await?;

@@ -18,15 +18,21 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Follows the agents' log files. While the hosts start, only warnings and errors are shown.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Logs {
     all: Arc<AtomicBool>,
+    hides_routine: bool,
 }
 
 impl Logs {
+    /// With `hides_routine`, the agents' own `INFO` lines and their repetitions of a worker's output are left out.
+    pub(crate) fn new(hides_routine: bool) -> Self {
+        Self { all: Arc::default(), hides_routine }
+    }
+
     /// Prints the lines that are appended to `file`, until this process exits.
     pub(crate) fn follow(&self, host: &str, file: PathBuf) {
-        let (all, host) = (self.all.clone(), host.to_owned());
+        let (Self { all, hides_routine }, host) = (self.clone(), host.to_owned());
         tokio::spawn(boxed(async move {
             let Ok(file) = File::open(&file) else {
                 return output::note(format!("{host} | cannot open the log {}", file.display()));
@@ -37,7 +43,7 @@ impl Logs {
                     // The rest of a line may still be written.
                     Ok(_) if !line.ends_with('\n') => sleep(PAUSE).await,
                     Ok(_) => {
-                        if all.load(Ordering::Relaxed) || is_wrong(&line) {
+                        if (all.load(Ordering::Relaxed) || is_wrong(&line)) && !(hides_routine && is_routine(&line)) {
                             output::note(format!("{host} | {}", line.trim_end()));
                         }
                         line.clear();
@@ -57,6 +63,11 @@ impl Logs {
 fn is_wrong(line: &str) -> bool {
     // The level follows the timestamp.
     line.split_whitespace().take(2).any(|word| matches!(word, "WARN" | "ERROR"))
+}
+
+fn is_routine(line: &str) -> bool {
+    line.split_once(' ').is_some_and(|(_time, rest)| rest.trim_start().starts_with("INFO odeon_"))
+        || (line.contains("before the handshake") && line.contains("(last output:"))
 }
 
 #[cfg(test)]

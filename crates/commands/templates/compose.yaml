@@ -3,7 +3,7 @@ x-host: &host
   build:
     context: .
     args:
-      ODEON_IMAGE: ${ODEON_IMAGE:-odeon}
+      {{base}}
   init: true
   restart: on-failure
   stop_grace_period: 20s
@@ -21,12 +21,14 @@ services:
   h1:
     <<: *host
     hostname: h1
+    ports: ["127.0.0.1:{{port}}:{{port}}"]
     command: agent --data /var/lib/odeon --worker /worker --worker-host 0.0.0.0 --bootstrap --token-out voter=/tokens/voter
     volumes: ["h1:/var/lib/odeon", "tokens:/tokens"]
 
   h2:
     <<: *host
     hostname: h2
+    ports: ["127.0.0.2:{{port}}:{{port}}"]
     command: &join agent --data /var/lib/odeon --worker /worker --worker-host 0.0.0.0 --join h1:7400,h2:7400,h3:7400 --token-file /tokens/voter
     volumes: ["h2:/var/lib/odeon", "tokens:/tokens:ro"]
     depends_on: [h1]
@@ -34,6 +36,7 @@ services:
   h3:
     <<: *host
     hostname: h3
+    ports: ["127.0.0.3:{{port}}:{{port}}"]
     command: *join
     volumes: ["h3:/var/lib/odeon", "tokens:/tokens:ro"]
     depends_on: [h1]

@@ -50,7 +50,9 @@ const GROUPS: [(&str, &[&str]); 7] = [
 const EXAMPLES: &[&str] = &[
     "demo --stay",
     "new shop",
+    "new --python shop",
     "new shop --odeon ../odeon # depend on this clone of Odeon",
+    "dev --reload # three hosts that run the project in this folder, and follow its changes",
     "dev target/debug/shop # three hosts that run this worker",
     "dev --hosts 5 # five empty hosts, for `odeon --host h1 deploy`",
     "dev --kill h2 # in another terminal",

@@ -59,7 +59,7 @@ impl Search {
     }
 
     /// Returns the interpreter that runs and packs scripts.
-    pub(super) fn preferred(&self) -> Result<PathBuf, InterpreterError> {
+    pub(crate) fn preferred(&self) -> Result<PathBuf, InterpreterError> {
         self.locate(self.named.iter().find(|name| *name != "off").map_or("python3", String::as_str))
     }
 

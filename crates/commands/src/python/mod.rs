@@ -4,7 +4,7 @@ mod bundle;
 mod error;
 mod interpreters;
 
-pub(crate) use bundle::Deployable;
+pub(crate) use bundle::{Deployable, is_project};
 pub(crate) use error::ProgramError;
 pub(crate) use interpreters::Search;
 
@@ -16,11 +16,11 @@ use std::{
     path::Path,
 };
 
-fn is_script(path: &Path) -> bool {
+pub(crate) fn is_script(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "py") && path.is_file()
 }
 
-fn is_executable(path: &Path) -> bool {
+pub(crate) fn is_executable(path: &Path) -> bool {
     path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 

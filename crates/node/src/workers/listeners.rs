@@ -9,7 +9,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs},
     os::fd::{AsFd, OwnedFd},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 /// Why a worker cannot have one of its listeners.
 #[derive(Debug, thiserror::Error)]
@@ -149,7 +149,7 @@ impl Listeners {
                 return Err(fault(taken));
             }
             let socket = TcpListener::bind((address.ip(), 0)).map_err(fault)?;
-            info!(listener = name, %address, why = %taken, "the declared port is unavailable; using another port");
+            warn!(listener = name, %address, why = %taken, "the declared port is unavailable; using another port");
             Ok(socket)
         })
     }

@@ -1,10 +1,15 @@
 //! `odeon dev`: runs a cluster of local agent processes with the given workers until Ctrl-C.
 
+mod children;
 mod control;
+mod program;
+mod reload;
+mod sources;
 
 use crate::{
     args::DevArgs,
     failure::{CommandFailure, CommandOutcome},
+    from_environment,
     local_hosts::{LocalHosts, Plan, dev_directory, dev_runs},
     output,
     signals::StopSignals,
@@ -14,27 +19,37 @@ use odeon_protocol::{
     api::{WorkerRow, request},
     erase::CollectTree,
 };
+use program::Program;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ffi::OsString};
 
 /// Runs until SIGINT or SIGTERM, then stops everything it started.
 pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
     if let Some(request) = args.kill.map(Request::Kill).or(args.restart.map(Request::Restart)) {
         return request.send(as_json).await;
     }
-    let workers = args.paths.iter().map(|path| absolute(path)).collect::<Result<Vec<_>, _>>()?;
+    let (workers, programs) = match args.reload {
+        true => (Vec::new(), Program::all(&args.paths).map_err(|why| CommandFailure::usage(format!("dev: {why}")))?),
+        false => (args.paths.iter().map(|path| absolute(path)).collect::<Result<_, _>>()?, Vec::new()),
+    };
     let root = dev_directory();
     let capabilities = args.capability.iter().map(|text| capability(text, args.hosts)).collect::<Result<_, _>>()?;
     prepare(&root)?;
     let control = Control::listen()?;
     // Only the workers know the names of their listeners. Each listener gets its declared port on the host's own address.
-    let plan = Plan { hosts: args.hosts, workers, capabilities, shows_logs: true, ..Plan::default() };
+    let mut plan = Plan { hosts: args.hosts, workers, capabilities, shows_logs: true, ..Plan::default() };
+    plan.hides_routine_logs = args.reload;
+    // Otherwise every change would start a Python process for each core on each host.
+    if args.reload && from_environment::<OsString>("ODEON_PROCESSES").is_none() {
+        plan.environment.push(("ODEON_PROCESSES".to_owned(), "1".to_owned()));
+    }
     let mut hosts = LocalHosts::start(&plan, &root).await?;
     let mut signals = StopSignals::new()?;
     show(&hosts, as_json).await?;
     tokio::select! {
         () = signals.next() => {}
         () = control.serve(&mut hosts) => {}
+        () = reload::run(programs, args.hosts), if args.reload => {}
     }
     output::note("stopping");
     hosts.stop().await;
@@ -47,6 +62,9 @@ fn absolute(worker: &str) -> Result<String, CommandFailure> {
     let found = std::fs::metadata(path).and_then(|_| std::path::absolute(path)).map_err(|error| {
         CommandFailure::usage(format!("dev: {path}: {error}. Give the path of a worker's executable or script"))
     })?;
+    if found.is_dir() {
+        return Err(CommandFailure::usage(format!("dev: {path} is a folder. Add --reload to run the project in it")));
+    }
     Ok(format!("{} {args}", one_word(&found.display().to_string())).trim_end().to_owned())
 }
 
