@@ -1,12 +1,17 @@
 #!/usr/bin/env bash
 # Builds a release in `dist/`. The archive contains the static executable, licences, manual pages and shell completions, and has a
 # checksum file. `dist/image` is the build context of the base image. If Docker is available, that image is built and tagged `odeon`.
+# It also builds the Python package as a manylinux wheel and as an sdist, which needs Python 3.11 or later with `venv`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 target=$(rustc -vV | sed -n 's/^host: //p')
 name=odeon-$version-$target
 built=${CARGO_TARGET_DIR:-target}/dist/odeon
+
+tools=${CARGO_TARGET_DIR:-target}/release-tools
+python3 -m venv "$tools"
+"$tools/bin/pip" install --quiet --disable-pip-version-check build
 
 cargo rustc --profile dist -p odeon-cli --bin odeon -- -C target-feature=+crt-static
 if ldd "$built" 2>/dev/null | grep -q '=>'; then echo "$built is not statically linked"; exit 1; fi
@@ -28,6 +33,8 @@ done >>"dist/$name/THIRD-PARTY"
 
 tar -C dist -czf "dist/$name.tar.gz" "$name"
 (cd dist && sha256sum "$name.tar.gz" >"$name.tar.gz.sha256")
+
+"$tools/bin/python" -m build --sdist --wheel --outdir dist -Ccommand="$built"
 
 cp "dist/$name/odeon" dist/image
 cp /etc/ssl/certs/ca-certificates.crt dist/image

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the last commit as users do, from a wheel and from a Git URL, and runs the poll and a Thespian program outside the checkout.
-# `.ci/long wheel` runs it. The wheel stays in target/wheels.
+# Installs the package as users do, and runs the poll and a Thespian program outside the checkout. `.ci/long wheel` runs it after
+# `deploy/release.sh`. The sources are the wheel and the sdist in dist/, a Git URL, and an editable clone of the last commit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD folder=$(mktemp -d) service=""
@@ -25,18 +25,25 @@ replay() {
   service=""
 }
 
-# Usage: check REQUIREMENT
+# Usage: check PIP_ARGUMENT...
 check() {
   python3 -m venv --clear ../venv
-  ../venv/bin/pip install --quiet --no-cache-dir "$1" falcon
+  ../venv/bin/pip install --quiet --no-cache-dir "$@" falcon
   replay 127.0.0.1 ../venv/bin/python poll.py
   replay 127.0.0.3 ../venv/bin/odeon dev --hosts 3 poll.py
   [ "$(../venv/bin/python -m odeon.thespian app.py)" = 1 ]
 }
 
+wheel=$(echo "$root"/dist/*.whl)
+check "${wheel}[asgi,thespian]" auditwheel
+# auditwheel also reads the `odeon` command, which maturin ignores when it chooses the tag.
+tag=$(basename "${wheel##*-}" .whl)
+../venv/bin/auditwheel show "$wheel" | tr '\n' ' ' | grep -F "following platform tag: \"manylinux${tag#manylinux}\""
+
+# Further optimized builds would take ten minutes each and show nothing more.
+export ODEON_PROFILE=dev CARGO_INCREMENTAL=0
+check "$(echo "$root"/dist/odeon_actors-*.tar.gz)[asgi,thespian]"
+check "odeon-actors[asgi,thespian] @ git+file://localhost$root"
 git clone --quiet "$root" ../source
-rm -rf "$root/target/wheels"
-pip wheel --quiet --no-deps --wheel-dir "$root/target/wheels" ../source
-check "$(echo "$root"/target/wheels/*.whl)[asgi,thespian]"
-# A second optimized build would take ten minutes and show nothing more.
-ODEON_PROFILE=dev check "odeon-actors[asgi,thespian] @ git+file://localhost$root"
+check --editable "../source[asgi,thespian]"
+[ "$(../venv/bin/python -c 'import odeon; print(odeon.__file__)')" = "$folder/source/python/odeon/__init__.py" ]
