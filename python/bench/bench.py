@@ -132,11 +132,11 @@ async def latency(name: str, message: Echo, system: odeon.System) -> None:
 
 
 @contextlib.contextmanager
-def agent(cores: int) -> Iterator[odeon.System]:
+def agent(cores: int, worker: str = __file__) -> Iterator[odeon.System]:
     """Confines this process, the agent and its workers to some cores. The agent starts one process for each."""
     allowed = os.sched_getaffinity(0)
     os.sched_setaffinity(0, sorted(allowed)[:cores])
-    command = [str(Path(sys.executable).with_name("odeon")), "dev", "--hosts=1", __file__]
+    command = [str(Path(sys.executable).with_name("odeon")), "dev", "--hosts=1", worker]
     with tempfile.TemporaryDirectory() as folder:
         environment = {**os.environ, "XDG_STATE_HOME": folder, "RUST_LOG": "error"}
         with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as dev:

@@ -3,6 +3,7 @@
 mod audit;
 mod decode;
 mod encode;
+mod heap;
 mod node;
 
 use crate::{connection::Connection, errors::exception, system::System};
@@ -40,6 +41,7 @@ impl Codec {
     pub(crate) fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
         let mut out = Vec::with_capacity(128);
         self.node.encode(value, &mut out, &mut ()).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
+        heap::expect(out.len());
         Ok(out)
     }
 
@@ -118,6 +120,7 @@ impl Codec {
         bytes: &[u8],
         connection: Option<&Arc<Connection>>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        heap::expect(bytes.len());
         decode::Decoder { py, from: Postcard::from_bytes(bytes), connection }.whole(self.node).map_err(|why| {
             // Only the caller of an ask sees this flag, and then the value is the reply.
             exception(odeon::Error::Decode {

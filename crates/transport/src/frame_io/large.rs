@@ -1,17 +1,22 @@
 //! A state machine without I/O that splits outgoing large frames into chunks.
 //!
-//! All large frames form one byte stream, which is cut into chunks of equal size. A frame that must not overtake a large frame is simply
+//! All large frames form one byte stream, which is cut into chunks. A frame that must not overtake a large frame is simply
 //! appended to that stream.
+//!
+//! Each chunk costs a round trip, so the chunks grow while the link carries nothing else. They are small again as soon as it does.
 
 use bytes::{Bytes, BytesMut};
 use odeon_protocol::{
-    frame::{Class, Header, Kind, order_of},
-    limits::{CHUNK_BYTES, CHUNKS_AHEAD},
+    frame::{Class, HEADER_BYTES, Header, Kind, order_of},
+    limits::{CHUNK_BYTES, CHUNKS_AHEAD, LARGE_FRAME_BYTES},
 };
 use std::{
     collections::{HashMap, VecDeque},
     mem,
 };
+
+/// Even the largest chunk delays other frames no more than an ordinary frame can.
+const CHUNK_BYTES_MAX: usize = LARGE_FRAME_BYTES - HEADER_BYTES;
 
 #[derive(Debug, Default)]
 pub(super) struct LargeFrames {
@@ -26,6 +31,8 @@ pub(super) struct LargeFrames {
     ahead: u32,
     /// The number of chunks that the reader has credited.
     credited: u64,
+    /// The size of the previous chunk, or 0 if the next one has to be small.
+    previous: usize,
 }
 
 impl LargeFrames {
@@ -58,6 +65,11 @@ impl LargeFrames {
         !self.frames.is_empty() && self.ahead < CHUNKS_AHEAD
     }
 
+    /// Makes the next chunk small.
+    pub(super) fn note_other_frames(&mut self) {
+        self.previous = 0;
+    }
+
     /// Appends the next chunk to `out`, and returns the frames that end in it.
     pub(super) fn take_chunk(&mut self, out: &mut BytesMut) -> Vec<Bytes> {
         let mut ended = Vec::new();
@@ -65,7 +77,8 @@ impl LargeFrames {
             return ended;
         }
         self.ahead += 1;
-        let size = self.bytes.min(CHUNK_BYTES);
+        let size = self.bytes.min((2 * self.previous).clamp(CHUNK_BYTES, CHUNK_BYTES_MAX));
+        self.previous = if size < self.bytes { size } else { 0 };
         Header { class: Class::Bulk, ..Header::new(Kind::Chunk) }.write(out, 0, size);
         self.bytes -= size;
         let mut left = size;

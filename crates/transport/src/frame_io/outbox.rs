@@ -90,6 +90,7 @@ impl OutboxState {
             let frame = &self.filling[at..end.min(self.filling.len())];
             // A credit has the ordering key of control messages. It must not wait, or each direction could wait for the other.
             if kind_of(frame) == Some(Kind::Credit) || !is_bulk(frame) && !self.large.holds(order_of(frame)) {
+                self.large.note_other_frames();
                 at = end;
                 continue;
             }

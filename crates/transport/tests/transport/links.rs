@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use odeon_protocol::{
-    frame::{Class, Frame, Header, Kind, kind_of},
+    frame::{Class, Frame, HEADER_BYTES, Header, Kind, kind_of},
     limits::{BODY_BYTES_MAX, CHUNK_BYTES, CHUNKS_AHEAD, LARGE_FRAME_BYTES, LARGE_QUEUE_BYTES},
 };
 use odeon_transport::{
@@ -215,8 +215,9 @@ async fn the_largest_frame_travels_whole(sockets: (Socket, Socket)) {
     let got = carry(sockets, &outbox, FrameGate::default(), 2).await;
     assert_eq!(numbers(&got[0]), (2, 0));
     assert!(got[1] == frame.bytes());
-    // The last credits may still be in flight.
-    let ((left, credited), chunks) = (outbox.large(), frame.bytes().len().div_ceil(CHUNK_BYTES) as u64);
+    // The first three chunks are smaller. The last credits may still be in flight.
+    let ((left, credited), chunks) =
+        (outbox.large(), 3 + (frame.bytes().len() - 7 * CHUNK_BYTES).div_ceil(LARGE_FRAME_BYTES - HEADER_BYTES) as u64);
     assert!(left == 0 && credited <= chunks && credited + u64::from(CHUNKS_AHEAD) >= chunks, "{credited} of {chunks}");
 }
 
@@ -243,6 +244,20 @@ async fn chunks_in_flight_are_limited_by_credits() {
         chunks += take(usize::MAX);
     }
     assert_eq!(chunks, 2 * CHUNKS_AHEAD);
+}
+
+#[test]
+fn chunks_grow_until_another_frame_needs_the_link() {
+    let outbox = Outbox::default();
+    outbox.try_push_large(Class::Normal, message(1, 0, 100 * CHUNK_BYTES).bytes().clone()).unwrap();
+    let mut inlet = Inlet::new(outbox.clone(), FrameGate::default());
+    let mut next_kib = |_| {
+        credit(&mut inlet);
+        outbox.take_queued(usize::MAX).len() >> 10
+    };
+    assert_eq!(std::array::from_fn(&mut next_kib), [16, 32, 64, 128, 128]);
+    outbox.try_push_bytes(Class::Normal, message(2, 0, 0).bytes()).unwrap();
+    assert_eq!(std::array::from_fn(&mut next_kib), [16, 32]);
 }
 
 #[test]
@@ -307,7 +322,7 @@ async fn partly_written_large_frame_counts_as_unsent() {
         outbox.try_push_bytes(Class::Normal, message(1, sequence as u32, size).bytes()).unwrap();
     }
     let mut inlet = Inlet::new(outbox.clone(), FrameGate::default());
-    for _ in 0..2 * LARGE_FRAME_BYTES / CHUNK_BYTES {
+    while outbox.large().0 > 2 * LARGE_FRAME_BYTES {
         let _ = outbox.take_queued(usize::MAX);
         credit(&mut inlet);
     }
