@@ -108,10 +108,12 @@ def test_a_queue_system_passes_pipes_and_sockets_in_both_directions(machine, pro
 
 
 @pytest.mark.parametrize("processes", ["", "1"])
-def test_the_managers_pools_and_daemons_of_an_actor_end_with_it_but_not_those_of_the_program(machine, processes):
-    program = """
+@pytest.mark.parametrize("method", ["fork", "forkserver"])
+def test_the_managers_pools_and_daemons_of_an_actor_end_with_it_but_not_those_of_the_program(
+    machine, processes, method
+):
+    program = f"""
         import multiprocessing
-        kept, own = [], multiprocessing.Manager().list()
 
         class Parent(Actor):
             def receiveMessage(self, message, sender):
@@ -121,10 +123,13 @@ def test_the_managers_pools_and_daemons_of_an_actor_end_with_it_but_not_those_of
                     own.append(kept[1].apply(abs, [-1]))
                     self.send(sender, "started")
 
-        system = ActorSystem("multiprocTCPBase")
-        system.ask(system.createActor(Parent), "start", 30)
-        system.shutdown()
-        print(own)
+        if __name__ == "__main__":
+            multiprocessing.set_start_method("{method}")
+            kept, own = [], multiprocessing.Manager().list()
+            system = ActorSystem("multiprocTCPBase")
+            system.ask(system.createActor(Parent), "start", 30)
+            system.shutdown()
+            print(own)
     """
     assert machine.run(machine.write(program), ODEON_THESPIAN_PROCESSES=processes) == "[1]\n"
     until(lambda: not machine.processes())

@@ -2,6 +2,7 @@
 
 import multiprocessing.process
 import multiprocessing.util
+import sys
 from typing import Any
 
 _process: Any = multiprocessing.process
@@ -13,6 +14,9 @@ def leave_program() -> None:
     _process._children = set()
     _process.current_process()._config["daemon"] = False
     _util._finalizer_registry.clear()
+    # Python 3.14 starts processes through this server by default, and only the server's parent can use it.
+    if forkserver := sys.modules.get("multiprocessing.forkserver"):
+        forkserver._forkserver._forkserver_pid = None
 
 
 def begin() -> None:
