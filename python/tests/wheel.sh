@@ -42,6 +42,8 @@ tag=$(basename "${wheel##*-}" .whl)
 
 # Further optimized builds would take ten minutes each and show nothing more.
 export ODEON_PROFILE=dev CARGO_INCREMENTAL=0
+# The files of an sdist have a fixed time, so Cargo would mistake an earlier build for theirs.
+rm -rf "$CARGO_TARGET_DIR"
 check "$(echo "$root"/dist/odeon_actors-*.tar.gz)[asgi,thespian]"
 check "odeon-actors[asgi,thespian] @ git+file://localhost$root"
 git clone --quiet "$root" ../source
